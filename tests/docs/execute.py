@@ -7,6 +7,7 @@ import ast
 import asyncio
 import inspect
 import re
+import sys
 from dataclasses import dataclass, field
 from dis import get_instructions
 from types import CodeType
@@ -105,3 +106,7 @@ def _free_names(code: CodeType) -> set[str]:
         if isinstance(constant, CodeType):
             read |= _free_names(constant)
     return read - written
+
+
+if __name__ == "__main__":
+    Code(sys.stdin.read(), filename=sys.argv[1], first_line=int(sys.argv[2])).run()

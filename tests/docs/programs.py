@@ -26,7 +26,7 @@ def run_program(block: Block, site: Site) -> None:
         if "client" in code.wanted:
             asyncio.run(_with_client(code, site))
         else:
-            code.run()
+            _run_apart(block, text, site)
 
 
 def run_example(example: Example, site: Site) -> None:
@@ -60,6 +60,21 @@ async def _with_client(code: Code, site: Site, **names: object) -> None:
     """For texts that say that their examples stand inside `async with ... as client`."""
     async with flo.FloClient(site.endpoints) as client:
         await code.run_in_loop(**names, client=client)
+
+
+def _run_apart(block: Block, text: str, site: Site) -> None:
+    """A whole program has a process of its own, since it may set up logging or tracing for good."""
+    done = subprocess.run(
+        [sys.executable, "-W", "error", "-m", Code.__module__, str(block.page), str(block.line)],
+        input=text,
+        capture_output=True,
+        text=True,
+        cwd=site.directory,
+        env=site.environment(),
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    assert "Exception ignored" not in done.stderr, done.stderr
 
 
 def _run_pytest(path: Path, text: str, environment: dict[str, str]) -> None:

@@ -1,6 +1,7 @@
 """The harness finds what is wrong: a test that cannot fail would prove nothing."""
 
 import asyncio
+import logging
 from pathlib import Path
 from textwrap import dedent
 
@@ -11,6 +12,7 @@ from tests.docs.console import Command, commands, run_command
 from tests.docs.docstrings import examples
 from tests.docs.execute import Code, like
 from tests.docs.pages import ROOT, Block, anchors, blocks, links
+from tests.docs.programs import run_program
 
 
 @pytest.mark.parametrize(
@@ -38,6 +40,14 @@ def test_what_is_not_alike(expected: str, actual: str) -> None:
 
 def run(text: str, **given: object) -> None:
     Code(dedent(text).lstrip(), filename="page.md", first_line=10).run(**given)
+
+
+def test_a_program_sets_up_its_own_process_only(tmp_path: Path, programs: Path) -> None:
+    text = "import logging\nlogging.getLogger('of.a.page').setLevel(7)\nprint(3)  # 4\n"
+    site = Site((1, 2, 3), tmp_path, programs)
+    with pytest.raises(AssertionError, match="line 12 prints '3'"):
+        run_program(Block(ROOT / "page.md", 10, "python", text), site)
+    assert logging.getLogger("of.a.page").level == logging.NOTSET
 
 
 def test_what_is_printed_must_be_what_the_comment_says() -> None:
