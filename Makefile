@@ -33,9 +33,10 @@ define new_enough
 	|| { echo "Flo needs Python 3.11 or newer; $(PYTHON) is older. Try: make $(MAKECMDGOALS) PYTHON=python3.12"; exit 1; }
 endef
 
+# An environment keeps its Python: made again by another one, it would mix the libraries of both.
 define install
 @echo "installing into $(VENV) ..."
-@$(PYTHON) -m venv $(VENV)
+@$(BIN)/pip --version >/dev/null 2>&1 || $(PYTHON) -m venv $(VENV)
 @$(BIN)/pip install --quiet --disable-pip-version-check --editable '$(1)'
 endef
 
