@@ -24,6 +24,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
+_COLLECT_AFTER_OBJECTS = 20_000
+"""With Python's 700, the collector would walk through the requests under way again and again."""
+
 
 def run(
     config: "NodeConfig", command: str = "flo node ...", signals: StopSignals | None = None
@@ -61,6 +64,7 @@ async def _run(config: "NodeConfig", command: str, signals: StopSignals) -> int:
     # Objects that exist now live as long as the node, so the garbage collector can skip them.
     gc.collect()
     gc.freeze()
+    gc.set_threshold(_COLLECT_AFTER_OBJECTS)
     _say(
         sys.stdout,
         f"flo node ready: id {config.node_id}, clients {config.listen}, peers"

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.gateway")
 
-_PROGRESS_BYTES = 64 << 10
+_PROGRESS_BYTES: Final = 64 << 10
 """A client that reads less than this within the stall time is disconnected."""
 
-_SMALL = frozenset((wire.Pong, wire.Done, WorkerState))
+_SMALL: Final = frozenset((wire.Pong, wire.Done, WorkerState))
 """Short answers that the node gives itself; they are never refused."""
 
-_REPORTS = frozenset((QueueAck, QueueNack, QueueTouch, GroupAck, GroupNack, GroupTouch))
+_REPORTS: Final = frozenset((QueueAck, QueueNack, QueueTouch, GroupAck, GroupNack, GroupTouch))
 """What a worker says about messages that it has, while it waits for more."""
 
 
@@ -137,6 +137,7 @@ class ClientAnswers:
         "_stall_timer",
         "_taken_bytes",
         "_transport",
+        "_unread",
         "_written_bytes",
         "blocked",
         "is_paused",
@@ -153,6 +154,7 @@ class ClientAnswers:
         on_silence: "Callable[[], None]",
     ) -> None:
         self._gateway = gateway
+        self._unread = gateway.unread
         self._transport: asyncio.Transport | None = transport
         self._on_flush = on_flush
         self._on_stall = on_stall
@@ -272,7 +274,7 @@ class ClientAnswers:
             self.count()
             if self._counted_bytes + nbytes > most:
                 return False
-        return self._gateway.has_room(nbytes)
+        return self._unread.has(nbytes) or self._gateway.has_room(nbytes)
 
     def add(self, frame: bytes, *, in_order: bool) -> None:
         """Adds an answer; it is written at the end of this pass of the event loop."""
@@ -284,7 +286,7 @@ class ClientAnswers:
         nbytes = len(frame)
         self._made_bytes += nbytes
         self._counted_bytes += nbytes
-        self._gateway.unread.take(nbytes)
+        self._unread.take(nbytes)
         if not self._flush_scheduled:
             self._flush_scheduled = True
             self._gateway.flush_later(self)
@@ -318,7 +320,7 @@ class ClientAnswers:
     def count(self) -> bool:
         """Reports the number of unread bytes to the gateway; false if there are none."""
         waits = self._made_bytes + self._unsent_bytes()
-        self._gateway.unread.take(waits - self._counted_bytes)
+        self._unread.take(waits - self._counted_bytes)
         self._counted_bytes = waits
         return waits > 0
 

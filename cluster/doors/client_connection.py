@@ -4,7 +4,7 @@ import asyncio
 import logging
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.doors.client_answers import AnswerOwner, ClientAnswers
 from cluster.doors.door import Received, Replied
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.gateway")
 
-_PORTION_BYTES = 4 << 10
+_PORTION_BYTES: Final = 4 << 10
 """Received bytes are parsed in portions, as requests take several times as much memory."""
-_REQUEST_BYTES = 512
+_REQUEST_BYTES: Final = 512
 """Estimated overhead of a parsed request."""
-_SYSTEM_BYTES = 128 << 10
+_SYSTEM_BYTES: Final = 128 << 10
 """Size of the kernel's receive buffer. Left to itself, it grows to megabytes per connection, and
 the node would be busy with leftover requests after many clients have disconnected."""
-_UNREAD_S = 30
+_UNREAD_S: Final = 30
 """How much longer than `connection_stall_s` the kernel waits for a client to confirm data."""
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING
 
 from cluster.doors.door import Received, Replied
@@ -19,6 +18,8 @@ from flo.wire.stream_messages import StreamAppend
 
 if TYPE_CHECKING:
     from cluster.config import Limits
+    from cluster.primitives.operation import Answer
+    from flo.wire.op import Op
     from flo.wire.status import Refusal
 
 V1 = Asker()
@@ -28,6 +29,31 @@ V2 = Asker(
     cursor_bytes_max=V2_CURSOR_BYTES_MAX,
     splits_answers=True,
 )
+
+
+class _Encoder:
+    """Encodes the answer to one request."""
+
+    __slots__ = ("detailed", "extended", "op", "request_id", "revision")
+
+    def __init__(
+        self, revision: int, request_id: int, op: Op, extended: bool, detailed: bool
+    ) -> None:
+        self.revision = revision
+        self.request_id = request_id
+        self.op = op
+        self.extended = extended
+        self.detailed = detailed
+
+    def __call__(self, answer: Answer) -> bytes:
+        return wire.encode_answer(
+            self.revision,
+            self.request_id,
+            self.op,
+            answer,
+            extended=self.extended,
+            detailed=self.detailed,
+        )
 
 
 class FloDoor:
@@ -59,8 +85,7 @@ class FloDoor:
             # so one partition without a leader does not hold up its other calls.
             extended = context is not None
             detailed = context is not None and context.detailed
-            answer = wire.encode_answer
-            encode = partial(answer, revision, request_id, op, extended=extended, detailed=detailed)
+            encode = _Encoder(revision, request_id, op, extended, detailed)
             if self._unwraps and type(body) is StreamAppend and revision == 1 and not extended:
                 body = unwrapped(body)
             asker = V1 if revision == 1 else self._v2

@@ -9,11 +9,11 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
-PASS_S = 0.005
+PASS_S: Final = 0.005
 """Time for the requests of all clients in one pass of the event loop."""
-READ_BYTES = 32 << 10
+READ_BYTES: Final = 32 << 10
 """Maximum size of one read from a connection. Each connection may always hold this much."""
 
 

@@ -42,7 +42,7 @@ RESERVED_PREFIXES = (b"_action:", b"_worker:", b"_sys:", b"_internal:", b"_flo:"
 
 def reserved(name: bytes, noun: str = "names") -> Refusal | None:
     """A refusal if the name is reserved for the server."""
-    if name.startswith(RESERVED_PREFIXES):
+    if name.startswith(b"_") and name.startswith(RESERVED_PREFIXES):
         return Refusal(Reason.RESERVED_KEY, Ran.NO, f"{noun} that begin with this are reserved")
     return None
 

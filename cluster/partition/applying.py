@@ -1,13 +1,11 @@
 """Applies committed entries to a replica, and stores the changes on disk from time to time."""
 
 import logging
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.state.errors import StoreFull
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from cluster.clock import Clock
     from cluster.config import Limits
     from cluster.partition.replica import Replica
@@ -18,9 +16,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.partition")
 
-_APPLY_S = 0.02
+_APPLY_S: Final = 0.02
 """Time limit for applying in one turn: heartbeats and other partitions wait meanwhile."""
-_AGAIN_S = 0.5
+_AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
 
 
@@ -49,13 +47,13 @@ class Applying:
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
 
-    def run(self) -> "Sequence[tuple[Entry, list[Result]]]":
+    def run(self) -> "list[tuple[Entry, list[Result]]]":
         """Applies as many committed entries as fit in a turn; returns them with their results."""
         if self._must_wait:
-            return ()
+            return []
         entries = self._group.take_committed(self._bytes_max)
         if not entries:
-            return ()
+            return []
         until = self._clock.monotonic() + _APPLY_S
         try:
             if self.disk_full:
@@ -66,10 +64,10 @@ class Applying:
         except StoreFull as error:
             # Nothing was applied; a later tick tries again.
             self._note_full(error)
-            return ()
+            return []
         self._note_space()
         self._group.note_applied(self._replica.applied_index)
-        return list(zip(entries, results, strict=False))
+        return [(entries[place], each) for place, each in enumerate(results)]
 
     def store(self) -> None:
         """Stores applied changes, unless the disk was full a moment ago."""

@@ -6,7 +6,7 @@ result, `not_leader` (nothing was appended), or `unknown` (the command may or ma
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.partition import defaults as partition_defaults
 from cluster.partition.applying import Applying
@@ -39,15 +39,15 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.partition")
 
-BROKEN = (
+BROKEN: Final = (
     *(InvariantBrokenError, CorruptState, UnknownCommand),
     *(WalDamaged, WalFailed, AssertionError, *BUGS),
 )
 """Errors that stop this replica, since it could only guess; the node's other ones continue."""
 
-_FOLLOWER_BACKLOG_MAX = 128
+_FOLLOWER_BACKLOG_MAX: Final = 128
 """Committed entries that a follower may leave unapplied between two ticks."""
-_HOUSEKEEPING_MS = 1000
+_HOUSEKEEPING_MS: Final = 1000
 
 
 class Partition:
@@ -326,8 +326,9 @@ class Partition:
             proposed = self._commands.applied(entry.index, entry.term)
             if proposed is not None:
                 answers = expand_all(self.replica, proposed.expansions, outcomes)
-                for waiter, answer in zip(proposed.waiters, answers, strict=True):
-                    waiter.on_result(answer)
+                assert len(answers) == len(proposed.waiters), "each command has one result"
+                for place, waiter in enumerate(proposed.waiters):
+                    waiter.on_result(answers[place])
         # After the answers: an entry may have data for a call that an earlier one left waiting.
         self.waiting.wake(self.replica.take_touched())
         if self.replica.timers_due_ms <= self.replica.stamp_ms:

@@ -8,7 +8,7 @@ entry that carries the current time, and runs again.
 import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.partition.pace import Pace
 from cluster.partition.transactions import MOVING
@@ -29,24 +29,26 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.partition")
 
-TRANSACT = 0x10100
+TRANSACT: Final = 0x10100
 """Code of a call within a transaction, from a `CallWaiter`. It uses a read index although it may
 write: this replica must still lead, and its state must include every commit that was answered."""
 
-BUGS = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+BUGS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions that only a bug raises."""
 
-_OVERLAY_BUGS = (*BUGS, AssertionError, CorruptState, RuntimeError, StoreFull)
+_OVERLAY_BUGS: Final = (*BUGS, AssertionError, CorruptState, RuntimeError, StoreFull)
 
-_READS_PER_TURN = 512
-_BYTES_PER_TURN = 4 << 20
-_ANSWER_S = 0.02
+_READS_PER_TURN: Final = 512
+_BYTES_PER_TURN: Final = 4 << 20
+_ANSWER_S: Final = 0.02
 """Limits of one turn: reads, bytes of answers, and time. Other partitions and the sockets come
 next."""
 
 
 class Waiter(Protocol):
     """Receives the outcome of a command or read: exactly one of these is called."""
+
+    __slots__ = ()
 
     def on_result(self, result: Result) -> None: ...
 
@@ -68,38 +70,61 @@ class CallWaiter(Waiter, Protocol):
         ...
 
 
-class _Read(NamedTuple):
-    code: int
-    args: Sequence[object]
-    waiter: Waiter
-    call: CallWaiter | None = None
-    """Set for a call of a transaction, which may run only in `term`."""
-    term: int = 0
+class _Read:
+    __slots__ = ("args", "call", "code", "term", "waiter")
+
+    def __init__(
+        self,
+        code: int,
+        args: Sequence[object],
+        waiter: Waiter,
+        call: CallWaiter | None = None,
+        term: int = 0,
+    ) -> None:
+        self.code = code
+        self.args = args
+        self.waiter = waiter
+        self.call = call
+        """Set for a call of a transaction, which may run only in `term`."""
+        self.term = term
 
     @property
     def is_over(self) -> bool:
         return self.call is not None and self.call.finished
 
 
-class _Confirmed(NamedTuple):
+class _Confirmed:
     """Reads that may be answered once `applied_at` is applied."""
 
-    applied_at: int
-    reads: list[_Read]
-    by_stamp: bool
-    """True if an entry with the current time was proposed for these reads: expiry is judged by the
-    applied time, not by the clock."""
-    asked_at: float = 0.0
-    waiting: int = 0
-    """Reads that were unanswered at `asked_at`; 0 for reads that `Pace` does not measure."""
+    __slots__ = ("applied_at", "asked_at", "by_stamp", "reads", "waiting")
+
+    def __init__(
+        self,
+        applied_at: int,
+        reads: list[_Read],
+        by_stamp: bool,
+        asked_at: float = 0.0,
+        waiting: int = 0,
+    ) -> None:
+        self.applied_at = applied_at
+        self.reads = reads
+        self.by_stamp = by_stamp
+        """True if an entry with the current time was proposed for these reads: expiry is judged by
+        the applied time, not by the clock."""
+        self.asked_at = asked_at
+        self.waiting = waiting
+        """Reads that were unanswered at `asked_at`; 0 for reads that `Pace` does not measure."""
 
 
-class _Asked(NamedTuple):
+class _Asked:
     """Reads that wait for one read index."""
 
-    reads: list[_Read]
-    at: float
-    waiting: int
+    __slots__ = ("at", "reads", "waiting")
+
+    def __init__(self, reads: list[_Read], at: float, waiting: int) -> None:
+        self.reads = reads
+        self.at = at
+        self.waiting = waiting
 
 
 class PartitionReads:
@@ -178,7 +203,8 @@ class PartitionReads:
     def take_needing_entry(self) -> list[Waiter]:
         """Removes the reads for which no entry could be proposed; the caller answers them."""
         reads, self._behind_clock = self._behind_clock, []
-        self._end(reads)
+        for read in reads:
+            self._end(read)
         return [read.waiter for read in reads]
 
     def ask(self) -> None:
@@ -222,7 +248,7 @@ class PartitionReads:
             # possible.
             behind, self._confirmed = self._confirmed, []
             for each in behind:
-                self._tell(each.reads, lambda waiter: waiter.on_result((Reason.WRITES_STOPPED,)))
+                self._tell(each.reads, _tell_writes_stopped)
         self._confirmed = rest + self._confirmed
         return bool(rest)
 
@@ -293,11 +319,12 @@ class PartitionReads:
                 for number, read in enumerate(each.reads):
                     is_full = reads_left <= 0 or bytes_left <= 0
                     if is_full or (has_begun and self._clock.monotonic() > until):
-                        return [each._replace(reads=each.reads[number:]), *due[place + 1 :]]
+                        each.reads = each.reads[number:]
+                        return due[place:]
                     has_begun = True
                     reads_left -= 1
                     if read.is_over:
-                        self._end((read,))
+                        self._end(read)
                         continue
                     try:
                         if read.call is None:
@@ -307,7 +334,7 @@ class PartitionReads:
                     except ClockBehindError:
                         self._behind_clock.append(read)
                     else:
-                        self._end((read,))
+                        self._end(read)
                         self.served += 1
                         bytes_left -= bytes_in(result)
                         _tell_call(read.waiter, result)
@@ -320,19 +347,23 @@ class PartitionReads:
         self._tell(reads, lambda waiter: waiter.on_not_leader(leader))
 
     def _tell(self, reads: list[_Read], tell: Callable[[Waiter], None]) -> None:
-        self._end(reads)
+        for read in reads:
+            self._end(read)
         for read in reads:
             tell(read.waiter)
 
-    def _end(self, reads: Sequence[_Read]) -> None:
-        """Removes reads from the counts of waiting ones."""
-        self.waiting -= len(reads)
-        for read in reads:
-            if read.call is not None:
-                number = read.args[4]
-                self._calls[number] -= 1
-                if not self._calls[number]:
-                    del self._calls[number]
+    def _end(self, read: _Read) -> None:
+        """Removes a read from the counts of waiting ones."""
+        self.waiting -= 1
+        if read.call is not None:
+            number = read.args[4]
+            self._calls[number] -= 1
+            if not self._calls[number]:
+                del self._calls[number]
+
+
+def _tell_writes_stopped(waiter: Waiter) -> None:
+    waiter.on_result((Reason.WRITES_STOPPED,))
 
 
 def _tell_call(waiter: Waiter, result: Result) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
@@ -13,7 +13,9 @@ from cluster.state.store import Table
 from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Sequence
+    from collections.abc import Callable, Sequence
+    from contextlib import AbstractContextManager
+    from types import TracebackType
 
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
@@ -30,6 +32,32 @@ UNSTORED_BYTES_MAX = 4 << 20
 
 def _always() -> bool:
     return True
+
+
+class _Viewing:
+    """A block that reads the applied state. At its end, `reading` turns LMDB's errors about a
+    damaged file into `CorruptState`."""
+
+    __slots__ = ("changes", "reading", "stamp_ms")
+
+    def __init__(
+        self, reading: AbstractContextManager[ReadTransaction], changes: Overlay, stamp_ms: int
+    ) -> None:
+        self.reading = reading
+        self.changes = changes
+        self.stamp_ms = stamp_ms
+
+    def __enter__(self) -> tuple[ReadTransaction, int]:
+        self.reading.__enter__()
+        return self.changes, self.stamp_ms
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.reading.__exit__(kind, error, traceback)
 
 
 class Replica:
@@ -120,14 +148,14 @@ class Replica:
         if self._is_much_unstored():
             self.store()
         self._usable = False
-        apply = self._machine.apply
+        machine = self._machine
         results: list[list[Result]] = []
         with self._store.read():
             for entry in entries:
-                results.append(apply(self._changes, entry.index, self._payload(entry)))
+                results.append(machine.apply(self._changes, entry.index, self._payload(entry)))
                 if not has_time() or self._is_much_unstored():
                     break
-            self._machine.finish(self._changes)
+            machine.finish(self._changes)
         self._usable = True
         return results
 
@@ -169,14 +197,10 @@ class Replica:
         self._usable = False
         self._reading.close()
 
-    @contextmanager
-    def view(self) -> Generator[tuple[ReadTransaction, int]]:
+    def view(self) -> _Viewing:
         """The applied state and its time in unix milliseconds. The block must not await."""
         assert self._usable, "this replica stopped at an error: open it again"
-        # `read` turns LMDB errors about a damaged file into `CorruptState` at the end of this
-        # block.
-        with self._store.read():
-            yield self._changes, self._machine.stamp_ms
+        return _Viewing(self._store.read(), self._changes, self._machine.stamp_ms)
 
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""

@@ -15,7 +15,6 @@ import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.raft import messages
-from cluster.raft.types import NodeId, Outgoing
 from cluster.storage.snapshots import SnapshotInfo
 
 if TYPE_CHECKING:
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
 
     from cluster.clock import Clock
     from cluster.raft.group import RaftGroup
+    from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.group_log import GroupLog
     from cluster.storage.snapshots import Incoming, Snapshots, Source
 
@@ -175,7 +175,7 @@ class SnapshotSender:
             info.digest,
             data,
         )
-        return Outgoing(peer, message)
+        return (peer, message)
 
 
 class SnapshotReceiver:
@@ -220,7 +220,7 @@ class SnapshotReceiver:
             piece.last_index,
             incoming.received,
         )
-        return [Outgoing(sender, reply)]
+        return [(sender, reply)]
 
     def give_up(self) -> None:
         """Discards a received snapshot that is unusable or not needed; the next offer starts

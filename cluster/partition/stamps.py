@@ -5,9 +5,11 @@ last known timestamp is ahead of the leader's wall clock, time goes on from it a
 and delays still end, and after twice the difference the time is right again.
 """
 
+from typing import Final
+
 from cluster.clock import Clock
 
-_CATCHING_UP_MS = 500
+_CATCHING_UP_MS: Final = 500
 """Milliseconds per second while the time is ahead of the clock."""
 
 

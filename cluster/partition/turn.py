@@ -18,7 +18,7 @@ import logging
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from math import inf
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.peers.packing import pack_message
 from cluster.storage.wal_errors import WalFull
@@ -33,10 +33,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.turn")
 
 
-_STUCK_S = 2.0
-_WRITE_AGAIN_S = 0.5
+_STUCK_S: Final = 2.0
+_WRITE_AGAIN_S: Final = 0.5
 """Delay before a write that failed for lack of space is tried again."""
-_WORK_S = 0.02
+_WORK_S: Final = 0.02
 """Time limit for applying in one turn; the remaining partitions apply in the next one."""
 
 

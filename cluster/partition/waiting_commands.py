@@ -1,6 +1,6 @@
 """The unanswered commands of one partition: queued here, or in the log."""
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.pace import Pace
@@ -16,30 +16,44 @@ if TYPE_CHECKING:
     from cluster.room import Room
     from cluster.state.commands import Command
 
-_OVERHEAD_BYTES = 64
+_OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
 
 
-class Batch(NamedTuple):
+class Batch:
     """Commands that become one log entry."""
 
-    commands: "list[Command]"
-    waiters: "list[Waiter]"
-    nbytes: int
-    """Size of the commands plus the cost of applying them, in bytes; see `work_of`."""
+    __slots__ = ("commands", "nbytes", "waiters")
+
+    def __init__(self, commands: "list[Command]", waiters: "list[Waiter]", nbytes: int) -> None:
+        self.commands = commands
+        self.waiters = waiters
+        self.nbytes = nbytes
+        """Size of the commands plus the cost of applying them, in bytes; see `work_of`."""
 
 
-class Proposed(NamedTuple):
+class Proposed:
     """The commands of one log entry that this leader proposed."""
 
-    waiters: "list[Waiter]"
-    expansions: "list[Expansion | None] | None"
-    """For results that are stored in a short form: how to make the answer."""
-    nbytes: int
-    at: float
-    waiting: int
-    waiting_bytes: int
-    """Bytes in the log when these commands were proposed, including them."""
+    __slots__ = ("at", "expansions", "nbytes", "waiters", "waiting", "waiting_bytes")
+
+    def __init__(
+        self,
+        waiters: "list[Waiter]",
+        expansions: "list[Expansion | None] | None",
+        nbytes: int,
+        at: float,
+        waiting: int,
+        waiting_bytes: int,
+    ) -> None:
+        self.waiters = waiters
+        self.expansions = expansions
+        """For results that are stored in a short form: how to make the answer."""
+        self.nbytes = nbytes
+        self.at = at
+        self.waiting = waiting
+        self.waiting_bytes = waiting_bytes
+        """Bytes in the log when these commands were proposed, including them."""
 
 
 class WaitingCommands:

@@ -7,6 +7,7 @@ An empty array is a ping: it only shows that the connection is alive.
 
 from collections.abc import Iterator, Sequence
 from struct import Struct
+from typing import Final
 
 from cluster.peers.packing import (
     ITEMS_MAX,
@@ -17,15 +18,15 @@ from cluster.peers.packing import (
 )
 from flo.wire.crc import crc32
 
-DEFAULT_FRAME_BYTES_MAX = 16 << 20
+DEFAULT_FRAME_BYTES_MAX: Final = 16 << 20
 """Maximum size of a payload."""
-FRAME_OVERHEAD_BYTES = 3
+FRAME_OVERHEAD_BYTES: Final = 3
 """Maximum size of the array header in a payload; the rest is messages."""
 
-_HEADER = Struct("<II")
-_HEADER_BYTES = _HEADER.size
-_pack_header = _HEADER.pack
-_unpack_header = _HEADER.unpack_from
+_HEADER: Final = Struct("<II")
+_HEADER_BYTES: Final = _HEADER.size
+_pack_header: Final = _HEADER.pack
+_unpack_header: Final = _HEADER.unpack_from
 
 
 class FrameError(Exception):
@@ -34,7 +35,7 @@ class FrameError(Exception):
 
 def encode_frame(messages: Sequence[bytes]) -> bytes:
     """Encodes packed messages as one frame; the caller must respect the limits."""
-    payload = b"".join((array_header(len(messages)), *messages))
+    payload = b"".join([array_header(len(messages)), *messages])
     return _pack_header(len(payload), crc32(payload)) + payload
 
 
@@ -51,7 +52,7 @@ def split_messages(messages: Sequence[bytes], frame_bytes_max: int) -> Iterator[
     yield messages[start:]
 
 
-PING = encode_frame(())
+PING: Final = encode_frame(())
 
 
 class FrameDecoder:
@@ -83,7 +84,8 @@ class FrameDecoder:
         wanted = _HEADER_BYTES
         received: list[list[Message]] = []
         while end - position >= _HEADER_BYTES:
-            length, checksum = _unpack_header(data, position)
+            header: tuple[int, int] = _unpack_header(data, position)
+            length, checksum = header
             if length > self._frame_bytes_max:
                 raise FrameError(f"frame of {length} bytes, the limit is {self._frame_bytes_max}")
             start = position + _HEADER_BYTES

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from ipaddress import IPv6Address, ip_address
+from typing import Final
 
 from cluster.addresses import Address
 from cluster.listening import address_of, listen, stop_listening
@@ -22,12 +23,12 @@ from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.peers.troubles import TroubleLog, logger
 from flo._reaching import create_connection
 
-_ROOM_SHARE = 8
+_ROOM_SHARE: Final = 8
 """Messages that can wait may use 1/8 of `unsent_bytes_max`."""
-_YOUNG_TICKS = 10
+_YOUNG_TICKS: Final = 10
 """A connection that replaces one of this age was dialed at the same time from the other side."""
-_NEWS_TICKS = 2
-_NEWS_LEVEL = 6
+_NEWS_TICKS: Final = 2
+_NEWS_LEVEL: Final = 6
 """The first level whose programs know the kind of message that `news` returns."""
 
 

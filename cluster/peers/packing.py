@@ -1,7 +1,7 @@
 """msgpack for the peer network: limited sizes, text keys only, no extension types."""
 
 from collections.abc import Callable
-from typing import Protocol, cast
+from typing import Final, Protocol, cast
 
 import msgpack  # type: ignore[import-untyped]  # it ships no type information
 
@@ -12,18 +12,18 @@ class _Unpack(Protocol):
     ) -> object: ...
 
 
-_pack = cast(Callable[[object], bytes], msgpack.Packer().pack)
-_unpack = cast(_Unpack, msgpack.unpackb)
+_pack: Final = cast(Callable[[object], bytes], msgpack.Packer().pack)
+_unpack: Final = cast(_Unpack, msgpack.unpackb)
 
-ITEMS_MAX = 65_535
+ITEMS_MAX: Final = 65_535
 """Maximum items of any array or map in a payload, including the list of messages. An array
 announces its length first, and msgpack allocates memory for it at once."""
 
 Message = list[object]
 """`[kind, ...]`, where kind is an int."""
 
-_ARRAY_OF_16 = 0x90
-_ARRAY_16 = 0xDC
+_ARRAY_OF_16: Final = 0x90
+_ARRAY_16: Final = 0xDC
 
 
 class PackingError(ValueError):
@@ -39,7 +39,7 @@ def array_header(count: int) -> bytes:
     """The header that makes one array of `count` packed messages."""
     assert count <= ITEMS_MAX, count
     if count < 16:
-        return bytes((_ARRAY_OF_16 | count,))
+        return (_ARRAY_OF_16 | count).to_bytes(1, "big")
     return bytes((_ARRAY_16, count >> 8, count & 0xFF))
 
 

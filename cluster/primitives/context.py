@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 
-LETTERS_BYTES_MAX = 4 << 20
+LETTERS_BYTES_MAX: Final = 4 << 20
 """Approximate limit of dead letters that one log entry copies."""
 
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Iterable
 
-_NESTED_OVERHEAD_BYTES = 16
-_NUMBER_BYTES = 40
+_NESTED_OVERHEAD_BYTES: Final = 16
+_NUMBER_BYTES: Final = 40
 """Memory taken by a number in a list; in the log it takes at most 9 bytes."""
 
 
@@ -20,8 +20,8 @@ def bytes_of(args: Iterable[object]) -> int:
         if type(arg) is bytes:
             size += len(arg)
         elif type(arg) is tuple or type(arg) is list:
-            items = cast("Collection[object]", arg)
-            if set(map(type, items)) == {int}:
+            items: tuple[object, ...] = tuple(arg)
+            if items and type(items[0]) is int and set(map(type, items)) == {int}:
                 size += _NUMBER_BYTES * len(items)
             else:
                 size += bytes_of(items)

@@ -6,7 +6,7 @@ part of the server names an operation, except those that are sent to several par
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.levels import FIRST, NEWEST
 from cluster.primitives.context import Context
@@ -42,7 +42,7 @@ def _open_session(context: Context, command: OpenSessionCommand) -> Result:
     return context.sessions.open(command[4])
 
 
-OPERATIONS = (
+OPERATIONS: Final = (
     Operation(OPEN_SESSION, "write", (U64,), _open_session, requests=()),
     *KV_OPERATIONS,
     *TRANSACTION_OPERATIONS,
@@ -52,15 +52,15 @@ OPERATIONS = (
     *TRANSFER_OPERATIONS,
 )
 
-COMMANDS = {each.code: each for each in OPERATIONS if each.is_write}
-READS = {each.code: each for each in OPERATIONS if not each.is_write}
-REQUESTS = {
+COMMANDS: Final = {each.code: each for each in OPERATIONS if each.is_write}
+READS: Final = {each.code: each for each in OPERATIONS if not each.is_write}
+REQUESTS: Final = {
     OPS[code].request: each
     for each in OPERATIONS
     for code in ((each.code,) if each.requests is None else each.requests)
 }
 """By request type: requests for one key, queue or stream."""
-SINCE = {code: each.level for code, each in COMMANDS.items() if each.level > FIRST}
+SINCE: Final = {code: each.level for code, each in COMMANDS.items() if each.level > FIRST}
 """The level that a partition needs before a command may be written to its log."""
 
 _LAYOUTS: dict[object, Layout] = {code: (*HEAD, *each.layout) for code, each in COMMANDS.items()}
@@ -70,9 +70,9 @@ _ROWS_AT: dict[object, int] = {
 _COSTS: dict[object, int] = {
     code: each.cost_bytes for code, each in COMMANDS.items() if each.cost_bytes
 }
-_TOPICS = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
+_TOPICS: Final = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
 
-_ROW_BYTES = 128
+_ROW_BYTES: Final = 128
 """Cost of a row that a command touches, as the bytes of a value that cost as much: 5 to 10 us."""
 
 
@@ -104,7 +104,7 @@ def takes_turns(code: int) -> bool:
     return operation is not None and operation.takes_turns
 
 
-def rows_of(command: Sequence[object]) -> int:
+def rows_of(command: tuple[object, ...]) -> int:
     """Approximate number of further messages, records or keys that a command may touch."""
     place = _ROWS_AT.get(command[0])
     if place is None:
@@ -113,7 +113,7 @@ def rows_of(command: Sequence[object]) -> int:
     return rows if isinstance(rows, int) else len(cast("Sized", rows))
 
 
-def work_of(command: Sequence[object]) -> int:
+def work_of(command: tuple[object, ...]) -> int:
     """The cost of applying a command beside its own size, as the bytes of a value that cost as
     much.
 
@@ -123,7 +123,7 @@ def work_of(command: Sequence[object]) -> int:
     return _COSTS.get(command[0], 0) + _ROW_BYTES * rows_of(command)
 
 
-RULES = Rules(
+RULES: Final = Rules(
     handlers={code: each.run for code, each in COMMANDS.items()},
     field_counts={code: 4 + len(each.layout) for code, each in COMMANDS.items()},
     timers={

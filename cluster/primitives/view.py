@@ -91,6 +91,8 @@ def bytes_in(found: object) -> int:
     """Approximate size of a result: its keys and values, at any depth."""
     if type(found) is bytes:
         return len(found)
-    if isinstance(found, tuple | list):
-        return sum(map(bytes_in, cast("Sequence[object]", found)))
-    return 0
+    size = 0
+    if isinstance(found, (tuple, list)):
+        for each in cast("Sequence[object]", found):
+            size += bytes_in(each)
+    return size

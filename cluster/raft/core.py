@@ -1,153 +1,33 @@
-"""The only module that uses pysyncobj: election arithmetic, append handling and commit counting.
+"""What a group asks of the consensus core. Unlike `library`, this module can be compiled."""
 
-Each override of a private name gives the row of DESIGN.md whose problem it solves;
-`tests/unit/raft/test_core_names.py` asserts that each name still exists. Nothing outside
-`cluster/raft` sees the library.
-"""
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
-import logging
-from collections.abc import Callable, Mapping
-from math import inf
-from threading import local
-from typing import TYPE_CHECKING, Protocol, cast
-
-from pysyncobj import SyncObj, syncobj
-from pysyncobj.config import SyncObjConf
-from pysyncobj.journal import Journal, createJournal
-from pysyncobj.node import Node
-from pysyncobj.transport import Transport
-
-from cluster.raft.types import GroupConfig, InvariantBrokenError, NodeId, Role
+from cluster.raft.library import CoreEvents, Library, use_clock
+from cluster.raft.types import GroupConfig, NodeId, Role
 
 if TYPE_CHECKING:
     from cluster.clock import Clock
     from cluster.raft.journal import CoreJournal
 
-# The library logs warnings for its own users ("truncating already-applied log entries"); here the
-# journal asserts the same.
-logging.getLogger("pysyncobj").setLevel(logging.CRITICAL + 1)
 
-_NEVER_COMPACT = 1 << 62
-
-
-def _journal_or_file(journal_file: object = None) -> Journal:
-    if journal_file is None or isinstance(journal_file, str):
-        return createJournal(journal_file)
-    return cast(Journal, journal_file)
-
-
-# The library calls this function to open its journal.
-syncobj.createJournal = _journal_or_file
-
-
-class _LibraryClock(local):
-    """The library reads time from a module global; nodes in other threads have clocks of their
-    own."""
-
-    now: Callable[[], float]
-
-
-_library_clock = _LibraryClock()
-
-
-def use_clock(now: Callable[[], float]) -> None:
-    """Sets the clock that the library uses in this thread; called before each call into it."""
-    _library_clock.now = now
-
-
-def _library_now() -> float:
-    return _library_clock.now()
-
-
-syncobj.monotonicTime = _library_now
-
-
-class CoreEvents(Protocol):
-    """Callbacks from the core to the group that owns it."""
-
-    def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
-        """Sends a vote, a vote request or an append reply of the core to `peer`."""
-        ...
-
-    def core_wants_append(self) -> None:
-        """As leader: a heartbeat is due, or the term's no-op was appended."""
-        ...
-
-    def core_resets_deadline(self) -> None:
-        """The core heard a leader or gave its vote: restart the election deadline."""
-        ...
-
-    def core_changed_role(self, old: Role, new: Role) -> None: ...
-
-
-class _Replica(int, Node):
-    """A node that is hashed and compared as the number it is, without a call into Python: the core
-    looks nodes up ten times for each entry."""
-
-    def __init__(self, node: NodeId) -> None:
-        Node.__init__(self, node)
-
-
-class _NoPoller:
-    def poll(self, timeout: float) -> None:
-        """Does nothing: the node's event loop polls, the core only computes."""
-
-
-class _CoreTransport(Transport):
-    """Passes the core's messages to the group; it is always ready and makes no connections."""
-
-    ready = True
-
-    def __init__(self, events: CoreEvents) -> None:
-        super().__init__(None, None, ())
-        self._events = events
-
-    def send(self, node: Node, message: Mapping[str, object]) -> bool:
-        self._events.core_sends(node.id, message)
-        return True
-
-    def receive(self, node: Node, message: Mapping[str, object]) -> None:
-        self._onMessageReceived(node, message)
-
-    def connected(self, node: Node) -> None:
-        self._onNodeConnected(node)
-
-    def disconnected(self, node: Node) -> None:
-        self._onNodeDisconnected(node)
-
-    def tryGetReady(self) -> None:
-        """Nothing to bind."""
-
-    def destroy(self) -> None:
-        """Nothing to close."""
-
-
-class Core(SyncObj):
-    """pysyncobj without its storage, network, clock, sending and applying."""
+class Core:
+    """Gives the library its clock and messages, and reads its state."""
 
     def __init__(
         self, config: GroupConfig, journal: "CoreJournal", clock: "Clock", events: CoreEvents
     ) -> None:
         self._clock = clock
-        self._events = events
         self._journal = journal
-        self._heartbeat_s = config.heartbeat_s
-        self._nodes = {node: _Replica(node) for node in config.replicas}
-        self._core_transport = _CoreTransport(events)
-        use_clock(self._clock.monotonic)
-        super().__init__(
-            self._nodes[config.node_id],
-            [self._nodes[node] for node in config.peers],
-            conf=_core_conf(config, journal, events),
-            transport=self._core_transport,
-        )
-        self._poller = _NoPoller()
+        self._library = Library(config, journal, clock, events)
+        self._nodes = self._library.nodes
+        self._ids: dict[object, NodeId] = {node: number for number, node in self._nodes.items()}
 
     # --- called by the group ---
 
     def tick(self) -> None:
         use_clock(self._clock.monotonic)
-        self.doTick(0.0)
+        self._library.doTick(0.0)
 
     def tick_durable(self) -> None:
         """A tick in which the core sees and counts only entries that are durable here."""
@@ -161,147 +41,78 @@ class Core(SyncObj):
         The commit index never goes back, although a short message may verify less than is
         committed.
         """
-        committed = self._SyncObj__raftCommitIndex
+        committed = self._library._SyncObj__raftCommitIndex
         use_clock(self._clock.monotonic)
         try:
-            self._core_transport.receive(self._nodes[sender], message)
+            self._library._SyncObj__onMessageReceived(self._nodes[sender], message)
         finally:
             self._journal.end_message()
-        if self._SyncObj__raftCommitIndex < committed:
-            self._SyncObj__raftCommitIndex = committed
+        if self._library._SyncObj__raftCommitIndex < committed:
+            self._library._SyncObj__raftCommitIndex = committed
 
     def campaign(self) -> None:
         """Starts an election at once. The caller has won the pre-vote, or has no peers."""
-        self._SyncObj__raftElectionDeadline = 0.0
+        self._library._SyncObj__raftElectionDeadline = 0.0
         self.tick()
 
     def step_down(self, term: int) -> None:
         """Adopts a higher term as a follower (row 32: a deposed leader is told about it)."""
-        self._SyncObj__setCurrentTerm(term, None)
-        self._SyncObj__setState(Role.FOLLOWER)
-        self._SyncObj__raftLeader = None
+        self._library._SyncObj__setCurrentTerm(term, None)
+        self._library._SyncObj__setState(Role.FOLLOWER)
+        self._library._SyncObj__raftLeader = None
 
     def vote_for_leader(self) -> None:
         """Votes for the present leader, so that this replica cannot vote again in this term: it may
         have voted before it lost its disk."""
         leader = self.leader
-        if leader and not self._SyncObj__votedForNodeId:
-            self._SyncObj__setCurrentTerm(self.term, leader)
+        if leader and not self._library._SyncObj__votedForNodeId:
+            self._library._SyncObj__setCurrentTerm(self.term, leader)
 
     def append(self, data: bytes) -> int:
         """As leader: appends one entry and returns its index."""
-        index = self._journal[-1][1] + 1
+        index = self._journal.visible_last + 1
         self._journal.add(data, index, self.term)
         return index
 
     def peer_connected(self, peer: NodeId) -> None:
-        self._core_transport.connected(self._nodes[peer])
+        self._library.wire.connected(self._nodes[peer])
 
     def peer_disconnected(self, peer: NodeId) -> None:
-        self._core_transport.disconnected(self._nodes[peer])
+        self._library.wire.disconnected(self._nodes[peer])
 
     # --- read by the group ---
 
     @property
     def term(self) -> int:
-        return self._SyncObj__raftCurrentTerm
+        return self._library._SyncObj__raftCurrentTerm
 
     @property
     def role(self) -> Role:
-        return Role(self._SyncObj__raftState)
+        return Role(self._library._SyncObj__raftState)
 
     @property
     def is_leader(self) -> bool:
-        return self._SyncObj__raftState == Role.LEADER
+        return self._library._SyncObj__raftState == Role.LEADER
 
     @property
     def leader(self) -> NodeId:
-        node = self._SyncObj__raftLeader
-        return node.id if node is not None else 0
+        node = self._library._SyncObj__raftLeader
+        return 0 if node is None else self._ids[node]
 
     @property
     def commit_index(self) -> int:
-        return self._SyncObj__raftCommitIndex
+        return self._library._SyncObj__raftCommitIndex
 
     @property
     def noop_index(self) -> int:
         """Index of the entry with which this leader opened its term; 0 if it never led."""
-        return self._SyncObj__noopIDx or 0
+        return self._library._SyncObj__noopIDx or 0
 
     @property
     def transfer_pending(self) -> bool:
         """True when the leader asked this replica to take over, so its heartbeats no longer prevent
         a campaign."""
-        return self._SyncObj__transferInProgress
+        return self._library._SyncObj__transferInProgress
 
     def match_index(self, peer: NodeId) -> int:
-        return self._SyncObj__raftMatchIndex.get(self._nodes[peer], 0)
-
-    # --- overrides ---
-
-    def _checkCommandsToApply(self) -> None:
-        """Rows 18, 31: proposals are appended directly, never queued or forwarded."""
-
-    def _applyCommand(
-        self, command: bytes, callback: object, commandType: int | None = None
-    ) -> None:
-        raise InvariantBrokenError("the core's own command queue is not used")
-
-    def _SyncObj__applyLogEntries(self) -> bool:
-        """Rows 20, 21, 24, 30: the group applies entries itself, in limited batches, once they are
-        synced."""
-        return False
-
-    def _SyncObj__doApplyCommand(self, command: bytes) -> object:
-        raise InvariantBrokenError("the core applies nothing")
-
-    def _SyncObj__changeCluster(self, request: object) -> bool:
-        """Rows 7-9: membership is fixed by the founding configuration; no entry changes it."""
-        return False
-
-    def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:
-        raise InvariantBrokenError("the core's dump files are not used")
-
-    def _SyncObj__tryLogCompaction(self) -> None:
-        """Rows 10-13, 27: snapshots and compaction are made elsewhere."""
-
-    def _SyncObj__generateRaftTimeout(self) -> float:
-        """Row 26: the core calls this exactly when the deadline restarts; the group keeps the
-        deadline."""
-        self._events.core_resets_deadline()
-        return inf
-
-    def _SyncObj__getEntries(
-        self, fromIDx: int | None, count: int | None = None, maxSizeBytes: int | None = None
-    ) -> list[tuple[bytes, int, int]]:
-        """The core only compares terms, so no payloads are read or copied."""
-        return self._journal.light_entries(fromIDx, count)
-
-    def _SyncObj__sendAppendEntries(self) -> None:
-        """Rows 4, 13, 27-29: the group sends entries, with a window per follower and without
-        chunks."""
-        now = self._clock.monotonic()
-        self._SyncObj__newAppendEntriesTime = now + self._heartbeat_s
-        self._events.core_wants_append()
-
-
-def _core_conf(config: GroupConfig, journal: "CoreJournal", events: CoreEvents) -> SyncObjConf:
-    def changed(old: int, new: int) -> None:
-        events.core_changed_role(Role(old), Role(new))
-
-    return SyncObjConf(
-        autoTick=False,
-        # This only enables batching in the library's own queue; without it, each group has a pipe.
-        appendEntriesUseBatch=True,
-        appendEntriesPeriod=config.heartbeat_s,
-        connectionTimeout=max(3.5, config.election_max_s),
-        dynamicMembershipChange=False,
-        fullDumpFile=None,
-        journalFile=cast(object, journal),
-        leaderFallbackTimeout=config.leader_fallback_s,
-        logCompactionMinEntries=_NEVER_COMPACT,
-        logCompactionMinTime=_NEVER_COMPACT,
-        onStateChanged=changed,
-        raftMaxTimeout=config.election_max_s,
-        raftMinTimeout=config.election_min_s,
-    )
+        return self._library._SyncObj__raftMatchIndex.get(self._nodes[peer], 0)

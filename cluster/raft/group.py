@@ -386,12 +386,12 @@ class RaftGroup:
 
     def _ask(self, peers: tuple[NodeId, ...], message: tuple[object, ...]) -> None:
         for peer in peers:
-            self._outbox.send_early(Outgoing(peer, message))
+            self._outbox.send_early((peer, message))
 
     def _finish_transfer(self) -> None:
         if self._replication.acked(self._transfer_to) == self._log.last_index:
             message = (messages.TIMEOUT_NOW, self.config.group_id, self._core.term)
-            self._outbox.send_early(Outgoing(self._transfer_to, message))
+            self._outbox.send_early((self._transfer_to, message))
 
     def _let_elect(self) -> None:
         """Makes the most advanced voting follower the leader, as a learner needs an election."""

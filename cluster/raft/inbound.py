@@ -5,12 +5,12 @@ handles everything else. Row numbers are those of DESIGN.md.
 """
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.raft import messages
 from cluster.raft.election import LogEnd
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
+from cluster.raft.types import InvariantBrokenError, NodeId
 
 if TYPE_CHECKING:
     from cluster.clock import Clock
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
 
 
-_NOT_FOR_LEARNERS = (messages.VOTE, messages.PREVOTE, messages.TIMEOUT_NOW, messages.PROBE)
+_NOT_FOR_LEARNERS: Final = (messages.VOTE, messages.PREVOTE, messages.TIMEOUT_NOW, messages.PROBE)
 """Learners ignore these messages, since a majority must not count on their answers."""
-_LEVEL_AGAIN_S = 1.0
+_LEVEL_AGAIN_S: Final = 1.0
 """Delay before entries are accepted again after a level could not be recorded."""
 
 
@@ -131,10 +131,10 @@ class Inbound:
             )
         if append.entries and not self._has_room(sum(len(e[0]) for e in append.entries)):
             # The disk is full: accept the heartbeat, but no entries.
-            append = append._replace(entries=[])
+            append.entries = []
         elif append.level and not self._note_level(append.level):
             self._take_from = self._clock.monotonic() + _LEVEL_AGAIN_S
-            append = append._replace(entries=[])
+            append.entries = []
         self._election.heard_leader(self._clock.monotonic())
         self._handling = append
         core.receive(
@@ -157,9 +157,9 @@ class Inbound:
             self._reply_to_append(peer, message)
         elif kind == "request_vote":
             end = cast(int, message["last_log_index"]), cast(int, message["last_log_term"])
-            self._outbox.send_synced(Outgoing(peer, (messages.VOTE, group, term, *end, 0)))
+            self._outbox.send_synced((peer, (messages.VOTE, group, term, *end, 0)))
         elif kind == "response_vote":
-            self._outbox.send_synced(Outgoing(peer, (messages.VOTE_REPLY, group, term)))
+            self._outbox.send_synced((peer, (messages.VOTE_REPLY, group, term)))
         else:
             raise InvariantBrokenError(f"the core sends {kind!r}, which is not used")
 
@@ -188,7 +188,7 @@ class Inbound:
             success,
             self._applied_index(),
         )
-        self._outbox.send_synced(Outgoing(peer, reply))
+        self._outbox.send_synced((peer, reply))
 
     def _has_room(self, nbytes: int) -> bool:
         return self._clock.monotonic() >= self._take_from and self._wal.has_room(nbytes)
@@ -289,7 +289,7 @@ class Inbound:
         )
         group = self._config.group_id
         reply = (messages.PREVOTE_REPLY, group, core.term, vote.round, granted)
-        self._outbox.send_early(Outgoing(sender, reply))
+        self._outbox.send_early((sender, reply))
 
     def _on_prevote_reply(self, sender: NodeId, fields: list[object]) -> None:
         reply = messages.decode_prevote_reply(fields)
@@ -320,7 +320,7 @@ class Inbound:
         elif probe.term == self._core.term and sender == self._core.leader:
             group = self._config.group_id
             reply = (messages.PROBE_REPLY, group, probe.term, probe.round)
-            self._outbox.send_early(Outgoing(sender, reply))
+            self._outbox.send_early((sender, reply))
 
     def _on_probe_reply(self, sender: NodeId, fields: list[object]) -> None:
         probe = messages.decode_probe(fields)
@@ -350,4 +350,4 @@ class Inbound:
     def _tell_term(self, peer: NodeId) -> None:
         # Row 32: tells a deposed leader or a late candidate the current term.
         message = (messages.TERM, self._config.group_id, self._core.term)
-        self._outbox.send_synced(Outgoing(peer, message))
+        self._outbox.send_synced((peer, message))

@@ -23,7 +23,7 @@ class CoreJournal:
 
     def __init__(self, log: "GroupLog", applied_index: int) -> None:
         self._log = log
-        self._visible_last = log.last_index
+        self.visible_last = log.last_index
         self.committed = max(log.hard_state.commit, applied_index)
         """Truncation must not go below this index; the group advances it."""
         if applied_index > log.last_index:
@@ -40,11 +40,11 @@ class CoreJournal:
 
     def add(self, command: bytes, idx: int, term: int) -> None:
         log = self._log
-        if idx != self._visible_last + 1:
-            raise InvariantBrokenError(f"entry {idx} does not follow {self._visible_last}")
+        if idx != self.visible_last + 1:
+            raise InvariantBrokenError(f"entry {idx} does not follow {self.visible_last}")
         if idx <= log.last_index:
             if log.term_at(idx) == term:
-                self._visible_last = idx
+                self.visible_last = idx
                 return
             if idx <= self.committed:
                 raise InvariantBrokenError(
@@ -52,15 +52,15 @@ class CoreJournal:
                 )
             log.truncate_from(idx)
         log.append(idx, term, command)
-        self._visible_last = idx
+        self.visible_last = idx
 
     def end_message(self) -> None:
         """Shows all entries again after the core has handled a message."""
-        self._visible_last = self._log.last_index
+        self.visible_last = self._log.last_index
 
     def hide_unsynced(self) -> None:
         """Hides entries that are not durable here until `end_message` (row 6)."""
-        self._visible_last = self._log.durable_index
+        self.visible_last = self._log.durable_index
 
     @property
     def _first(self) -> int:
@@ -72,17 +72,17 @@ class CoreJournal:
         return max(self._log.base_index, 1)
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        self._visible_last = self._first + entryFrom - 1
+        self.visible_last = self._first + entryFrom - 1
 
     def __getitem__(self, item: int) -> tuple[bytes, int, int]:
-        index = self._visible_last if item == -1 else self._first + item
+        index = self.visible_last if item == -1 else self._first + item
         term = self._log.term_at(index)
-        if term is None or not self._first <= index <= self._visible_last:
+        if term is None or not self._first <= index <= self.visible_last:
             raise IndexError(item)
         return b"", index, term
 
     def __len__(self) -> int:
-        return self._visible_last - self._first + 1 if self._visible_last else 0
+        return self.visible_last - self._first + 1 if self.visible_last else 0
 
     def light_entries(self, first: int | None, count: int | None) -> list[tuple[bytes, int, int]]:
         """(b"", index, term) from `first`: at most `count`, or at most two without a count.
@@ -91,7 +91,7 @@ class CoreJournal:
         """
         if first is None or first < self._first:
             return []
-        stop = min(first + (2 if count is None else count), self._visible_last + 1)
+        stop = min(first + (2 if count is None else count), self.visible_last + 1)
         found: list[tuple[bytes, int, int]] = []
         for index in range(first, stop):
             term = self._log.term_at(index)

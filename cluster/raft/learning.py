@@ -16,7 +16,7 @@ campaign only in terms after that vote. DESIGN.md, "A lost disk", has the proof.
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.raft import messages
-from cluster.raft.types import NodeId, Outgoing
+from cluster.raft.types import NodeId
 
 if TYPE_CHECKING:
     from cluster.raft.core import Core
@@ -94,7 +94,7 @@ class Learning:
             learner.ask_at = now + ASK_EVERY_S
             message = (messages.LEARN, self._group_id, learner.arrival)
             for peer in self._replication.connected:
-                self._outbox.send_early(Outgoing(peer, message))
+                self._outbox.send_early((peer, message))
 
     def on_target(self, sender: NodeId, fields: list[object]) -> None:
         """Handles a leader's answer, which tells where learning ends."""
@@ -120,4 +120,4 @@ class Learning:
             self.election_wanted = True
         elif self._replication.all_have_answered:
             target = (messages.LEARN_TARGET, self._group_id, core.term, arrival)
-            self._outbox.send_early(Outgoing(sender, (*target, self._log.last_index)))
+            self._outbox.send_early((sender, (*target, self._log.last_index)))

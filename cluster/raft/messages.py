@@ -5,70 +5,93 @@ checks their shape and ranges. Entries carry our bytes, never pickle (DESIGN.md 
 core's code-version or membership entries are refused.
 """
 
-from typing import NamedTuple, TypeGuard
+from typing import Final, NamedTuple, TypeGuard
 
 from cluster.levels import decode_level
 from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
 
-APPEND = 1
-APPEND_REPLY = 2
-VOTE = 3
-VOTE_REPLY = 4
-PREVOTE = 5
-PREVOTE_REPLY = 6
-TIMEOUT_NOW = 7
-PROBE = 8
-PROBE_REPLY = 9
-TERM = 10
-SNAPSHOT = 11
-SNAPSHOT_REPLY = 12
-APPEND_PROGRESS = 13
-LEARN = 14
-LEARN_TARGET = 15
+APPEND: Final = 1
+APPEND_REPLY: Final = 2
+VOTE: Final = 3
+VOTE_REPLY: Final = 4
+PREVOTE: Final = 5
+PREVOTE_REPLY: Final = 6
+TIMEOUT_NOW: Final = 7
+PROBE: Final = 8
+PROBE_REPLY: Final = 9
+TERM: Final = 10
+SNAPSHOT: Final = 11
+SNAPSHOT_REPLY: Final = 12
+APPEND_PROGRESS: Final = 13
+LEARN: Final = 14
+LEARN_TARGET: Final = 15
 
-KINDS = range(APPEND, LEARN_TARGET + 1)
-SNAPSHOT_KINDS = (SNAPSHOT, SNAPSHOT_REPLY)
+KINDS: Final = range(APPEND, LEARN_TARGET + 1)
+SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
 
-_INDEX_MAX = 1 << 62
-_DIGEST_BYTES = 16
-_SNAPSHOT_BYTES_MAX = 1 << 40
+_INDEX_MAX: Final = 1 << 62
+_DIGEST_BYTES: Final = 16
+_SNAPSHOT_BYTES_MAX: Final = 1 << 40
 """Maximum size of an LMDB map."""
-_ENTRY_KINDS = (COMMANDS_KIND, NOOP_KIND, LEVEL_KIND)
+_ENTRY_KINDS: Final = (COMMANDS_KIND, NOOP_KIND, LEVEL_KIND)
 
 
 class MalformedMessageError(ValueError):
     """A peer sent a message that no replica of this version sends."""
 
 
-class Append(NamedTuple):
+class Append:
     """Replicates the entries after `prev_index`; without entries it is a heartbeat."""
 
-    term: int
-    sequence: int
-    """Number of the leader's send; the reply repeats it, so that a reset can be matched to its
-    cause."""
-    commit: int
-    prev_index: int
-    prev_term: int
-    entries: list[tuple[bytes, int, int]]
-    """(data, index, term), contiguous from prev_index + 1."""
-    level: int = 0
-    """The highest level that one of the entries sets."""
+    __slots__ = ("commit", "entries", "level", "prev_index", "prev_term", "sequence", "term")
+
+    def __init__(
+        self,
+        term: int,
+        sequence: int,
+        commit: int,
+        prev_index: int,
+        prev_term: int,
+        entries: list[tuple[bytes, int, int]],
+        level: int = 0,
+    ) -> None:
+        self.term = term
+        self.sequence = sequence
+        """Number of the leader's send; the reply repeats it, so that a reset can be matched to its
+        cause."""
+        self.commit = commit
+        self.prev_index = prev_index
+        self.prev_term = prev_term
+        self.entries = entries
+        """(data, index, term), contiguous from prev_index + 1."""
+        self.level = level
+        """The highest level that one of the entries sets."""
 
 
-class AppendReply(NamedTuple):
+class AppendReply:
     """Reply to append_entries. As a learner's progress message it does not count as an
     acknowledgement.
 
     `applied_index` tells the leader whether the follower's state is recent enough to take over.
     """
 
-    term: int
-    sequence: int
-    next_index: int
-    reset: bool
-    success: bool
-    applied_index: int
+    __slots__ = ("applied_index", "next_index", "reset", "sequence", "success", "term")
+
+    def __init__(
+        self,
+        term: int,
+        sequence: int,
+        next_index: int,
+        reset: bool,
+        success: bool,
+        applied_index: int,
+    ) -> None:
+        self.term = term
+        self.sequence = sequence
+        self.next_index = next_index
+        self.reset = reset
+        self.success = success
+        self.applied_index = applied_index
 
 
 class Vote(NamedTuple):
@@ -86,11 +109,14 @@ class PrevoteReply(NamedTuple):
     granted: bool
 
 
-class Probe(NamedTuple):
+class Probe:
     """Asks whether the sender still leads `term`; the reply echoes both numbers."""
 
-    term: int
-    round: int
+    __slots__ = ("round", "term")
+
+    def __init__(self, term: int, number: int) -> None:
+        self.term = term
+        self.round = number
 
 
 class SnapshotChunk(NamedTuple):

@@ -35,7 +35,7 @@ class PendingTable(Generic[T]):
         if not self._waiting or self._waiting[0][0].index > index:
             return None
         position, waiter = self._waiting.popleft()
-        if position != Position(term, index):
+        if position.term != term or position.index != index:
             raise InvariantBrokenError(f"{position} waited while entry {index} was applied")
         return waiter
 

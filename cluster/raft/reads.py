@@ -19,18 +19,22 @@ Token = int
 """The caller's id for a batch of reads."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, init=False)
 class ReadReady:
     """Reads `tokens` may be answered once the entry `index` is applied."""
 
     index: int
     tokens: list[Token]
 
+    def __init__(self, index: int, tokens: list[Token]) -> None:
+        self.index = index
+        self.tokens = tokens
+
 
 class _Round:
     __slots__ = ("acks", "index", "number", "tokens")
 
-    def __init__(self, number: int, index: int, tokens: list[Token], acks: set[NodeId]) -> None:
+    def __init__(self, number: int, index: int, tokens: list[Token], acks: list[NodeId]) -> None:
         self.number = number
         self.index = index
         self.tokens = tokens
@@ -75,7 +79,7 @@ class ReadIndex:
     def start_round(self, commit_index: int) -> int:
         """Moves the waiting reads into a new round and returns its number for the probes."""
         self._number += 1
-        acks = {self._node_id}
+        acks = [self._node_id]
         self._rounds.append(_Round(self._number, commit_index, self._waiting, acks))
         self._waiting = []
         return self._number
@@ -85,10 +89,10 @@ class ReadIndex:
         for current in self._rounds:
             if current.number > number:
                 break
-            if len(current.acks) < self._majority:
-                current.acks.add(peer)
+            if len(current.acks) < self._majority and peer not in current.acks:
+                current.acks.append(peer)
                 if len(current.acks) == self._majority:
-                    self._quick = tuple(sorted(current.acks - {self._node_id}))
+                    self._quick = tuple(current.acks[1:])
 
     def take_ready(self) -> list[ReadReady]:
         """The rounds that a majority has confirmed, oldest first."""

@@ -8,7 +8,7 @@ answers a message sent after the last accepted reset.
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from cluster.raft.messages import Append, AppendReply, MalformedMessageError, encode_append
 from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
 
 
-_ENTRIES_MAX = 16_384
+_ENTRIES_MAX: Final = 16_384
 """Maximum entries of one message, two array items each: peers refuse longer arrays, however few
 bytes they hold."""
 
-_TURN_BYTES = 512 << 10
+_TURN_BYTES: Final = 512 << 10
 """Bytes for one follower in one turn (the last message may exceed it): reading a whole window back
 from disk would delay all other work. The next acknowledgement continues."""
 
@@ -63,10 +63,13 @@ class _Follower:
         self.in_flight_bytes = 0
 
 
-class _Batch(NamedTuple):
-    last: int
-    size: int
-    message: tuple[object, ...]
+class _Batch:
+    __slots__ = ("last", "message", "size")
+
+    def __init__(self, last: int, size: int, message: tuple[object, ...]) -> None:
+        self.last = last
+        self.size = size
+        self.message = message
 
 
 class Replication:
@@ -211,7 +214,7 @@ class Replication:
                 batch = shared.get(follower.next)
                 if batch is None:
                     batch = shared[follower.next] = self._batch(follower.next, commit, term)
-                outgoing.append(Outgoing(peer, batch.message))
+                outgoing.append((peer, batch.message))
                 follower.in_flight.append((batch.last, batch.size))
                 follower.in_flight_bytes += batch.size
                 sent += batch.size
@@ -219,7 +222,7 @@ class Replication:
                 due = False
             if due:
                 message = self._encode(follower.next, [], commit, term)
-                outgoing.append(Outgoing(peer, message))
+                outgoing.append((peer, message))
         return outgoing
 
     def _set_connected(self, peers: set[NodeId]) -> None:

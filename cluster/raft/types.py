@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import IntEnum
 from functools import cached_property
-from typing import NamedTuple
+from typing import TypeAlias
 
 NodeId = int
 """1..65535, unique in the cluster; 0 means none."""
@@ -17,7 +17,7 @@ class Role(IntEnum):
     LEADER = 2
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, init=False)
 class Position:
     """Position of a proposal in the log. It is committed if the entry applied there has *this*
     term."""
@@ -25,12 +25,13 @@ class Position:
     term: int
     index: int
 
+    def __init__(self, term: int, index: int) -> None:
+        self.term = term
+        self.index = index
 
-class Outgoing(NamedTuple):
-    """A message for a peer. Several peers may get the same `message` object."""
 
-    node: NodeId
-    message: tuple[object, ...]
+Outgoing: TypeAlias = tuple[NodeId, tuple[object, ...]]
+"""A peer, and a message for it. Several peers may get the same message object."""
 
 
 class NotLeaderError(Exception):

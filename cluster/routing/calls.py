@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from cluster.gate import refusals
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
-from cluster.routing.leader_wait import NOT_NOW
+from cluster.routing.leader_wait import NOT_NOW, WaitingWaiter
 from cluster.state.commands import BELOW_FLOOR, EMPTY, SESSION_UNKNOWN
 from flo.wire import messages as wire
 from flo.wire.status import Ran, Reason, Refusal
@@ -59,8 +59,8 @@ class CallOwner(Protocol):
         ...
 
 
-class Call:
-    """Implements `WaitingWaiter`. `done` is called exactly once, or never after `cancel`.
+class Call(WaitingWaiter):
+    """`done` is called exactly once, or never after `cancel`.
 
     The outcome of a call that found nothing is `(EMPTY, arguments)`, with the arguments as they
     were resolved.

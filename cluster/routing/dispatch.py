@@ -3,13 +3,13 @@
 from collections.abc import Callable, Mapping
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate import refusals
 from cluster.partition.transactions import TRANSACTION_CALLS, TXN_COMMIT_ASKED
 from cluster.primitives.sizes import bytes_of
 from cluster.raft.types import NodeId
-from cluster.routing.calls import Call, Outcome
+from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
 from cluster.routing.node_sessions import NodeSession, WaitSessions
 from cluster.routing.reach import Reach
@@ -25,20 +25,20 @@ if TYPE_CHECKING:
     from cluster.routing.partitions import LocalPartition
     from flo.wire.messages import CallContext
 
-_BUCKET_S = 0.05
-_MARGIN_S = 0.1
-_REDIRECTS_MAX = 3
+_BUCKET_S: Final = 0.05
+_MARGIN_S: Final = 0.1
+_REDIRECTS_MAX: Final = 3
 _RETRIES, _RETRIES_PER_TICK = 4096, 256
 """How many parked calls of one partition are retried at once after news, and per tick. Without a
 leader, or without room on the link to it, all of them would only be parked again."""
-_ALONE_MAX_S = 1.0
+_ALONE_MAX_S: Final = 1.0
 """How long a call waits here for a leader while this node cannot reach a majority of the replicas.
 The others may have elected one, which the client can reach."""
-_PARKED_MAX = 1024
+_PARKED_MAX: Final = 1024
 """Limit on the calls of one partition that are parked because the link to its leader is busy."""
 
 
-class Dispatcher:
+class Dispatcher(CallOwner):
     """Routes all unanswered calls of this node's clients."""
 
     def __init__(
@@ -329,9 +329,9 @@ class Dispatcher:
         elif call.wait_until:
             self._wait(local, call)
         elif call.is_write:
-            command = (call.code, call.session, call.sequence, call.floor, *call.args)
+            head: tuple[object, ...] = (call.code, call.session, call.sequence, call.floor)
             call.in_progress = True
-            local.submit(cast(Command, command), call.size, call)
+            local.submit(cast(Command, head + call.args), call.size, call)
         else:
             local.read(call.code, call.args, call)
         self._request_turn(call.partition)

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, cast
 
 from cluster.partition.transactions import is_transaction_call
 from cluster.primitives.sizes import bytes_of
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
     from cluster.routing.calls import Call
     from cluster.routing.partitions import LocalPartition
 
-FORWARD = 32
-FORWARD_REPLY = 33
-FORWARD_CANCEL = 34
-FORWARD_STOP = 35
-FORWARD_KINDS = (FORWARD, FORWARD_REPLY, FORWARD_CANCEL, FORWARD_STOP)
+FORWARD: Final = 32
+FORWARD_REPLY: Final = 33
+FORWARD_CANCEL: Final = 34
+FORWARD_STOP: Final = 35
+FORWARD_KINDS: Final = (FORWARD, FORWARD_REPLY, FORWARD_CANCEL, FORWARD_STOP)
 
 _MODES = _READ, _WRITE, _STALE, _WAIT, _WAIT_AGAIN = 0, 1, 2, 3, 4
 """The last two are blocking calls. _WAIT_AGAIN: the call has queued before, or an earlier try may

@@ -30,6 +30,8 @@ NOT_NOW = (Reason.SHARD_BUSY, Reason.WRITES_STOPPED, Reason.TOO_MANY_PROPOSALS)
 class WaitingWaiter(Waiter, Protocol):
     """The sender of a blocking call."""
 
+    __slots__ = ()
+
     def on_arguments(self, args: tuple[object, ...]) -> None:
         """Receives resolved arguments: from now on the call blocks on these, also on another
         node."""

@@ -43,8 +43,9 @@ class NodeSession:
         self._opening = False
         self._queue: dict[Call, None] = {}
         self._next_sequence = 1
-        self._awaited: deque[int] = deque()
+        self._floor = 1
         self._answered: set[int] = set()
+        """Answered sequence numbers above the floor."""
 
     def assign(self, call: "Call") -> bool:
         """Gives the call its session, sequence number and floor; false if the session must be
@@ -59,19 +60,21 @@ class NodeSession:
             return False
         call.session = self.session_id
         call.sequence = self._next_sequence
-        self._awaited.append(self._next_sequence)
         self._next_sequence += 1
-        call.floor = self._awaited[0]
+        call.floor = self._floor
         return True
 
     def answered(self, session_id: int, sequence: int) -> None:
         """Marks `sequence` as answered, which may raise the floor."""
         if session_id != self.session_id:
             return
-        self._answered.add(sequence)
-        awaited = self._awaited
-        while awaited and awaited[0] in self._answered:
-            self._answered.discard(awaited.popleft())
+        if sequence != self._floor:
+            self._answered.add(sequence)
+            return
+        self._floor += 1
+        while self._answered and self._floor in self._answered:
+            self._answered.remove(self._floor)
+            self._floor += 1
 
     def withdraw(self, call: "Call") -> None:
         """Removes a call that ended before the session was open."""
@@ -95,7 +98,7 @@ class NodeSession:
         if session_id == self.session_id:
             self.session_id = 0
             self._next_sequence = 1
-            self._awaited.clear()
+            self._floor = 1
             self._answered.clear()
 
     def _take_queue(self) -> "list[Call]":

@@ -1,7 +1,7 @@
 """Decides which peers a node accepts, and dispatches their messages."""
 
 import logging
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from cluster.control.admission import admit
 from cluster.control.data_directory import DataDirectory
@@ -119,7 +119,7 @@ class NodePeerHandler:
     # --- inside ---
 
     def _take(self, node_id: "NodeId", message: list[object]) -> None:
-        kind = message[0]
+        kind = cast(int, message[0])  # The link has checked it.
         if kind in FORWARD_KINDS:
             self._forwarding.receive(node_id, message)
             return

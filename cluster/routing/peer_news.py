@@ -5,7 +5,7 @@
 A node whose address has changed tells the new one to those that it finds. They tell the others.
 """
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.addresses import Address, AddressError, parse_address
 from cluster.raft.messages import MalformedMessageError
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from cluster.raft.types import NodeId
     from cluster.upkeep.clocks import PeerClocks
 
-NEWS = 48
+NEWS: Final = 48
 
 
 class PeerNews:

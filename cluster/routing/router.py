@@ -60,6 +60,19 @@ class Describe(Protocol):
         ...
 
 
+class _Answering:
+    """Makes the client's answer of the outcome of a call."""
+
+    __slots__ = ("done", "operation")
+
+    def __init__(self, operation: Operation, done: "DoneCallback") -> None:
+        self.operation = operation
+        self.done = done
+
+    def __call__(self, outcome: Outcome) -> None:
+        self.done(outcome if type(outcome) is Refusal else to_answer(self.operation, outcome))
+
+
 class Router:
     """Runs requests. `done` is called once, possibly before `run` returns."""
 
@@ -120,26 +133,27 @@ class Router:
         if operation is None:
             return self._others.get(type(ask.body), _not_served)(ask, done)
         body = cast("Placed", ask.body)
-        refusal = operation.early(body) if operation.early is not None else None
+        early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
+        refusal = early(body) if early is not None else None
         if refusal is not None:
             done(refusal)
             return None
-        txn = operation.txn(body) if operation.txn is not None else None
+        txn = txn_of(body) if txn_of is not None else None
         if txn is not None:
             self._transactions.operate(ask, operation, txn, done)
             return None
-        wait_ms = operation.wait_ms(body) if operation.wait_ms is not None else 0
+        wait_ms = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
             operation = READS[operation.waiting]
-
-        def finished(outcome: Outcome) -> None:
-            done(outcome if isinstance(outcome, Refusal) else to_answer(operation, outcome))
-
         args = self._arguments(operation, ask)
         assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
         partition = partition_of(body.namespace, operation.name(body), self._partition_count)
-        run = self._dispatcher.write if operation.is_write else self._dispatcher.read
-        call = run(*(partition, operation.code, args, ask.context, finished), wait_s=wait_ms / 1000)
+        dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
+        finished = _Answering(operation, done)
+        if operation.effect == "write":
+            call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
+        else:
+            call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
         return call if wait_ms else None
 
     def _arguments(self, operation: Operation, ask: "Ask") -> "Arguments":

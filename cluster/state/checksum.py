@@ -4,7 +4,7 @@ is stored under another key."""
 from __future__ import annotations
 
 from struct import Struct
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.state.errors import CorruptState
 from flo.wire.crc import crc32
@@ -12,14 +12,13 @@ from flo.wire.crc import crc32
 if TYPE_CHECKING:
     from cluster.state.store import Table
 
-_CRC = Struct("<I")
-_pack_crc = _CRC.pack
-_unpack_crc = _CRC.unpack_from
+_CRC: Final = Struct("<I")
+_unpack_crc: Final = _CRC.unpack_from
 
 
 def seal(key: bytes, body: bytes) -> bytes:
     """The stored form of a value: CRC-32 of key and body, then the body."""
-    return _pack_crc(crc32(body, crc32(key))) + body
+    return crc32(body, crc32(key)).to_bytes(4, "little") + body
 
 
 def unseal(table: Table, key: bytes, stored: bytes) -> bytes:

@@ -8,17 +8,17 @@ stay readable, so a layout never changes: a new one gets a new code or a new ent
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.state.errors import UnknownCommand
 from cluster.state.packing import pack, unpack
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
-ENTRY_VERSION = 1
+ENTRY_VERSION: Final = 1
 
-OPEN_SESSION = 0xF001
+OPEN_SESSION: Final = 0xF001
 
 Item: TypeAlias = "int | bytes | Sequence[Item] | None"
 """Type of the fields of commands and results; sequences are decoded to tuples."""
@@ -33,18 +33,18 @@ Result: TypeAlias = tuple[Item, ...]
 """`(0, ...)` is success, anything else a refusal: a `Reason` value or one of those below. If a
 reason has several causes, a text follows it."""
 
-SESSION_UNKNOWN = 1001
+SESSION_UNKNOWN: Final = 1001
 """The session never existed or has expired. The command did not run now, but an earlier copy may
 have."""
-BELOW_FLOOR = 1002
+BELOW_FLOOR: Final = 1002
 """The client no longer waits for this sequence number. The command did not run now, but an earlier
 copy may have."""
-EMPTY = 1003
+EMPTY: Final = 1003
 """There was nothing to take, and nothing changed. This result is not stored, so the same sequence
 number can run again when there is data."""
-GROUP_LOCKED = 1004
+GROUP_LOCKED: Final = 1004
 """The exclusive group has its maximum of standby consumers."""
-CONSUMED = b"consumed"
+CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
 
 _Entry: TypeAlias = tuple[int, int, tuple[DecodedCommand, ...]]
@@ -56,7 +56,7 @@ def encode_entry(stamp_ms: int, commands: Sequence[Command]) -> bytes:
 
 
 def decode_entry(
-    payload: bytes, field_counts: Mapping[int, int]
+    payload: bytes, field_counts: dict[int, int]
 ) -> tuple[int, tuple[DecodedCommand, ...]]:
     """Time and commands of an entry. `field_counts` has the number of fields of each known command.
 

@@ -7,7 +7,7 @@ failed command returns a result. Errors that make it impossible to continue are 
 from __future__ import annotations
 
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.levels import FIRST, NEWEST, decode_level, founds, too_new
 from cluster.state.checksum import seal, unseal
@@ -37,10 +37,10 @@ class Rules(NamedTuple):
     """Approximate number of further rows that a command may touch."""
 
 
-_STATE_KEY = b"state"
+_STATE_KEY: Final = b"state"
 # applied_index, stamp_ms, revision, last_session, last_id, dead keys
-_STATE = Struct("<QQQQQQ")
-LEVEL_KEY = b"level"
+_STATE: Final = Struct("<QQQQQQ")
+LEVEL_KEY: Final = b"level"
 
 
 def read_applied_index(txn: ReadTransaction) -> int:
@@ -173,15 +173,15 @@ class StateMachine:
         context.timers.run(context, rules.timers)
         results: list[Result] = []
         for command in commands:
-            code, session_id, sequence, floor = command[:4]
+            handler, session_id, sequence = handlers[command[0]], command[1], command[2]
             if not session_id:
-                result = handlers[code](context, command)
+                result = handler(context, command)
             else:
-                answer = sessions.admit(session_id, sequence, floor)
+                answer = sessions.admit(session_id, sequence, command[3])
                 if answer is not None:
                     result = answer
                 else:
-                    result = handlers[code](context, command)
+                    result = handler(context, command)
                     if result[0] != EMPTY:
                         sessions.keep(session_id, sequence, result)
             results.append(result)

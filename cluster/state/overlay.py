@@ -7,22 +7,23 @@ so that rows which change often are rarely written to the store.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from typing import TYPE_CHECKING
+from operator import itemgetter
+from typing import TYPE_CHECKING, Final
 
-from cluster.state.store import KEY_BYTES_MAX, Table
+from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from cluster.state.store import ReadTransaction, WriteTransaction
+    from cluster.state.store import ReadTransaction
 
-_ROW_BYTES = 160
+_ROW_BYTES: Final = 160
 """Approximate memory of a change beside its key and value."""
 
 _Changes = dict[bytes, bytes | None]
 
 
-class Overlay:
+class Overlay(WriteTransaction):
     """A `WriteTransaction` that keeps its writes in memory; reads see them above `below`.
 
     `below` must not change meanwhile, since the changes are only valid for that state.
@@ -50,7 +51,7 @@ class Overlay:
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         new = self._new[table]
-        if key in new:
+        if new and key in new:
             return new[key]
         changes = self._changes[table]
         return changes[key] if key in changes else self._below.get(table, key)
@@ -129,7 +130,7 @@ class Overlay:
                 else:
                     rows.append((key, value))
             if rows:
-                rows.sort()
+                rows.sort(key=itemgetter(0))
                 txn.put_all(table, rows)
 
     def move_to(self, below: ReadTransaction) -> None:

@@ -6,15 +6,16 @@ Arrays are decoded to tuples, as in commands and results; map keys may be number
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 import msgpack  # type: ignore[import-untyped]  # it ships no type information
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-pack = cast("Callable[[object], bytes]", msgpack.packb)
-unpack = cast(
+pack: Final = cast("Callable[[object], bytes]", msgpack.Packer().pack)
+"""One packer serves all calls: a new one allocates 256 KiB. It holds the GIL while it packs."""
+unpack: Final = cast(
     "Callable[[bytes], object]",
     partial(msgpack.unpackb, use_list=False, strict_map_key=False),
 )

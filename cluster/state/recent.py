@@ -7,13 +7,14 @@ a restart only changes from then on are known.
 from __future__ import annotations
 
 from collections import deque
+from typing import Final
 
-MOVED = b"w"
+MOVED: Final = b"w"
 """The topic that wakes all watching calls after every few thousand changes: if they did not look,
 they would fall behind what is remembered."""
-CHANGES_MAX = 8192
+CHANGES_MAX: Final = 8192
 """Changes that a `Recent` remembers."""
-_LONG_BYTES = 256
+_LONG_BYTES: Final = 256
 """A key of so many bytes counts several times, which limits the memory too."""
 
 

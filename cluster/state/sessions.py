@@ -15,7 +15,7 @@ from __future__ import annotations
 from heapq import heapify, heappop, heappush, heapreplace
 from itertools import islice
 from struct import Struct
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.commands import BELOW_FLOOR, CONSUMED, SESSION_UNKNOWN
@@ -29,19 +29,19 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-SESSION_IDLE_MS = 600_000
+SESSION_IDLE_MS: Final = 600_000
 """A session expires when it sent nothing for this long, by the applied time."""
-SESSIONS_MAX = 100_000
-RESULTS_MAX = 65_536
+SESSIONS_MAX: Final = 100_000
+RESULTS_MAX: Final = 65_536
 RESULTS_BYTES_MAX = 16 << 20
 """Limits per session: number of stored results, and bytes of consumed messages in them. Beyond
 either, new commands of the session are refused."""
-PURGE_ROWS_MAX = 256
+PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
 
-_SESSION_KEY = Struct(">Q")
-_SESSION_ROW = Struct("<QQQ")  # token, floor, last_stamp_ms
-_RESULTS_KEY = Struct(">QQ")  # session, entry index
+_SESSION_KEY: Final = Struct(">Q")
+_SESSION_ROW: Final = Struct("<QQQ")  # token, floor, last_stamp_ms
+_RESULTS_KEY: Final = Struct(">QQ")  # session, entry index
 
 _UNKNOWN: Result = (SESSION_UNKNOWN,)
 _BELOW_FLOOR: Result = (BELOW_FLOOR,)
@@ -245,7 +245,7 @@ class Sessions:
 def _bytes_in(result: Result) -> int:
     """Size of consumed messages in a result. Other results are small, and limited by their
     number."""
-    if result[1:2] != (CONSUMED,):
+    if len(result) < 3 or type(result[1]) is not bytes or result[1] != CONSUMED:
         return 0
     messages = cast("Iterable[tuple[int, bytes, int, int, int]]", result[2])
     return sum(len(message[1]) for message in messages)

@@ -7,13 +7,13 @@ It has two implementations, checked by the same conformance tests: `MemoryStore`
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from contextlib import AbstractContextManager
 
-KEY_BYTES_MAX = 500
+KEY_BYTES_MAX: Final = 500
 """Maximum length of a table key (LMDB's own limit is 511)."""
 
 
@@ -47,6 +47,8 @@ class ReadTransaction(Protocol):
     """One committed state, unaffected by later commits. End it before the next write begins: LMDB
     cannot reuse pages while they are read."""
 
+    __slots__ = ()
+
     def get(self, table: Table, key: bytes) -> bytes | None:
         """The value of a key, or None."""
         ...
@@ -61,6 +63,8 @@ class ReadTransaction(Protocol):
 
 class WriteTransaction(ReadTransaction, Protocol):
     """An uncommitted state: its reads see its own writes, and nobody else does."""
+
+    __slots__ = ()
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         """Sets a key of 1 to `KEY_BYTES_MAX` bytes. Raises `StoreFull`."""

@@ -8,7 +8,7 @@ replicas.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 TimerHandler: TypeAlias = "Callable[..., None]"
 """Called with the context and `what` of the timer."""
 
-TIMERS_PER_ENTRY = 256
+TIMERS_PER_ENTRY: Final = 256
 """Timers that one log entry runs, so that its cost is limited; the next entries continue."""
 
-NEVER_MS = 2**64 - 1
-_TIME_BYTES = 8
+NEVER_MS: Final = 2**64 - 1
+_TIME_BYTES: Final = 8
 
 
 class Timers:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.storage.wal_index import POINT_EVERY_BYTES, POINT_EVERY_ENTRIES, SparseIndex, TermRuns
 
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from cluster.storage.wal_reader import LogReader
 
 # Memory of an `Entry` and its fields beside the data.
-ENTRY_OVERHEAD_BYTES = 160
+ENTRY_OVERHEAD_BYTES: Final = 160
 
-_NO_LIMIT = 1 << 62
+_NO_LIMIT: Final = 1 << 62
 
 
 class GroupEntries:
@@ -58,7 +58,7 @@ class GroupEntries:
         nbytes = len(entry.data)
         self._tail_bytes += nbytes + ENTRY_OVERHEAD_BYTES
         if not self._batch_first:
-            self._batch_first = entry[0]
+            self._batch_first = entry.index
         self._batch_bytes += nbytes
 
     def place(self, location: Location) -> None:

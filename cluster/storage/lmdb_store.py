@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 import lmdb
 
 from cluster.state.errors import CorruptState, StoreFull
-from cluster.state.store import Table
+from cluster.state.store import ReadTransaction, Table
 from cluster.storage.files import DiskFailed, SyncFailed
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full
 from cluster.storage.trust import Trust
@@ -65,8 +65,8 @@ def read_boot_id() -> str | None:
         return None
 
 
-class LmdbReadTransaction:
-    """Reads one state: see `cluster.state.store.ReadTransaction`."""
+class LmdbReadTransaction(ReadTransaction):
+    """Reads one state."""
 
     __slots__ = ("_cursors", "_tables", "_txn")
 

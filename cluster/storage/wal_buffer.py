@@ -6,7 +6,7 @@ order, so that the writer can follow in another thread.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from cluster.storage.records import COMMIT, COMMIT_KIND, HEAD, HEAD_KIND
 from cluster.storage.wal_errors import WalFailed
@@ -17,27 +17,41 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
     from cluster.storage.wal_config import WalConfig
 
-_ROOM_FOR_BATCH_HEADER = bytes(BATCH_HEADER.size)
+_ROOM_FOR_BATCH_HEADER: Final = bytes(BATCH_HEADER.size)
 
 
-class Position(NamedTuple):
+class Position:
     """Position of the next batch. Before the first segment, the sequence and capacity are 0."""
 
-    sequence: int
-    offset: int
-    capacity: int
-    number: int
+    __slots__ = ("capacity", "number", "offset", "sequence")
+
+    def __init__(self, sequence: int, offset: int, capacity: int, number: int) -> None:
+        self.sequence = sequence
+        self.offset = offset
+        self.capacity = capacity
+        self.number = number
 
 
-class Batch(NamedTuple):
+class Batch:
     """One write: `parts` are its bytes, beginning with space for the batch header."""
 
-    number: int
-    sequence: int
-    offset: int
-    previous_end: int
-    opens_segment: bool
-    parts: list[bytes]
+    __slots__ = ("number", "offset", "opens_segment", "parts", "previous_end", "sequence")
+
+    def __init__(
+        self,
+        number: int,
+        sequence: int,
+        offset: int,
+        previous_end: int,
+        opens_segment: bool,
+        parts: list[bytes],
+    ) -> None:
+        self.number = number
+        self.sequence = sequence
+        self.offset = offset
+        self.previous_end = previous_end
+        self.opens_segment = opens_segment
+        self.parts = parts
 
 
 class SyncTicket:
@@ -145,8 +159,9 @@ class LogBuffer:
     def _close_batch(self) -> None:
         parts, nbytes = self._parts, self._bytes + self._add_commits()
         self._parts, self._bytes = [b""], 0
-        sequence, previous_end, capacity, number = self.position
-        offset = previous_end
+        position = self.position
+        sequence, capacity, number = position.sequence, position.capacity, position.number
+        offset = previous_end = position.offset
         opens_segment = offset + BATCH_HEADER.size + nbytes > capacity
         if opens_segment:
             heads = self._pack_heads()

@@ -11,24 +11,29 @@ from __future__ import annotations
 
 import re
 import struct
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Final, NamedTuple
 
 from flo.wire.crc import crc32
 
-FORMAT_VERSION = 1
+FORMAT_VERSION: Final = 1
 
-SEGMENT_MAGIC = b"\xf1oSG"
-BATCH_MAGIC = b"\xf1oBT"
+SEGMENT_MAGIC: Final = b"\xf1oSG"
+BATCH_MAGIC: Final = b"\xf1oBT"
 
-_CHECKED_FROM = 8  # both headers: magic (4), checksum over the rest of the header (4), the rest
+_CHECKED_FROM: Final = (
+    8  # both headers: magic (4), checksum over the rest of the header (4), the rest
+)
 
-SEGMENT_HEADER = struct.Struct("<4sIHQQ")  # ..., version, sequence, number of the first batch
-BATCH_HEADER = struct.Struct("<4sIQQIIII")  # ..., the fields of BatchHeader but the first
-_BATCH_PREFIX = struct.Struct("<4sI")
-_BATCH_REST = struct.Struct("<QQIIII")
+SEGMENT_HEADER: Final = struct.Struct(
+    "<4sIHQQ"
+)  # ..., version, sequence, number of the first batch
+BATCH_HEADER: Final = struct.Struct("<4sIQQIIII")  # ..., the fields of BatchHeader but the first
+_BATCH_PREFIX: Final = struct.Struct("<4sI")
+_BATCH_REST: Final = struct.Struct("<QQIIII")
 
-_NAME = re.compile(r"wal-([0-9a-f]{16})\.segment")
-UNFINISHED_SUFFIX = ".new"
+_NAME: Final = re.compile(r"wal-([0-9a-f]{16})\.segment")
+UNFINISHED_SUFFIX: Final = ".new"
 
 
 class SegmentHeader(NamedTuple):
@@ -39,7 +44,8 @@ class SegmentHeader(NamedTuple):
     first_number: int
 
 
-class BatchHeader(NamedTuple):
+@dataclass(slots=True, init=False)
+class BatchHeader:
     """The header before the records of a batch.
 
     `sequence` is the segment that it was written for, and `previous_end` the offset at which the
@@ -55,6 +61,24 @@ class BatchHeader(NamedTuple):
     payload_bytes: int
     payload_crc: int
     previous_crc: int
+
+    def __init__(
+        self,
+        crc: int,
+        number: int,
+        sequence: int,
+        previous_end: int,
+        payload_bytes: int,
+        payload_crc: int,
+        previous_crc: int,
+    ) -> None:
+        self.crc = crc
+        self.number = number
+        self.sequence = sequence
+        self.previous_end = previous_end
+        self.payload_bytes = payload_bytes
+        self.payload_crc = payload_crc
+        self.previous_crc = previous_crc
 
 
 def segment_name(sequence: int) -> str:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-POINT_EVERY_ENTRIES = 64
-POINT_EVERY_BYTES = 64 << 10
+POINT_EVERY_ENTRIES: Final = 64
+POINT_EVERY_BYTES: Final = 64 << 10
 
-_OFFSET_BITS = 32
+_OFFSET_BITS: Final = 32
 
 
 class Location(NamedTuple):

@@ -5,7 +5,7 @@ The client's side is in `flo.wire.client`; both are exported here.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from flo.wire.answers import encode_answer, encode_refusal
 from flo.wire.client import Answer, ClientConnection, encode_request
@@ -42,13 +42,16 @@ __all__ = [
 ]
 
 # Room for the largest value with the longest names and options.
-REQUEST_BYTES_MAX_DEFAULT = VALUE_BYTES_MAX_DEFAULT + (128 << 10)
+REQUEST_BYTES_MAX_DEFAULT: Final = VALUE_BYTES_MAX_DEFAULT + (128 << 10)
 
-_PING = 0x000
+_PING: Final = 0x000
 # The oldest header has its version at byte 20. Its flags, always 0, are where later ones have it.
-_VERSION_AT = 22
-_V0_VERSION_AT = 20
-_VERSION_KNOWN_BYTES = 24
+_VERSION_AT: Final = 22
+_V0_VERSION_AT: Final = 20
+_VERSION_KNOWN_BYTES: Final = 24
+
+_Header: TypeAlias = tuple[int, int, int, int, int, int, int, int]
+_unpack_header: Final = REQUEST_HEADER.unpack_from
 
 
 class Request(NamedTuple):
@@ -140,7 +143,7 @@ class ServerConnection:
         size = len(joined)
         at = 0
         while size - at >= HEADER_BYTES:
-            header = REQUEST_HEADER.unpack_from(joined, at)
+            header: _Header = _unpack_header(joined, at)
             magic, length, _, crc, _, version, _, _ = header
             end = at + HEADER_BYTES + length
             if magic != MAGIC or not 1 <= version <= 2 or length > self._payload_bytes_max:
@@ -191,7 +194,7 @@ class ServerConnection:
         items.append(rejected)
         return b""
 
-    def _read(self, header: tuple[int, ...], data: bytes, at: int) -> Request | Rejected:
+    def _read(self, header: _Header, data: bytes, at: int) -> Request | Rejected:
         """Decodes the request in a frame with valid length and checksum."""
         _, length, request_id, _, code, version, flags, table = header
         start = at + HEADER_BYTES

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import struct
 from struct import Struct
+from typing import Final
 
 from flo.wire.errors import LocalProtocolError, unreadable
 
-_U16 = Struct("<H")
-_U32 = Struct("<I")
-_U64 = Struct("<Q")
-_I64 = Struct("<q")
+_U16: Final = Struct("<H")
+_U32: Final = Struct("<I")
+_U64: Final = Struct("<Q")
+_I64: Final = Struct("<q")
 
 
 class Reader:

@@ -3,34 +3,35 @@
 from __future__ import annotations
 
 from struct import Struct
+from typing import Final
 
 from flo.wire.crc import crc32
 from flo.wire.errors import LocalProtocolError
 from flo.wire.status import Status
 
-MAGIC = 0x004F4C46
-MAGIC_BYTES = b"FLO\x00"
-HEADER_BYTES = 32
+MAGIC: Final = 0x004F4C46
+MAGIC_BYTES: Final = b"FLO\x00"
+HEADER_BYTES: Final = 32
 # The only v2 table that we support. Every v2 header has this hash, in both directions.
-TABLE_HASH = 0x2FBA7DD9AE941830
+TABLE_HASH: Final = 0x2FBA7DD9AE941830
 # The checksum covers the header up to here, and everything after the checksum.
-CRC_AT = 16
-CRC_END = 20
+CRC_AT: Final = 16
+CRC_END: Final = 20
 
 # magic, payload length, request id, CRC, op code, version, flags, table hash
-REQUEST_HEADER = Struct("<IIQIHBBQ")
+REQUEST_HEADER: Final = Struct("<IIQIHBBQ")
 # magic, data length, request id, CRC, version, status, flags, padding, table hash
-RESPONSE_HEADER = Struct("<IIQIBBBBQ")
+RESPONSE_HEADER: Final = Struct("<IIQIBBBBQ")
 
-_HEAD = Struct("<IIQ").pack
-_CRC = Struct("<I").pack
-_REQUEST_TAIL = Struct("<HBBQ").pack
-_RESPONSE_TAIL = Struct("<BBHQ").pack
+_HEAD: Final = Struct("<IIQ").pack
+_CRC: Final = Struct("<I").pack
+_REQUEST_TAIL: Final = Struct("<HBBQ").pack
+_RESPONSE_TAIL: Final = Struct("<BBHQ").pack
 
-_HASH_OF_REVISION = (0, 0, TABLE_HASH)
+_HASH_OF_REVISION: Final = (0, 0, TABLE_HASH)
 
 # The twelve bytes after the checksum, precomputed for the 24 combinations of revision and status.
-_RESPONSE_TAILS = tuple(
+_RESPONSE_TAILS: Final = tuple(
     tuple(_RESPONSE_TAIL(revision, status, 0, _HASH_OF_REVISION[revision]) for status in Status)
     for revision in range(3)
 )

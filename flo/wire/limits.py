@@ -6,64 +6,66 @@ open.
 
 from __future__ import annotations
 
+from typing import Final
+
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.status import Reason
 
-NAMESPACE_BYTES_MAX = 63
+NAMESPACE_BYTES_MAX: Final = 63
 # A key is stored after its namespace and a separator.
-KEY_WITH_NAMESPACE_BYTES_MAX = 4095
-ROUTING_KEY_BYTES_MAX = 4096
-VALUE_BYTES_MAX_DEFAULT = 1 << 20
+KEY_WITH_NAMESPACE_BYTES_MAX: Final = 4095
+ROUTING_KEY_BYTES_MAX: Final = 4096
+VALUE_BYTES_MAX_DEFAULT: Final = 1 << 20
 # Limit of the v2 table: with the longest names, this is exactly a frame of 256 KiB.
-V2_VALUE_BYTES_MAX = 253_817
+V2_VALUE_BYTES_MAX: Final = 253_817
 # For answers with messages or records, without the header. These clients read much longer answers
 # than the requests that they send: this holds the largest value with its names and headers.
-V2_ANSWER_BYTES_MAX = VALUE_BYTES_MAX_DEFAULT + (64 << 10)
-V2_DOCUMENT_BYTES_MAX = 252_819
-JSON_PATH_BYTES_MAX = 1024
+V2_ANSWER_BYTES_MAX: Final = VALUE_BYTES_MAX_DEFAULT + (64 << 10)
+V2_DOCUMENT_BYTES_MAX: Final = 252_819
+JSON_PATH_BYTES_MAX: Final = 1024
 # The current version of a key and 64 before it.
-HISTORY_ENTRIES_MAX = 65
-MGET_KEYS_MAX = 256
+HISTORY_ENTRIES_MAX: Final = 65
+MGET_KEYS_MAX: Final = 256
 # For one page of namespaces.
-NAMESPACES_MAX = 1000
-V1_SCAN_LIMIT_MAX = 1000
-V2_SCAN_LIMIT_MAX = 1024
-V2_CURSOR_BYTES_MAX = 64
-V1_CURSOR_BYTES_MAX = 4096
-APPEND_RECORDS_MAX = 1000
-HEADERS_MAX = 256
+NAMESPACES_MAX: Final = 1000
+V1_SCAN_LIMIT_MAX: Final = 1000
+V2_SCAN_LIMIT_MAX: Final = 1024
+V2_CURSOR_BYTES_MAX: Final = 64
+V1_CURSOR_BYTES_MAX: Final = 4096
+APPEND_RECORDS_MAX: Final = 1000
+HEADERS_MAX: Final = 256
 # For one read, group read or claim of a stream.
-READ_LIMIT_MAX = 1000
+READ_LIMIT_MAX: Final = 1000
 # For one import command.
-IMPORT_ROWS_MAX = 1000
-STREAM_PARTITIONS_MAX = 1024
-STREAM_LIST_LIMIT_MAX = 1000
-GROUP_NAME_BYTES_MAX = 255
-GROUP_LIST_LIMIT_MAX = 1000
+IMPORT_ROWS_MAX: Final = 1000
+STREAM_PARTITIONS_MAX: Final = 1024
+STREAM_LIST_LIMIT_MAX: Final = 1000
+GROUP_NAME_BYTES_MAX: Final = 255
+GROUP_LIST_LIMIT_MAX: Final = 1000
 # The number of milliseconds in 2^64 nanoseconds.
-TTL_MS_MAX = 18_446_744_073_709
-WAIT_MS_MAX = 300_000
+TTL_MS_MAX: Final = 18_446_744_073_709
+WAIT_MS_MAX: Final = 300_000
 # For one dequeue or peek.
-QUEUE_COUNT_MAX = 100
-QUEUE_DLQ_LIMIT_MAX = 1000
-QUEUE_LIST_LIMIT_MAX = 1000
-QUEUE_BATCH_ITEMS_MAX = 1000
+QUEUE_COUNT_MAX: Final = 100
+QUEUE_DLQ_LIMIT_MAX: Final = 1000
+QUEUE_LIST_LIMIT_MAX: Final = 1000
+QUEUE_BATCH_ITEMS_MAX: Final = 1000
 # Also the number of dead letters that a queue keeps.
-QUEUE_SEQUENCES_MAX = 10_000
-QUEUE_ATTEMPTS_MAX = 0xFFFF
+QUEUE_SEQUENCES_MAX: Final = 10_000
+QUEUE_ATTEMPTS_MAX: Final = 0xFFFF
 # For one ack, nack or touch of a group.
-GROUP_IDS_MAX = 10_000
-GROUP_DELIVERIES_MAX = 0xFF
-GROUP_STANDBYS_MAX = 0xFFFF
+GROUP_IDS_MAX: Final = 10_000
+GROUP_DELIVERIES_MAX: Final = 0xFF
+GROUP_STANDBYS_MAX: Final = 0xFFFF
 # For leases and timeouts of groups, whose fields have four bytes.
-LEASE_MS_MAX = 0xFFFF_FFFF
-RETENTION_MAX = 0xFFFF_FFFF_FFFF_FFFF
-RETENTION_AGE_S_MAX = TTL_MS_MAX // 1000
+LEASE_MS_MAX: Final = 0xFFFF_FFFF
+RETENTION_MAX: Final = 0xFFFF_FFFF_FFFF_FFFF
+RETENTION_AGE_S_MAX: Final = TTL_MS_MAX // 1000
 # What the integer fields of the wire hold.
-U8_MAX = 0xFF
-U16_MAX = 0xFFFF
-U32_MAX = 0xFFFF_FFFF
-U64_MAX = 0xFFFF_FFFF_FFFF_FFFF
+U8_MAX: Final = 0xFF
+U16_MAX: Final = 0xFFFF
+U32_MAX: Final = 0xFFFF_FFFF
+U64_MAX: Final = 0xFFFF_FFFF_FFFF_FFFF
 I64_MIN, I64_MAX = -(1 << 63), (1 << 63) - 1
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from flo.wire.errors import LocalProtocolError, ProtocolError, unreadable
 from flo.wire.fields import b16
@@ -24,12 +24,10 @@ from flo.wire.tlv import (
 if TYPE_CHECKING:
     from flo.wire.messages import CallContext
 
-DEFAULT_NAMESPACE = b"default"
+DEFAULT_NAMESPACE: Final = b"default"
 
-_U16 = Struct("<H")
-_U32 = Struct("<I")
-_u16 = _U16.unpack_from
-_u32 = _U32.unpack_from
+_U16: Final = Struct("<H")
+_U32: Final = Struct("<I")
 
 
 class Payload(NamedTuple):
@@ -45,7 +43,15 @@ class Payload(NamedTuple):
     context: CallContext | None = None
 
 
-EMPTY_PAYLOAD = Payload(DEFAULT_NAMESPACE, b"", b"")
+EMPTY_PAYLOAD: Final = Payload(DEFAULT_NAMESPACE, b"", b"")
+
+
+def _u16(data: bytes, at: int) -> int:
+    return data[at] | data[at + 1] << 8
+
+
+def _u32(data: bytes, at: int) -> int:
+    return data[at] | data[at + 1] << 8 | data[at + 2] << 16 | data[at + 3] << 24
 
 
 def _cut(field: str) -> ProtocolError:
@@ -58,12 +64,12 @@ def split_payload(data: bytes, at: int, end: int) -> Payload:
     Every length is compared with the end of the frame before anything is sliced.
     """
     key_at = at + 2
-    if key_at > end or (key_at := key_at + _u16(data, at)[0]) + 2 > end:
+    if key_at > end or (key_at := key_at + _u16(data, at)) + 2 > end:
         raise _cut("namespace")
-    value_at = key_at + 2 + _u16(data, key_at)[0]
+    value_at = key_at + 2 + _u16(data, key_at)
     if value_at + 4 > end:
         raise _cut("key")
-    options_at = value_at + 4 + _u32(data, value_at)[0]
+    options_at = value_at + 4 + _u32(data, value_at)
     if options_at > end:
         raise _cut("value")
     namespace = data[at + 2 : key_at] or DEFAULT_NAMESPACE
@@ -72,7 +78,7 @@ def split_payload(data: bytes, at: int, end: int) -> Payload:
     if options_at == end:  # old clients leave the field out
         return Payload(namespace, key, value)
     options_at += 2
-    if options_at > end or options_at + _u16(data, options_at - 2)[0] != end:
+    if options_at > end or options_at + _u16(data, options_at - 2) != end:
         raise unreadable("the options field does not end with the payload")
     if options_at == end:
         return Payload(namespace, key, value)
@@ -85,9 +91,9 @@ def split_payload(data: bytes, at: int, end: int) -> Payload:
 def split_table_payload(data: bytes, at: int, end: int) -> Payload:
     """Decodes the payload of a v2 table operation: two names, then its body."""
     key_at = at + 2
-    if key_at > end or (key_at := key_at + _u16(data, at)[0]) + 2 > end:
+    if key_at > end or (key_at := key_at + _u16(data, at)) + 2 > end:
         raise _cut("namespace")
-    body_at = key_at + 2 + _u16(data, key_at)[0]
+    body_at = key_at + 2 + _u16(data, key_at)
     if body_at > end:
         raise _cut("key")
     namespace = data[at + 2 : key_at] or DEFAULT_NAMESPACE

@@ -9,9 +9,15 @@ and a change here would orphan every stored key. Golden values in the tests prot
 from __future__ import annotations
 
 from hashlib import blake2b
+from struct import Struct
+from typing import Final
 
-SLOT_COUNT = 1 << 16
-_DEAD_LETTER_SUFFIX = b".dlq"
+SLOT_COUNT: Final = 1 << 16
+_DEAD_LETTER_SUFFIX: Final = b".dlq"
+_new_digest: Final = blake2b(digest_size=8).copy
+_unpack_hash: Final = Struct("<Q").unpack
+_OPENING: Final = ord("{")
+_COLON: Final = ord(":")
 
 
 def routing_part(key: bytes) -> bytes:
@@ -20,14 +26,13 @@ def routing_part(key: bytes) -> bytes:
     This is the text between the first `{` and the next `}` unless it is empty; otherwise the first
     two of three or more segments separated by `:`; otherwise the whole key.
     """
-    opening = key.find(b"{")
-    if opening >= 0:
+    if _OPENING in key:
+        opening = key.find(b"{")
         closing = key.find(b"}", opening + 1)
         if closing > opening + 1:
             return key[opening + 1 : closing]
-    first = key.find(b":")
-    if first >= 0:
-        second = key.find(b":", first + 1)
+    if _COLON in key:
+        second = key.find(b":", key.find(b":") + 1)
         if second >= 0:
             return key[:second]
     return key
@@ -66,5 +71,7 @@ def partition_of_slot(slot: int, partition_count: int) -> int:
 
 
 def _hash_of(namespace: bytes, key: bytes) -> int:
-    digest = blake2b(namespace + b"\x00" + routing_part(key), digest_size=8).digest()
-    return int.from_bytes(digest, "little")
+    digest = _new_digest()
+    digest.update(namespace + b"\x00" + routing_part(key))
+    number: int = _unpack_hash(digest.digest())[0]
+    return number

@@ -186,7 +186,7 @@ class EveryCallIsAnswered(RuleBasedStateMachine):
         assert not any(self.calls.forwarding._out.values())
         for session in dispatcher._sessions:
             assert not session._queue
-            assert not session._awaited
+            assert session._floor == session._next_sequence
             assert not session._answered
 
     # --- inside ---

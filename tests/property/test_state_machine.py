@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 import pytest
@@ -254,7 +255,7 @@ class Model:
         expires_at_ms = self._expires_at(ttl_ms)
         if expires_at_ms is None:
             return TTL_TOO_LONG
-        self.keys[target.key] = target.record._replace(expires_at_ms=expires_at_ms)
+        self.keys[target.key] = replace(target.record, expires_at_ms=expires_at_ms)
         return (0,)
 
     def _expires_at(self, ttl_ms: int) -> int | None:

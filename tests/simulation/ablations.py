@@ -23,7 +23,7 @@ from cluster.raft.messages import AppendReply
 from cluster.raft.outbox import Outbox
 from cluster.raft.reads import ReadIndex
 from cluster.raft.replication import Replication
-from cluster.raft.types import NodeId, Outgoing
+from cluster.raft.types import NodeId
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import FORWARD_REPLY, Forwarding
@@ -110,7 +110,8 @@ def resets_without_cause(patch: pytest.MonkeyPatch) -> None:
     take = Replication.on_reply
 
     def on_reply(self: Replication, peer: NodeId, reply: AppendReply) -> None:
-        take(self, peer, reply._replace(sequence=1 << 60))
+        reply.sequence = 1 << 60
+        take(self, peer, reply)
 
     patch.setattr(Replication, "on_reply", on_reply)
 
@@ -161,8 +162,8 @@ def commit_index_goes_back(patch: pytest.MonkeyPatch) -> None:
     """Related to row 17: a short message lowers the commit index."""
 
     def receive(self: Core, sender: NodeId, message: Mapping[str, object]) -> None:
-        transport, nodes = inner(self, "_core_transport"), inner(self, "_nodes")
-        hand_on = cast(Callable[[object, object], None], inner(transport, "receive"))
+        library, nodes = inner(self, "_library"), inner(self, "_nodes")
+        hand_on = inner(library, "_SyncObj__onMessageReceived")
         hand_on(cast(Mapping[int, object], nodes)[sender], message)
         cast(CoreJournal, inner(self, "_journal")).end_message()
 
@@ -218,7 +219,7 @@ def dirty_replies_to_reads(patch: pytest.MonkeyPatch) -> None:
     def on_probe(self: Inbound, sender: NodeId, fields: list[object]) -> None:
         probe = messages.decode_probe(fields)
         reply = (messages.PROBE_REPLY, 0, probe.term, probe.round)
-        cast(Outbox, inner(self, "_outbox")).send_early(Outgoing(sender, reply))
+        cast(Outbox, inner(self, "_outbox")).send_early((sender, reply))
 
     patch.setattr(Inbound, "_on_probe", on_probe)
 

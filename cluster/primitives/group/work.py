@@ -236,7 +236,7 @@ class GroupWork(GroupCounts):
         copies = context.streams.get(context.txn, full) or open_stream(context, full)
         record = (row.headers + encode_headers(origin), row.payload)
         partition = row.partition if row.partition < copies.partition_count else 0
-        add_records(context, full, copies, (record,), partition=partition, key_hash=row.key_hash)
+        add_records(context, full, copies, [record], partition=partition, key_hash=row.key_hash)
 
     def pass_trimmed(self) -> None:
         """Deletes entries of trimmed records, a limited number at a time."""

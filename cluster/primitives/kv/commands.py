@@ -7,7 +7,8 @@ same test.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.levels import BOUNDED
 from cluster.primitives.kv import history, keyspace
@@ -23,17 +24,17 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
 
-EXPIRES_AT_MS_MAX = (2**64 - 1) // 1_000_000
+EXPIRES_AT_MS_MAX: Final = (2**64 - 1) // 1_000_000
 """The protocol sends times as 64-bit nanoseconds; this is the last one that fits."""
 
 EXPIRED_ROWS_MAX = 4096
 """Expired keys, not deleted yet, that one page of a scan may skip."""
 
-_COUNTER_MIN = -(2**63)
-_COUNTER_MAX = 2**63 - 1
+_COUNTER_MIN: Final = -(2**63)
+_COUNTER_MAX: Final = 2**63 - 1
 
-_CAS_MISMATCH = int(Reason.CAS_MISMATCH)
-_CONDITION_FAILED = int(Reason.CONDITION_FAILED)
+_CAS_MISMATCH: Final = int(Reason.CAS_MISMATCH)
+_CONDITION_FAILED: Final = int(Reason.CONDITION_FAILED)
 _NOT_FOUND: Result = (int(Reason.NOT_FOUND),)
 _OUT_OF_RANGE: Result = (int(Reason.OUT_OF_RANGE),)
 TTL_TOO_LONG: Result = (
@@ -116,7 +117,7 @@ def expire(context: Context, command: ExpireCommand) -> Result:
     if expires_at_ms > EXPIRES_AT_MS_MAX:
         return TTL_TOO_LONG
     context.expiry.move(context.txn, full, old_ms=record.expires_at_ms, new_ms=expires_at_ms)
-    keyspace.put(context.txn, full, record._replace(expires_at_ms=expires_at_ms))
+    keyspace.put(context.txn, full, replace(record, expires_at_ms=expires_at_ms))
     return (0,)
 
 

@@ -21,7 +21,7 @@ the last version.
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.graves import DEAD_KEYS_MAX as DEAD_KEYS_MAX
 from cluster.primitives.kv.graves import DEAD_MS as DEAD_MS
@@ -63,16 +63,16 @@ if TYPE_CHECKING:
 _COUNT_BYTES, _ENTRY_BYTES = 4, 20
 """Bytes of an answer beside the values: once, and for each version."""
 
-_SMALL_BYTES = UNIT_BYTES - VERSION_BYTES
-_RING_BYTES = RING * UNIT_BYTES
+_SMALL_BYTES: Final = UNIT_BYTES - VERSION_BYTES
+_RING_BYTES: Final = RING * UNIT_BYTES
 
-_HISTORY = Table.HISTORY
+_HISTORY: Final = Table.HISTORY
 
 
 def keep(context: Context, full: bytes, record: Record) -> Kept | None:
     """Stores the version that is about to be overwritten, if it may be kept; returns which earlier
     versions the key has then."""
-    version, _, value, created_ms, writes, counter, kept = record
+    value, writes, kept = record.value, record.writes, record.kept
     bounds = context.bounds
     limit = bounds.limit_of(full) if bounds.named else bounds.default
     digest = digest_of(full)
@@ -90,9 +90,8 @@ def keep(context: Context, full: bytes, record: Record) -> Kept | None:
                 kept = None
     # As `put_version` does, but this runs for every put.
     slot = digest + SLOTS[writes % RING]
-    if counter:
-        version |= COUNTER
-    context.txn.put(_HISTORY, slot, seal(slot, pack_version(version, created_ms) + value))
+    version = record.version | COUNTER if record.counter else record.version
+    context.txn.put(_HISTORY, slot, seal(slot, pack_version(version, record.created_ms) + value))
     return kept
 
 
@@ -100,7 +99,7 @@ def bury(context: Context, full: bytes, record: Record, *, expired: bool = False
     """Moves the last record of a deleted key to the history. Where that is bounded, an expired key
     keeps no value."""
     digest = digest_of(full)
-    version, _, value, created_ms, writes, counter, kept = record
+    value, writes, kept = record.value, record.writes, record.kept
     limit = context.bounds.limit_of(full)
     held: tuple[int, int] | None = None
     has_value = True
@@ -113,7 +112,7 @@ def bury(context: Context, full: bytes, record: Record, *, expired: bool = False
             has_value = nbytes <= limit
             kept, held = counted, (counted.number, nbytes if has_value else 0)
     number = context.new_id()
-    last = Version(version, created_ms, value, counter)
+    last = Version(record.version, record.created_ms, value, record.counter)
     put_head(context.txn, digest, Head(writes, number, last, kept, has_value))
     context.graves.add(context.txn, number, context.stamp_ms, (digest, writes), held)
     if held is not None and has_value:

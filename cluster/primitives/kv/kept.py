@@ -7,27 +7,27 @@ as in the first releases.
 from __future__ import annotations
 
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from flo.wire.counters import COUNTER_MARK
 
-RING = 64
+RING: Final = 64
 """Earlier versions that a key keeps at most."""
-UNIT_BYTES = 1024
+UNIT_BYTES: Final = 1024
 """Each earlier version counts as at least so many bytes. So 64 small ones always fit in 64 KiB, and
 a key that has only such needs no count."""
-VERSION_BYTES = 16
+VERSION_BYTES: Final = 16
 """What a stored version takes beside its value."""
 
-COUNTER = COUNTER_MARK
+COUNTER: Final = COUNTER_MARK
 """In a number of writes or a version: the value is a counter."""
-_IS_COUNTED = 1 << 62
-_HAS_LARGE = 1 << 61
-_NUMBER_AT = 48
-_NUMBER_MASK = 127
-WRITES_MAX = (1 << _NUMBER_AT) - 1
+_IS_COUNTED: Final = 1 << 62
+_HAS_LARGE: Final = 1 << 61
+_NUMBER_AT: Final = 48
+_NUMBER_MASK: Final = 127
+WRITES_MAX: Final = (1 << _NUMBER_AT) - 1
 
-_LARGE = Struct("<Q")
+_LARGE: Final = Struct("<Q")
 
 
 class Kept(NamedTuple):
@@ -43,7 +43,7 @@ class Kept(NamedTuple):
         return self.number * UNIT_BYTES + self.excess
 
 
-NOTHING = Kept(0, 0)
+NOTHING: Final = Kept(0, 0)
 
 
 def excess_of(value: bytes) -> int:

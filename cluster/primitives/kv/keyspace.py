@@ -12,8 +12,9 @@ reused, so that damage cannot make an old piece appear under a new key.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.kept import WRITES_MAX, add_marks, take_marks
 from cluster.state.checksum import corrupt, seal, unseal
@@ -26,23 +27,24 @@ if TYPE_CHECKING:
     from cluster.primitives.kv.kept import Kept
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-PIECE_BYTES = 480
+PIECE_BYTES: Final = 480
 
 # checksum (see `seal`), version, expires_at_ms, created_ms, writes with marks (see `kept`); the
 # value follows
-_RECORD = Struct("<IQQQQ")
-_BODY = Struct("<QQQQ")  # the same without the checksum
-_CHILD = Struct(">Q")
-_CHILD_ROW = b"child"
-_unpack_record = _RECORD.unpack_from
-_pack_body = _BODY.pack
-_HEADER_BYTES = _RECORD.size
+_RECORD: Final = Struct("<IQQQQ")
+_BODY: Final = Struct("<QQQQ")  # the same without the checksum
+_CHILD: Final = Struct(">Q")
+_CHILD_ROW: Final = b"child"
+_unpack_record: Final = _RECORD.unpack_from
+_pack_body: Final = _BODY.pack
+_HEADER_BYTES: Final = _RECORD.size
 
-_KV = Table.KV
-_LONG = Table.LONG
+_KV: Final = Table.KV
+_LONG: Final = Table.LONG
 
 
-class Record(NamedTuple):
+@dataclass(slots=True, init=False)
+class Record:
     """The value of a key. `expires_at_ms` is 0 for a key that does not expire.
 
     `created_ms` is when this version was written, and `writes` the number of writes to the key,
@@ -55,10 +57,28 @@ class Record(NamedTuple):
     version: int
     expires_at_ms: int
     value: bytes
-    created_ms: int = 0
-    writes: int = 0
-    counter: bool = False
-    kept: Kept | None = None
+    created_ms: int
+    writes: int
+    counter: bool
+    kept: Kept | None
+
+    def __init__(
+        self,
+        version: int,
+        expires_at_ms: int,
+        value: bytes,
+        created_ms: int = 0,
+        writes: int = 0,
+        counter: bool = False,
+        kept: Kept | None = None,
+    ) -> None:
+        self.version = version
+        self.expires_at_ms = expires_at_ms
+        self.value = value
+        self.created_ms = created_ms
+        self.writes = writes
+        self.counter = counter
+        self.kept = kept
 
 
 def get(txn: ReadTransaction, full: bytes) -> Record | None:
@@ -69,10 +89,10 @@ def get(txn: ReadTransaction, full: bytes) -> Record | None:
 
 def put(txn: WriteTransaction, full: bytes, record: Record) -> None:
     """Sets the record of a full key."""
-    version, expires_at_ms, value, created_ms, writes, counter, kept = record
-    if counter or kept is not None:
-        writes, value = add_marks(writes, value, kept, counter=counter)
-    body = _pack_body(version, expires_at_ms, created_ms, writes) + value
+    writes, value = record.writes, record.value
+    if record.counter or record.kept is not None:
+        writes, value = add_marks(writes, value, record.kept, counter=record.counter)
+    body = _pack_body(record.version, record.expires_at_ms, record.created_ms, writes) + value
     row = seal(full, body)
     if len(full) < PIECE_BYTES:
         txn.put(_KV, full, row)
@@ -111,7 +131,8 @@ def scan(txn: ReadTransaction, prefix: bytes, after: bytes) -> Iterator[tuple[by
 def _decode(full: bytes, row: bytes) -> Record:
     if len(row) < _HEADER_BYTES:
         raise corrupt(_table_of(full), full, f"a record of {len(row)} bytes")
-    crc, version, expires_at_ms, created_ms, writes = _unpack_record(row)
+    header: tuple[int, int, int, int, int] = _unpack_record(row)
+    crc, version, expires_at_ms, created_ms, writes = header
     if crc != crc32(row[4:], crc32(full)):
         raise corrupt(_table_of(full), full, "the checksum does not match")
     if writes <= WRITES_MAX:

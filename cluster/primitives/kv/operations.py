@@ -124,7 +124,7 @@ def _stored(result: Result) -> wire.Result:
 
 
 def _value(result: Result) -> wire.Result:
-    version, value = cast("tuple[int, bytes]", result[1:])
+    _, version, value = cast("tuple[int, int, bytes]", result)
     if version < COUNTER:
         return wire.Value(version, value)
     return wire.Value(version - COUNTER, value, counter=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hashlib import blake2b
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.primitives.kv.kept import (
     COUNTER,
@@ -22,16 +22,19 @@ if TYPE_CHECKING:
     from cluster.state.errors import CorruptState
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-_DIGEST_BYTES = 16
-_CRC_BYTES = 4
-_VERSION = Struct("<QQ")  # version, with the mark of a counter, created_ms; the value follows
-_HEAD = Struct("<QQQQ")  # writes with marks, grave, version, created_ms; the value follows
-_VALUE_GONE = 1 << 62
+_DIGEST_BYTES: Final = 16
+_new_digest: Final = blake2b(digest_size=_DIGEST_BYTES).copy
+_CRC_BYTES: Final = 4
+_VERSION: Final = Struct(
+    "<QQ"
+)  # version, with the mark of a counter, created_ms; the value follows
+_HEAD: Final = Struct("<QQQQ")  # writes with marks, grave, version, created_ms; the value follows
+_VALUE_GONE: Final = 1 << 62
 """In the version of a head: the value is not kept."""
-SLOTS = [bytes((slot,)) for slot in range(RING)]
+SLOTS: Final = [bytes((slot,)) for slot in range(RING)]
 
-_HISTORY = Table.HISTORY
-pack_version = _VERSION.pack
+_HISTORY: Final = Table.HISTORY
+pack_version: Final = _VERSION.pack
 
 
 class Version(NamedTuple):
@@ -55,7 +58,9 @@ class Head(NamedTuple):
 
 def digest_of(full: bytes) -> bytes:
     """The key under which a key's history is stored."""
-    return blake2b(full, digest_size=_DIGEST_BYTES).digest()
+    digest = _new_digest()
+    digest.update(full)
+    return digest.digest()
 
 
 def slot_of(digest: bytes, write: int) -> bytes:

@@ -7,7 +7,7 @@ error. The lowest priority number is delivered first, then the lowest sequence n
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.objects import name_id, object_key
 from cluster.primitives.queue import dedup
@@ -55,11 +55,11 @@ if TYPE_CHECKING:
     from cluster.primitives.queue.rows import Ready
     from cluster.state.commands import Result
 
-CONSUMED_BYTES_MAX = 256 << 10
+CONSUMED_BYTES_MAX: Final = 256 << 10
 """Maximum bytes of one dequeue in consume mode, unless its first message is larger. It is lower
 than for other answers, since consumed messages are stored with the session until the client has
 them."""
-LARGE_MAX = 256
+LARGE_MAX: Final = 256
 """How many messages a dequeue examines to find one that is not too large for the client."""
 
 _EMPTY: Result = (EMPTY,)

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from cluster.primitives.queue.front import Front
 from cluster.state.checksum import corrupt, seal, unseal
@@ -31,33 +31,33 @@ if TYPE_CHECKING:
 
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-QUEUE_KIND = b"q"
-VISIBILITY_MS_DEFAULT = 30_000
-MAX_ATTEMPTS_DEFAULT = 5
-RETRIES_DEFAULT = Retries()
+QUEUE_KIND: Final = b"q"
+VISIBILITY_MS_DEFAULT: Final = 30_000
+MAX_ATTEMPTS_DEFAULT: Final = 5
+RETRIES_DEFAULT: Final = Retries()
 
-DELAYED = 1
-LEASED = 2
+DELAYED: Final = 1
+LEASED: Final = 2
 
-MESSAGE_TIMER = 1
+MESSAGE_TIMER: Final = 1
 """Timer kind of a delayed or leased message; the timer holds its live id and sequence number."""
-DEDUP_TIMER = 2
+DEDUP_TIMER: Final = 2
 """Timer kind of a deduplication key; the timer holds the key of its row."""
 
-_QUEUE = Struct("<QQQQQQQQBIH")
-_RETRIES = Struct("<II")
-_BODY = Struct("<QB")  # enqueued_at_ms, priority; the payload follows
-_READY_KEY = Struct(">QBQ")
-_READY = Struct("<II")
-_PENDING = Struct("<BQIBI")
-_DEAD = Struct("<QIBI")
-_EXCUSED = Struct("<I")
-_NUMBER = Struct("<Q")
-_PAIR = Struct(">QQ")
-_pair = _PAIR.pack
-_pack_id = Struct(">Q").pack
-DIGEST_BYTES = 16
-DEDUP_KEY_BYTES = 8 + DIGEST_BYTES
+_QUEUE: Final = Struct("<QQQQQQQQBIH")
+_RETRIES: Final = Struct("<II")
+_BODY: Final = Struct("<QB")  # enqueued_at_ms, priority; the payload follows
+_READY_KEY: Final = Struct(">QBQ")
+_READY: Final = Struct("<II")
+_PENDING: Final = Struct("<BQIBI")
+_DEAD: Final = Struct("<QIBI")
+_EXCUSED: Final = Struct("<I")
+_NUMBER: Final = Struct("<Q")
+_PAIR: Final = Struct(">QQ")
+_pair: Final = _PAIR.pack
+_pack_id: Final = Struct(">Q").pack
+DIGEST_BYTES: Final = 16
+DEDUP_KEY_BYTES: Final = 8 + DIGEST_BYTES
 
 
 @dataclass(slots=True)
@@ -164,11 +164,11 @@ def attempts_of(message: Found) -> int:
     return message.deliveries - message.excused
 
 
-message_key = _pair
+message_key: Final = _pair
 """Key from an id and a sequence number (or death number), in all tables but QUEUE_READY and
 QUEUE_DEDUP."""
-split_message_key = _PAIR.unpack
-id_prefix = _pack_id
+split_message_key: Final = _PAIR.unpack
+id_prefix: Final = _pack_id
 """Common prefix of all keys of an id."""
 
 

@@ -6,7 +6,7 @@ never go back: while the time stands still, the sequence number counts on.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group.kept import keep_settings
 from cluster.primitives.objects import forget_id, name_id, object_key
@@ -41,8 +41,6 @@ from cluster.state.store import Table
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from cluster.primitives.context import Context
     from cluster.primitives.stream.layouts import (
         AlterCommand,
@@ -54,11 +52,11 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-GROUP_KIND = b"g"
-GROUP_TABLES = (Table.GROUP_PENDING, Table.GROUP_DUE, Table.GROUP_MEMBERS)
+GROUP_KIND: Final = b"g"
+GROUP_TABLES: Final = (Table.GROUP_PENDING, Table.GROUP_DUE, Table.GROUP_MEMBERS)
 """Tables whose keys begin with the ids of stream and group."""
 
-_LAST_OF_DELETED = b"deleted stream"
+_LAST_OF_DELETED: Final = b"deleted stream"
 """META key of the last id of any stream that was deleted at the time in that id."""
 
 _DONE: Result = (0,)
@@ -81,15 +79,16 @@ def append(context: Context, command: AppendCommand) -> Result:
     key_hash = 0 if key is None else key_hash_of(key)
     if partition is None:
         partition = key_hash % partitions
-    packed = ((encode_headers(headers), payload) for payload, headers in items)
-    return 0, *add_records(context, full, stream, packed, partition=partition, key_hash=key_hash)
+    packed = [(encode_headers(headers), payload) for payload, headers in items]
+    first = add_records(context, full, stream, packed, partition=partition, key_hash=key_hash)
+    return 0, first[0], first[1]
 
 
 def add_records(
     context: Context,
     full: bytes,
     stream: Stream,
-    items: Iterable[tuple[bytes, bytes]],
+    items: list[tuple[bytes, bytes]],
     *,
     partition: int,
     key_hash: int,
@@ -99,7 +98,9 @@ def add_records(
     before = stream.appended
     stream.partitions = stream.partition_count
     last = stream.last if before else _last_of_deleted(context.txn)
-    ms, sequence = max((context.stamp_ms, 0), next_id(last))
+    ms, sequence = next_id(last)
+    if ms < context.stamp_ms:
+        ms, sequence = context.stamp_ms, 0
     first = (ms, sequence)
     ordinal, bytes_before = stream.appended, stream.appended_bytes
     for headers, payload in items:

@@ -58,10 +58,12 @@ def refuse_early(body: NamedBody) -> Refusal | None:
 
 
 def _refuse_append_early(body: wire.StreamAppend) -> Refusal | None:
-    most = max((len(item.headers) for item in body.records), default=0)
+    most = 0
+    for item in body.records:
+        most = max(most, len(item.headers))
     if most > HEADERS_MAX:
         return out_of_range(f"a record with {most} headers: at most {HEADERS_MAX}")
-    return refuse_early(body)
+    return reserved(body.stream)
 
 
 def to_records(name: bytes, rows: object) -> tuple[wire.StreamRecord, ...]:
@@ -126,7 +128,7 @@ def _topics(args: Sequence[object]) -> Topics:
 
 
 def _appended(result: Result) -> WireResult:
-    ms, sequence = cast("tuple[int, int]", result[1:])
+    _, ms, sequence = cast("tuple[int, int, int]", result)
     return wire.Appended(wire.StreamId(ms, sequence))
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-STREAM_KIND = b"s"
+STREAM_KIND: Final = b"s"
 
 Id: TypeAlias = tuple[int, int]
 """Milliseconds and sequence number, which order the records of a stream."""
@@ -32,16 +32,18 @@ Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 FIRST_ID: Id = (0, 0)
 LAST_ID: Id = (2**64 - 1, 2**64 - 1)
 
-_STREAM = Struct("<QQQQQQQQQQIIQQQQ")
-_RECORD = Struct("<QQHII")  # ordinal, bytes_before, partition, key_hash, bytes of the headers
-_KEY = Struct(">QQQ")
-_PART_KEY = Struct(">QHQQ")
-_PART = Struct(">QH")
-_ID = Struct(">QQ")
-_TEXT = Struct("<I")
-_pack_record = _RECORD.pack
-_record_key = _KEY.pack
-_WORD = 64
+_STREAM: Final = Struct("<QQQQQQQQQQIIQQQQ")
+_RECORD: Final = Struct(
+    "<QQHII"
+)  # ordinal, bytes_before, partition, key_hash, bytes of the headers
+_KEY: Final = Struct(">QQQ")
+_PART_KEY: Final = Struct(">QHQQ")
+_PART: Final = Struct(">QH")
+_ID: Final = Struct(">QQ")
+_TEXT: Final = Struct("<I")
+_pack_record: Final = _RECORD.pack
+_record_key: Final = _KEY.pack
+_WORD: Final = 64
 
 
 @dataclass(slots=True)
@@ -108,7 +110,8 @@ def decode_stream(body: bytes) -> Stream:
     return Stream(*_STREAM.unpack(body))
 
 
-class Row(NamedTuple):
+@dataclass(slots=True, init=False)
+class Row:
     """A record as it is stored."""
 
     id: Id
@@ -119,6 +122,24 @@ class Row(NamedTuple):
     """0 if it was appended without a partition key."""
     headers: bytes
     payload: bytes
+
+    def __init__(
+        self,
+        record_id: Id,
+        ordinal: int,
+        bytes_before: int,
+        partition: int,
+        key_hash: int,
+        headers: bytes,
+        payload: bytes,
+    ) -> None:
+        self.id = record_id
+        self.ordinal = ordinal
+        self.bytes_before = bytes_before
+        self.partition = partition
+        self.key_hash = key_hash
+        self.headers = headers
+        self.payload = payload
 
 
 def stream_name(full: bytes) -> bytes:
@@ -138,8 +159,8 @@ def key_hash_of(key: bytes) -> int:
 
 def next_id(of: Id) -> Id:
     """The next possible id."""
-    number = (of[0] << _WORD | of[1]) + 1
-    return number >> _WORD, number & (1 << _WORD) - 1
+    ms, sequence = of
+    return (ms + 1, 0) if sequence == LAST_ID[1] else (ms, sequence + 1)
 
 
 def previous_id(of: Id) -> Id:
@@ -171,12 +192,13 @@ def record_key(stream_id: int, of: Id) -> bytes:
 
 def put_record(txn: WriteTransaction, stream: Stream, row: Row) -> None:
     """Writes a new record at the end."""
-    key = _record_key(stream.stream_id, *row.id)
-    _, ordinal, bytes_before, partition, key_hash, headers, payload = row
-    head = _pack_record(ordinal, bytes_before, partition, key_hash, len(headers))
-    txn.put(Table.STREAM_RECORDS, key, seal(key, head + headers + payload))
+    ms, sequence = row.id
+    partition, headers = row.partition, row.headers
+    key = _record_key(stream.stream_id, ms, sequence)
+    head = _pack_record(row.ordinal, row.bytes_before, partition, row.key_hash, len(headers))
+    txn.put(Table.STREAM_RECORDS, key, seal(key, head + headers + row.payload))
     if stream.partitions > 1:
-        key = _PART_KEY.pack(stream.stream_id, partition, *row.id)
+        key = _PART_KEY.pack(stream.stream_id, partition, ms, sequence)
         txn.put(Table.STREAM_PARTS, key, seal(key, b""))
 
 
@@ -273,8 +295,8 @@ def decode_headers(packed: bytes) -> Headers:
 
 # --- answers ---
 
-_COUNT_BYTES = 4
-_OVERHEAD_BYTES = 34
+_COUNT_BYTES: Final = 4
+_OVERHEAD_BYTES: Final = 34
 """Bytes of a record in an answer, beside its headers, payload and the name of its stream."""
 
 

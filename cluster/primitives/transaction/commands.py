@@ -7,6 +7,7 @@ another leader.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from cluster.primitives.kv import history, keyspace
@@ -68,4 +69,4 @@ def _keep_history(context: Context, below: ReadTransaction) -> None:
         elif context.graves.count:
             writes, kept = history.revive(context, full)
         if (after.writes, after.kept) != (writes + 1, kept):
-            keyspace.put(context.txn, full, after._replace(writes=writes + 1, kept=kept))
+            keyspace.put(context.txn, full, replace(after, writes=writes + 1, kept=kept))

@@ -331,5 +331,5 @@ def empty_tables(calls: Calls) -> None:
     assert not any(forwarding._out.values())
     for node_session in dispatcher._sessions:
         assert not node_session._queue
-        assert not node_session._awaited
+        assert node_session._floor == node_session._next_sequence
         assert not node_session._answered

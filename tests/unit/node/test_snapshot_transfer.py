@@ -163,7 +163,7 @@ class Ends:
 
 
 def over_the_wire(outgoing: list[Outgoing]) -> list[Message]:
-    packed = [array_header(1) + pack_message(list(each.message)) for each in outgoing]
+    packed = [array_header(1) + pack_message(list(message)) for _, message in outgoing]
     return [message for each in packed for message in unpack_messages(each)]
 
 

@@ -14,7 +14,7 @@ from pysyncobj.config import SyncObjConf
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-from cluster.raft.core import use_clock
+from cluster.raft.library import use_clock
 
 Message = Mapping[str, object]
 LogEntry = tuple[bytes, int, int]

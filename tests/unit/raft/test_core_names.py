@@ -1,4 +1,4 @@
-"""The private names of the library that `cluster/raft/core.py` relies on are still there."""
+"""The private names of the library that `cluster/raft` relies on are still there."""
 
 import ast
 import importlib.metadata
@@ -12,13 +12,13 @@ from pysyncobj import SyncObj, syncobj
 from pysyncobj.journal import Journal
 from pysyncobj.transport import Transport
 
-from cluster.raft import core, journal
+from cluster.raft import journal, library
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 LIBRARY = Path(inspect.getfile(syncobj))
-CORE = Path(inspect.getfile(core))
+OURS = Path(inspect.getfile(library))
 PREFIX = "_SyncObj__"
 
 OVERRIDDEN = {
@@ -30,6 +30,7 @@ OVERRIDDEN = {
     "_SyncObj__loadDumpFile",
     "_SyncObj__tryLogCompaction",
     "_SyncObj__generateRaftTimeout",
+    "_SyncObj__getCurrentLogIndex",
     "_SyncObj__getEntries",
     "_SyncObj__sendAppendEntries",
 }
@@ -52,14 +53,15 @@ def test_version_is_the_pinned_one() -> None:
 
 
 def test_every_private_name_we_use_exists() -> None:
-    used = {name for name in attributes_of(CORE) if name.startswith(PREFIX)}
+    named = attributes_of(OURS) | attributes_of(OURS.with_name("core.py"))
+    used = {name for name in named if name.startswith(PREFIX)}
     assert len(used) > 15
     assert used <= attributes_of(LIBRARY)
 
 
 @pytest.mark.parametrize("name", sorted(OVERRIDDEN))
 def test_every_override_replaces_a_method_of_the_library(name: str) -> None:
-    ours, theirs = getattr(core.Core, name), getattr(SyncObj, name)
+    ours, theirs = getattr(library.Library, name), getattr(SyncObj, name)
     assert ours is not theirs
     ours_parameters = list(inspect.signature(ours).parameters)
     theirs_parameters = list(inspect.signature(theirs).parameters)
@@ -67,7 +69,7 @@ def test_every_override_replaces_a_method_of_the_library(name: str) -> None:
 
 
 def test_there_is_no_override_beside_the_listed_ones() -> None:
-    ours = {name for name, value in vars(core.Core).items() if inspect.isfunction(value)}
+    ours = {name for name, value in vars(library.Library).items() if inspect.isfunction(value)}
     assert {name for name in ours if hasattr(SyncObj, name)} - {"__init__"} == OVERRIDDEN
 
 
@@ -79,7 +81,7 @@ def test_journal_answers_everything_the_library_asks_of_one() -> None:
 
 
 def test_transport_seam_is_there() -> None:
-    for name in ("_onMessageReceived", "_onNodeConnected", "_onNodeDisconnected"):
+    for name in ("_onNodeConnected", "_onNodeDisconnected"):
         assert callable(getattr(Transport, name))
     source = LIBRARY.read_text()
     assert "self.__raftLog = createJournal(self.__conf.journalFile)" in source
@@ -89,8 +91,8 @@ def test_transport_seam_is_there() -> None:
 def test_library_reads_the_clock_of_its_own_thread() -> None:
     """Nodes in several threads, as in a program's tests, may use different clocks."""
     read = cast("Callable[[], float]", vars(syncobj)["monotonicTime"])
-    core.use_clock(lambda: 1.0)
+    library.use_clock(lambda: 1.0)
     with ThreadPoolExecutor(1) as other:
-        other.submit(core.use_clock, lambda: 2.0).result()
+        other.submit(library.use_clock, lambda: 2.0).result()
         assert other.submit(read).result() == 2.0
     assert read() == 1.0

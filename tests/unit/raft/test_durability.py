@@ -4,7 +4,6 @@ import pytest
 
 from cluster.raft import messages
 from cluster.raft.outbox import Outbox
-from cluster.raft.types import Outgoing
 from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
@@ -34,7 +33,7 @@ def test_entries_wait_while_the_leaders_term_is_not_durable() -> None:
     log = wal.group(0)
     outbox = Outbox(wal, log)
     log.set_hard_state(HardState(4, 1, 0))
-    append = Outgoing(2, (messages.APPEND, 0, 4))
+    append = (2, (messages.APPEND, 0, 4))
     outbox.send_entries([append])
     assert outbox.take_early() == []
     assert outbox.take_synced() == []
@@ -46,7 +45,7 @@ def test_promises_leave_in_order_each_with_its_sync() -> None:
     wal = Wal.open(MemoryStorage(), WAL)
     log = wal.group(0)
     outbox = Outbox(wal, log)
-    first, second, third = (Outgoing(2, (n,)) for n in range(3))
+    first, second, third = ((2, (n,)) for n in range(3))
     log.append(1, 1, b"\x01")
     outbox.send_synced(first)
     ticket = wal.seal()
@@ -60,7 +59,7 @@ def test_promises_leave_in_order_each_with_its_sync() -> None:
     assert outbox.take_synced() == []
     sync(wal)
     assert outbox.take_synced() == [second, third]
-    fourth = Outgoing(2, (4,))
+    fourth = (2, (4,))
     outbox.send_synced(fourth)
     assert outbox.take_synced() == [fourth], "nothing of this group waits for a sync"
 

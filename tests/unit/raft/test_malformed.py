@@ -148,7 +148,9 @@ def test_append_survives_its_encoding() -> None:
     append = Append(5, 77, 3, 7, 2, [(b"\x00one", 8, 3), (b"\x01", 9, 5)])
     kind, group, *fields = encode_append(4, append)
     assert (kind, group) == (messages.APPEND, 4)
-    assert decode_append(fields) == append
+    decoded = decode_append(fields)
+    for name in ("term", "sequence", "commit", "prev_index", "prev_term", "entries", "level"):
+        assert getattr(decoded, name) == getattr(append, name)
 
 
 def test_acknowledgement_of_entries_that_do_not_exist_is_malformed() -> None:

@@ -12,9 +12,9 @@ import pytest
 from pysyncobj.node import Node
 
 from cluster.raft import messages
-from cluster.raft.core import Core
 from cluster.raft.group import RaftGroup
 from cluster.raft.journal import CoreJournal
+from cluster.raft.library import Library
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import GroupConfig, InvariantBrokenError
 from cluster.storage.group_log import GroupLog
@@ -50,10 +50,10 @@ class NoEvents:
     def core_changed_role(self, old: object, new: object) -> None: ...
 
 
-def lone_core(log: GroupLog | None = None) -> Core:
+def lone_core(log: GroupLog | None = None) -> Library:
     log = log or Wal.open(MemoryStorage(), WAL).group(0)
     config = GroupConfig(0, 1, (1, 2, 3))
-    return Core(config, CoreJournal(log, 0), ManualClock(), NoEvents())
+    return Library(config, CoreJournal(log, 0), ManualClock(), NoEvents())
 
 
 # --- row 7: membership changes at the same time ---
@@ -191,7 +191,7 @@ def test_row_11_core_compacts_nothing() -> None:
     core = lone_core(log)
     call(core, "forceLogCompaction")
     call(core, "_SyncObj__tryLogCompaction")
-    core.tick()
+    core.doTick(0.0)
     assert log.last_index == 1
     assert log.entries(1, 2)[0].data == bytes([NOOP])
 

@@ -125,7 +125,9 @@ class Bench:
     def get(self, key: bytes) -> Record | None:
         """What a key holds, without when and how often it was written."""
         record = self.stored(key)
-        return None if record is None else Record(*record[:3])
+        return (
+            None if record is None else Record(record.version, record.expires_at_ms, record.value)
+        )
 
     def stored(self, key: bytes) -> Record | None:
         with self.replica.view() as (txn, stamp_ms):

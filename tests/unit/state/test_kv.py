@@ -241,7 +241,14 @@ class TestScan:
                 max_bytes=max_bytes,
                 keys_only=keys_only,
             )
-        return ScanPage([(key, Record(*record[:3])) for key, record in entries], more, end)
+        return ScanPage(
+            [
+                (key, Record(record.version, record.expires_at_ms, record.value))
+                for key, record in entries
+            ],
+            more,
+            end,
+        )
 
     def test_scan_returns_live_keys_of_the_prefix_in_order(self, bench: Bench) -> None:
         bench.run(*(put(key, key) for key in (b"b", b"ab", b"aa", b"a", b"ac")))
