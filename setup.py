@@ -12,11 +12,13 @@ import os
 import runpy
 import shlex
 import shutil
+import subprocess
 import sys
 import sysconfig
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from setuptools import setup
 from setuptools.command.build_ext import build_ext
@@ -28,6 +30,8 @@ COMPILER = "mypy==2.5.0"
 """Exactly this version: another one may compile the same source to other behavior."""
 COMPILE = os.environ.get("FLO_COMPILE") or "0"
 OPTIMIZE = os.environ.get("FLO_OPTIMIZE") or "2"
+ACROSS_MODULES = ["-flto=auto", "-fno-plt"]
+"""Options that make calls between modules, and into Python, cheaper."""
 
 
 class BuildWithCommit(build_py):
@@ -67,6 +71,10 @@ class Compile(build_ext):
 
     def build_extensions(self):
         self.parallel = self.parallel or os.cpu_count()
+        if OPTIMIZE != "0" and self.accepts(ACROSS_MODULES):
+            for extension in self.extensions:
+                extension.extra_compile_args = [*extension.extra_compile_args, *ACROSS_MODULES]
+                extension.extra_link_args = [*extension.extra_link_args, *ACROSS_MODULES]
         compile_in_turn = self.compiler.compile
         # One extension has nearly all the code, in a file for each module.
         with ThreadPoolExecutor(self.parallel) as pool:
@@ -77,6 +85,13 @@ class Compile(build_ext):
 
             self.compiler.compile = compile_at_once
             super().build_extensions()
+
+    def accepts(self, options):
+        """Whether the compiler and its linker can build a library with these options."""
+        with TemporaryDirectory() as folder:
+            Path(folder, "probe.c").write_text("int probe(void) { return 0; }\n")
+            command = [*self.compiler.linker_so, *options, "-Werror", "-fPIC", "probe.c"]
+            return subprocess.run(command, cwd=folder, capture_output=True).returncode == 0
 
 
 def say(text):
