@@ -68,6 +68,7 @@ class _CountedFile:
         self._file = file
         self._counts = counts
         self.read_at = file.read_at
+        self.reserve = file.reserve
         self.size = file.size
         self.close = file.close
 

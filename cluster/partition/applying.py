@@ -66,6 +66,7 @@ class Applying:
             self._note_full(error)
             return []
         self._note_space()
+        self._log.note_applied(self._replica.applied_index)
         self._group.note_applied(self._replica.applied_index)
         return [(entries[place], each) for place, each in enumerate(results)]
 

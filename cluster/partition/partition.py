@@ -313,7 +313,7 @@ class Partition:
         group = self.group
         behind = group.commit_index - group.applied_index
         if not behind or not (group.is_leader or self._apply_due or behind > _FOLLOWER_BACKLOG_MAX):
-            # No client waits for a follower's state, so it applies in batches, once per tick.
+            # No client waits for a follower's state, so it catches up only once per tick.
             return False
         self._apply_due = False
         self.replica.listen(listening=bool(len(self.waiting)))
@@ -334,7 +334,8 @@ class Partition:
         if self.replica.timers_due_ms <= self.replica.stamp_ms:
             # One entry runs a limited number of timers: propose the next entry at once.
             self._time_due = group.accepts_proposals and group.is_ready
-        return self.group.commit_index > self.group.applied_index
+        self._apply_due = group.commit_index > group.applied_index
+        return self._apply_due
 
     def store(self) -> None:
         """Stores applied changes on disk, if that is possible now."""

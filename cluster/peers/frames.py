@@ -75,16 +75,14 @@ class FrameDecoder:
             buffer += data
             if len(buffer) < self._wanted:
                 return []
-            # One copy per completed frame; earlier calls copied nothing that is copied again here.
-            data = bytes(buffer)
-            buffer.clear()
-        view = memoryview(data)
-        end = len(data)
+            self._buffer = bytearray()
+        view = memoryview(buffer or data)
+        end = len(view)
         position = 0
         wanted = _HEADER_BYTES
         received: list[list[Message]] = []
         while end - position >= _HEADER_BYTES:
-            header: tuple[int, int] = _unpack_header(data, position)
+            header: tuple[int, int] = _unpack_header(view, position)
             length, checksum = header
             if length > self._frame_bytes_max:
                 raise FrameError(f"frame of {length} bytes, the limit is {self._frame_bytes_max}")
@@ -98,7 +96,7 @@ class FrameDecoder:
                 received.append(messages)
             position = stop
         if position < end:
-            buffer += view[position:]
+            self._buffer += view[position:]
             self._wanted = wanted
         return received
 

@@ -14,6 +14,7 @@ def check_storage(storage: Storage) -> None:
     """Test every method of an empty `storage`; raises `AssertionError`."""
     assert storage.list() == [], "check_storage needs an empty directory"
     _check_reading_and_writing(storage)
+    _check_reserving(storage)
     _check_two_handles(storage)
     _check_directory(storage)
     _check_missing_names(storage)
@@ -34,6 +35,15 @@ def _check_reading_and_writing(storage: Storage) -> None:
     file.sync()
     assert file.read_at(0, 6) == b"abXYef", "sync changes nothing that is read"
     file.close()
+
+
+def _check_reserving(storage: Storage) -> None:
+    file = storage.create("reserved")
+    nbytes = 5000 if file.reserve(5000) else 0
+    assert file.size() == nbytes
+    assert file.read_at(0, 6000) == bytes(nbytes), "reserved space reads as zero bytes"
+    file.close()
+    storage.remove("reserved")
 
 
 def _check_two_handles(storage: Storage) -> None:

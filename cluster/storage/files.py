@@ -31,6 +31,11 @@ class File(Protocol):
         """
         ...
 
+    def reserve(self, nbytes: int) -> bool:
+        """Give an empty file `nbytes` of disk space, which read as zero bytes, without writing
+        them; false if the system cannot do that. Durable only after the next `sync`."""
+        ...
+
     def read_at(self, offset: int, nbytes: int) -> bytes:
         """Read up to `nbytes` from `offset`; shorter only where the file ends."""
         ...
@@ -147,6 +152,18 @@ class DiskFile:
             offset += written
             written = os.pwrite(self._descriptor, rest, offset)
             rest = rest[written:]
+
+    def reserve(self, nbytes: int) -> bool:
+        allocate = getattr(os, "posix_fallocate", None)
+        if allocate is None:
+            return False
+        try:
+            allocate(self._descriptor, 0, nbytes)
+        except OSError as error:
+            if error.errno in (errno.EINVAL, errno.EOPNOTSUPP):
+                return False
+            raise
+        return True
 
     def read_at(self, offset: int, nbytes: int) -> bytes:
         data = os.pread(self._descriptor, nbytes, offset)

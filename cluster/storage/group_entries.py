@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 ENTRY_OVERHEAD_BYTES: Final = 160
 
 _NO_LIMIT: Final = 1 << 62
+_UNAPPLIED_TAILS: Final = 3
+"""Entries that are not applied may take this multiple of the memory. Reading one back takes whole
+batches of all groups, so a replica that is behind would fall further behind."""
 
 
 class GroupEntries:
@@ -31,11 +34,14 @@ class GroupEntries:
         "_tail_bytes",
         "_tail_bytes_max",
         "_tail_first",
+        "applied_index",
         "runs",
     )
 
     def __init__(self, group_id: int, reader: LogReader, *, tail_bytes_max: int) -> None:
         self.runs = TermRuns()
+        self.applied_index = _NO_LIMIT
+        """Later entries will be read soon."""
         self._group_id = group_id
         self._reader = reader
         self._tail: list[Entry] = []
@@ -132,9 +138,12 @@ class GroupEntries:
         tail = self._tail
         # A quarter more than needed, as shifting the list is expensive and should happen rarely.
         excess = self._tail_bytes - self._tail_bytes_max * 3 // 4
+        unapplied_max = _UNAPPLIED_TAILS * self._tail_bytes_max
         count = 0
         durable_count = durable_index + 1 - self._tail_first
         while excess > 0 and count < durable_count:
+            if tail[count].index > self.applied_index and self._tail_bytes <= unapplied_max:
+                break
             nbytes = len(tail[count].data) + ENTRY_OVERHEAD_BYTES
             excess -= nbytes
             self._tail_bytes -= nbytes

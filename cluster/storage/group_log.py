@@ -126,6 +126,10 @@ class GroupLog:
             self._buffer.note_commit(self)
             self._hard_state = HardState(term, voted_for, commit)
 
+    def note_applied(self, index: int) -> None:
+        """Note the last applied entry: later ones stay longer in memory."""
+        self._entries.applied_index = index
+
     def append(self, index: int, term: int, data: bytes) -> None:
         """Buffer the next entry: `index` must follow the last one, `term` must not be lower.
 
@@ -383,14 +387,8 @@ class GroupLog:
             self.last_term = term
 
     def _make_head(self) -> GroupHead:
-        return GroupHead(
-            self.group_id,
-            *self._hard_state,
-            self.base_index,
-            self.base_term,
-            self.last_index,
-            self.last_term,
-        )
+        ends = self.base_index, self.base_term, self.last_index, self.last_term
+        return GroupHead(self.group_id, *self._hard_state, *ends)
 
     def _check_range(self, lo: int, hi: int) -> None:
         if not self.first_index <= lo <= hi <= self.last_index + 1:

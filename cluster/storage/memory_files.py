@@ -123,6 +123,10 @@ class MemoryFile:
         if allowed < len(whole):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
+    def reserve(self, nbytes: int) -> bool:
+        self.write_at(0, bytes(nbytes))
+        return True
+
     def read_at(self, offset: int, nbytes: int) -> bytes:
         return bytes(self._live().cached[offset : offset + nbytes])
 

@@ -46,6 +46,7 @@ class Wal:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
         """Set by the owner to make `has_room` return false although the disk has space."""
+        self.segment_bytes = config.segment_bytes
         self._storage = storage
         self._config = config
         self._where = where

@@ -59,7 +59,7 @@ class LogReader:
                 return found
             found.append(Entry(index, record.term, bytes(record.data)))
             index += 1
-            if index == end:
+            if index == end or room < 0:
                 return found
             term = term_at(index)
         raise WalDamaged(

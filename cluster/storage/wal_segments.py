@@ -22,6 +22,9 @@ _FILL_BYTES = 64 << 10
 """Linux may cache each write as one folio, all of which a later write and sync must go through."""
 _ZEROS = bytes(_FILL_BYTES)
 
+_LARGE_BATCH_BYTES = 128 << 10
+"""With batches of this mean size, filling a segment costs more than it saves their few syncs."""
+
 # More spares would take space from the state machines. With fewer, most new segments would have to
 # be filled with zero bytes although old ones could be reused.
 _SPARES_MAX = 2
@@ -57,6 +60,11 @@ class SegmentPool:
         self._given_up_before = oldest
         self._lock = threading.Lock()
         self._asked = 0
+        self._mean_batch_bytes = 0
+
+    def note_batch(self, nbytes: int) -> None:
+        """Note the size of a written batch, for a moving average over about 64 of them."""
+        self._mean_batch_bytes += (nbytes - self._mean_batch_bytes) // 64
 
     @property
     def has_spare(self) -> bool:
@@ -140,8 +148,9 @@ class SegmentPool:
         return nbytes == self._segment_bytes
 
     def _create_next(self) -> None:
+        fill = self._mean_batch_bytes < _LARGE_BATCH_BYTES
         try:
-            create_segment(self._storage, self._last + 1, self._segment_bytes)
+            create_segment(self._storage, self._last + 1, self._segment_bytes, fill=fill)
         except OSError as error:
             if error.errno in NO_SPACE and not self.disk_full:
                 self.disk_full = True
@@ -158,13 +167,17 @@ class SegmentPool:
         self.disk_full = False
 
 
-def create_segment(storage: Storage, sequence: int, segment_bytes: int) -> None:
-    """Create a synced segment of zero bytes; it gets its name only when it is complete."""
+def create_segment(storage: Storage, sequence: int, segment_bytes: int, *, fill: bool) -> None:
+    """Create a synced segment of zero bytes; it gets its name only when it is complete.
+
+    Without `fill` its space is only reserved, where the file system can do that.
+    """
     name = segment_name(sequence)
     unfinished = name + UNFINISHED_SUFFIX
     file = storage.create(unfinished)
     try:
-        fill_zeros(file, 0, segment_bytes)
+        if fill or not file.reserve(segment_bytes):
+            fill_zeros(file, 0, segment_bytes)
         file.sync()
     except OSError:
         # Delete the partial file, as the state machines need its space.

@@ -46,6 +46,7 @@ class SegmentWriter:
             ),
         )
         file.write_at(batch.offset - start, data)
+        self._pool.note_batch(len(data))
         return file, crc
 
     def batch_synced(self, crc: int) -> None:

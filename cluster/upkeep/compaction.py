@@ -2,8 +2,9 @@
 
 The log can drop entries that a durable snapshot covers. When it exceeds its limit, the partitions
 that need its oldest segments are compacted, after a new snapshot if the last one is too old; then
-these segments are deleted. About half of the limit is kept, so that a replica that was away for a
-short time can catch up from the log.
+these segments are released. Only as many go as the log can reuse at once: a new segment must be
+filled with zero bytes, one snapshot serves several rounds, and a replica that was away for a short
+time can catch up from the rest.
 
 All decisions are made on the event loop, between turns. Blocking jobs run in one thread, one at a
 time.
@@ -189,7 +190,7 @@ class Compaction:
         in_use = wal.bytes_in_use
         if in_use <= bound:
             return
-        last = wal.last_sequence_before(keep_bytes=bound // 2)
+        last = wal.last_sequence_before(keep_bytes=bound - wal.segment_bytes)
         for number, partition in self._partitions.items():
             index = wal.group(number).compaction_index(last)
             if index is None or not self._may_work_on(number):

@@ -317,7 +317,8 @@ _WAL = (
         "tail_bytes",
         Kind.BYTES,
         4 * _MIB,
-        "Memory for the newest log entries of each partition; older ones are read from disk.",
+        "Memory for the newest log entries of each partition, three times as much while they are"
+        " not applied; older ones are read from disk.",
         least=0,
     ),
     Setting(

@@ -138,11 +138,11 @@ def test_endless_writes_keep_log_and_memory_bounded(keeper: Keeper) -> None:
     assert not keeper.failures
 
 
-def test_half_of_the_limit_is_kept_for_followers_that_return_soon(keeper: Keeper) -> None:
+def test_most_of_the_log_is_kept_for_followers_that_return_soon(keeper: Keeper) -> None:
     keeper.write(BOUND + WAL.segment_bytes, 0)
     assert keeper.log_bytes > BOUND
     keeper.tick()
-    assert BOUND // 2 - WAL.segment_bytes <= keeper.log_bytes <= BOUND // 2 + WAL.segment_bytes
+    assert BOUND - WAL.segment_bytes <= keeper.log_bytes <= BOUND
     log = keeper.node.wal.group(0)
     assert log.last_index - log.base_index >= 10
 
