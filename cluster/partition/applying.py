@@ -46,6 +46,7 @@ class Applying:
         self._replica = replica
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
+        log.note_applied(replica.applied_index)
 
     def run(self) -> "list[tuple[Entry, list[Result]]]":
         """Applies as many committed entries as fit in a turn; returns them with their results."""

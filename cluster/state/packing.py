@@ -13,8 +13,11 @@ import msgpack  # type: ignore[import-untyped]  # it ships no type information
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-pack: Final = cast("Callable[[object], bytes]", msgpack.Packer().pack)
-"""One packer serves all calls: a new one allocates 256 KiB. It holds the GIL while it packs."""
+# A new packer allocates 256 KiB. Threads can share that of the C extension, which holds the GIL.
+_CAN_SHARE = msgpack.Packer.__module__ != "msgpack.fallback"
+pack: Final = cast(
+    "Callable[[object], bytes]", msgpack.Packer().pack if _CAN_SHARE else msgpack.packb
+)
 unpack: Final = cast(
     "Callable[[bytes], object]",
     partial(msgpack.unpackb, use_list=False, strict_map_key=False),

@@ -129,6 +129,7 @@ class GroupLog:
     def note_applied(self, index: int) -> None:
         """Note the last applied entry: later ones stay longer in memory."""
         self._entries.applied_index = index
+        self._entries.evict(self.durable_index)
 
     def append(self, index: int, term: int, data: bytes) -> None:
         """Buffer the next entry: `index` must follow the last one, `term` must not be lower.

@@ -21,13 +21,11 @@ FORMAT_VERSION: Final = 1
 SEGMENT_MAGIC: Final = b"\xf1oSG"
 BATCH_MAGIC: Final = b"\xf1oBT"
 
-_CHECKED_FROM: Final = (
-    8  # both headers: magic (4), checksum over the rest of the header (4), the rest
-)
+# both headers: magic (4), checksum over the rest of the header (4), the rest
+_CHECKED_FROM: Final = 8
 
-SEGMENT_HEADER: Final = struct.Struct(
-    "<4sIHQQ"
-)  # ..., version, sequence, number of the first batch
+# ..., version, sequence, number of the first batch
+SEGMENT_HEADER: Final = struct.Struct("<4sIHQQ")
 BATCH_HEADER: Final = struct.Struct("<4sIQQIIII")  # ..., the fields of BatchHeader but the first
 _BATCH_PREFIX: Final = struct.Struct("<4sI")
 _BATCH_REST: Final = struct.Struct("<QQIIII")

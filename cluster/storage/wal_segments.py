@@ -1,7 +1,8 @@
 """Segment files, filled with zero bytes in advance, so that a later sync only flushes data.
 
 They are really written instead of using `fallocate`: the first write to an extent that was only
-allocated changes the file system's metadata, so that each sync waits for its journal.
+allocated changes the file system's metadata, so that each sync waits for its journal. Only for
+large batches, which need few syncs, is the space merely reserved.
 """
 
 from __future__ import annotations

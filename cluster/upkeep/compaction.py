@@ -2,9 +2,9 @@
 
 The log can drop entries that a durable snapshot covers. When it exceeds its limit, the partitions
 that need its oldest segments are compacted, after a new snapshot if the last one is too old; then
-these segments are released. Only as many go as the log can reuse at once: a new segment must be
-filled with zero bytes, one snapshot serves several rounds, and a replica that was away for a short
-time can catch up from the rest.
+these segments are released. The log stays just below its limit: so the few released segments are
+reused, one snapshot serves several rounds, and a replica that was away for a short time can catch
+up from the log.
 
 All decisions are made on the event loop, between turns. Blocking jobs run in one thread, one at a
 time.

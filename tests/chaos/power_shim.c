@@ -414,9 +414,14 @@ int fallocate(int fd, int mode, off_t offset, off_t length) {
     return refuse(fd, "fallocate") ? -1 : syscall(SYS_fallocate, fd, mode, offset, length);
 }
 
+/* Modelled as an ftruncate that makes the file longer. */
 int posix_fallocate(int fd, off_t offset, off_t length) {
-    return refuse(fd, "posix_fallocate") || syscall(SYS_fallocate, fd, 0, offset, length) ? errno : 0;
+    int grows = inode_of(fd) && size_of(fd) < (uint64_t)(offset + length);
+    if (grows && ftruncate(fd, offset + length)) return errno;
+    return syscall(SYS_fallocate, fd, 0, offset, length) ? errno : 0;
 }
+
+int posix_fallocate64(int fd, off_t offset, off_t length) { return posix_fallocate(fd, offset, length); }
 
 ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t offset) {
     return refuse(fd, "pwritev") ? -1 : syscall(SYS_pwritev, fd, parts, count, offset, 0L);

@@ -6,8 +6,10 @@ from random import Random
 
 import pytest
 
+from cluster.storage.wal_format import segment_name
 from tests.chaos.conftest import Execute
 from tests.chaos.power import LosesAll, PowerDisk
+from tests.old_release import ROOT
 
 
 def names(tmp_path: Path) -> set[str]:
@@ -76,6 +78,24 @@ def test_a_truncated_file_gets_its_content_back(
     assert (tmp_path / "data" / "a").read_bytes() == b"new"
     disk.cut(LosesAll(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"o" * 5000
+
+
+def test_reserved_space_is_lost_without_a_sync(tmp_path, disk, execute):
+    execute("write('a', 0, b'o'); sync_directory()")
+    execute("os.posix_fallocate(os.open('a', os.O_RDWR), 0, 9000)")
+    disk.cut(LosesAll(0))
+    assert (tmp_path / "data" / "a").read_bytes() == b"o"
+
+
+def test_a_reserved_segment_is_whole_after_a_cut(tmp_path, disk, execute):
+    execute(
+        f"import sys; sys.path.insert(0, {str(ROOT)!r})\n"
+        "from cluster.storage.files import DiskStorage\n"
+        "from cluster.storage.wal_segments import create_segment\n"
+        "create_segment(DiskStorage(os.getcwd()), 1, 9000, fill=False)"
+    )
+    disk.cut(LosesAll(0))
+    assert (tmp_path / "data" / segment_name(1)).read_bytes() == bytes(9000)
 
 
 def test_a_disk_that_lies_loses_what_was_synced(

@@ -170,12 +170,13 @@ async def test_a_holder_that_is_cut_off_ends_before_the_next_begins(
     connector = CutConnector()
     away = FloClient(nodes.endpoints, connector=connector)
     async with nodes.client(timeout_ms=20_000) as client, away:
-        lost = asyncio.Event()
+        held, lost = asyncio.Event(), asyncio.Event()
 
         async def hold() -> None:
             async with away.lock("report", "1s"):
                 connector.is_cut = True
                 away.interrupt()
+                held.set()
                 await asyncio.sleep(600)
 
         async def work() -> None:
@@ -184,7 +185,7 @@ async def test_a_holder_that_is_cut_off_ends_before_the_next_begins(
             lost.set()
 
         working = asyncio.create_task(work())
-        await asyncio.sleep(0.1)
+        await held.wait()
         async with client.lock("report"):
             assert lost.is_set()
         await working

@@ -25,9 +25,8 @@ if TYPE_CHECKING:
 _DIGEST_BYTES: Final = 16
 _new_digest: Final = blake2b(digest_size=_DIGEST_BYTES).copy
 _CRC_BYTES: Final = 4
-_VERSION: Final = Struct(
-    "<QQ"
-)  # version, with the mark of a counter, created_ms; the value follows
+# version, with the mark of a counter, created_ms; the value follows
+_VERSION: Final = Struct("<QQ")
 _HEAD: Final = Struct("<QQQQ")  # writes with marks, grave, version, created_ms; the value follows
 _VALUE_GONE: Final = 1 << 62
 """In the version of a head: the value is not kept."""

@@ -33,9 +33,8 @@ FIRST_ID: Id = (0, 0)
 LAST_ID: Id = (2**64 - 1, 2**64 - 1)
 
 _STREAM: Final = Struct("<QQQQQQQQQQIIQQQQ")
-_RECORD: Final = Struct(
-    "<QQHII"
-)  # ordinal, bytes_before, partition, key_hash, bytes of the headers
+# ordinal, bytes_before, partition, key_hash, bytes of the headers
+_RECORD: Final = Struct("<QQHII")
 _KEY: Final = Struct(">QQQ")
 _PART_KEY: Final = Struct(">QHQQ")
 _PART: Final = Struct(">QH")
@@ -125,7 +124,7 @@ class Row:
 
     def __init__(
         self,
-        record_id: Id,
+        id: Id,  # noqa: A002 - the name of the field
         ordinal: int,
         bytes_before: int,
         partition: int,
@@ -133,7 +132,7 @@ class Row:
         headers: bytes,
         payload: bytes,
     ) -> None:
-        self.id = record_id
+        self.id = id
         self.ordinal = ordinal
         self.bytes_before = bytes_before
         self.partition = partition

@@ -59,7 +59,6 @@ def test_unapplied_entries_stay_in_memory_up_to_three_tails(wal):
     assert calls_of("pread", lambda: log.entries(1, 2))
     assert not calls_of("pread", lambda: log.entries(2, 7))
     log.note_applied(6)
-    write(wal, 1)
     assert calls_of("pread", lambda: log.entries(5, 6))
 
 
