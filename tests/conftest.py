@@ -1,5 +1,6 @@
 """Options of the whole test suite."""
 
+import gc
 import logging
 import signal
 from collections.abc import Iterator
@@ -56,6 +57,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.get_closest_marker("long") is not None:
             item.add_marker(skip)
+
+
+def pytest_collection_finish() -> None:
+    """Each full collection of garbage would walk through all tests, while leases run out."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture

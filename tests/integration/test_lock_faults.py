@@ -220,6 +220,6 @@ async def test_tokens_protect_when_a_clock_jumps(tmp_path: Path) -> None:
         # Locks go on while the time goes at half speed: also this one ends, and is taken.
         clock.ahead_ms = 0
         await client.kv.put("lock:report", "a dead holder", PutOptions(ttl_ms=500))
-        async with client.lock("report", "1s", wait="20s") as lock:
-            await asyncio.sleep(1.5)
+        async with client.lock("report", "3s", wait="20s") as lock:
+            await asyncio.sleep(3.5)
             lock.check()

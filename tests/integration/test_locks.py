@@ -89,8 +89,8 @@ async def test_one_object_is_taken_in_turns(client: FloClient) -> None:
 
 
 async def test_it_is_renewed_while_the_body_runs(client: FloClient) -> None:
-    async with client.lock("report", "500ms") as lock:
-        await asyncio.sleep(1.2)
+    async with client.lock("report", "3s") as lock:
+        await asyncio.sleep(3.2)
         lock.check()
         assert not await client.lock("report", wait=0).acquire()
 
@@ -99,7 +99,7 @@ async def test_the_body_ends_when_the_lock_is_lost(client: FloClient) -> None:
     """As when the cluster's clock has jumped."""
 
     async def lose(seconds: float) -> None:
-        async with client.lock("report", "600ms") as lock:
+        async with client.lock("report", "3s") as lock:
             await client.kv.delete(lock.key)
             await asyncio.sleep(seconds)
 
@@ -123,7 +123,8 @@ async def test_errors_of_the_body_pass(client: FloClient) -> None:
     with pytest.raises(KeyError):
         await fail()
     with suppress(TimeoutError):
-        async with asyncio.timeout(0.05), client.lock("report"):
+        async with asyncio.timeout(None) as limit, client.lock("report"):
+            limit.reschedule(0)
             await asyncio.sleep(60)
     assert await client.lock("report", wait=0).acquire()
 
@@ -192,16 +193,17 @@ async def test_an_election(client: FloClient) -> None:
 
 def test_the_blocking_client(nodes: EmbeddedCluster) -> None:
     with BlockingClient(nodes.endpoints, namespace="blocking", timeout_ms=20_000) as client:
-        with client.lock("report", "500ms") as lock:
-            time.sleep(0.8)
+        with client.lock("report", "3s") as lock:
+            time.sleep(3.2)
             lock.check()
             assert not client.lock("report", wait=0).acquire()
 
         def lose() -> None:
-            with client.lock("report", "600ms") as lock:
+            with client.lock("report", "3s") as lock:
                 client.kv.delete(lock.key)
-                time.sleep(0.5)
-                lock.check()
+                while True:
+                    lock.check()
+                    time.sleep(0.01)
 
         with pytest.raises(LockLostError):
             lose()
