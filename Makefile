@@ -64,7 +64,7 @@ $(COMPILED)/.installed: pyproject.toml setup.py $(shell find cluster flo -name '
 
 compile: $(COMPILED)/.installed ## compile the server, for the targets below that need it
 
-run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need a third less CPU time
+run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need about 40 % less CPU time
 	@$(COMPILED)/bin/flo up $(ARGS)
 
 test: check pytest ## lint, types, then all tests
