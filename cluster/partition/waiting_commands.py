@@ -44,6 +44,7 @@ class Proposed:
         nbytes: int,
         at: float,
         waiting: int,
+        *,
         waiting_bytes: int,
     ) -> None:
         self.waiters = waiters
@@ -132,7 +133,7 @@ class WaitingCommands:
             batch.nbytes,
             now,
             waiting,
-            self._in_log_bytes,
+            waiting_bytes=self._in_log_bytes,
         )
         self._in_log.add(position, proposed)
 

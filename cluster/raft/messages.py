@@ -52,6 +52,7 @@ class Append:
         commit: int,
         prev_index: int,
         prev_term: int,
+        *,
         entries: list[tuple[bytes, int, int]],
         level: int = 0,
     ) -> None:
@@ -84,6 +85,7 @@ class AppendReply:
         next_index: int,
         reset: bool,
         success: bool,
+        *,
         applied_index: int,
     ) -> None:
         self.term = term
@@ -183,7 +185,7 @@ def decode_append(fields: list[object]) -> Append:
             level = max(level, decode_level(data[1:])[0])
         last_term = entry_term
         entries.append((data, index, entry_term))
-    return Append(term, sequence, commit, prev_index, prev_term, entries, level)
+    return Append(term, sequence, commit, prev_index, prev_term, entries=entries, level=level)
 
 
 def decode_append_reply(fields: list[object]) -> AppendReply:
@@ -192,7 +194,7 @@ def decode_append_reply(fields: list[object]) -> AppendReply:
     (applied_index,) = _numbers(fields[5:], 1)
     if next_index < 1:
         raise MalformedMessageError("next index 0 in a reply")
-    return AppendReply(term, sequence, next_index, reset, success, applied_index)
+    return AppendReply(term, sequence, next_index, reset, success, applied_index=applied_index)
 
 
 def decode_vote(fields: list[object]) -> Vote:

@@ -241,7 +241,7 @@ class Replication:
         previous_term = self._log.term_at(first - 1)
         if previous_term is None:
             raise InvariantBrokenError(f"entry {first - 1}, which a follower needs, is not here")
-        append = Append(term, self._sequence, commit, first - 1, previous_term, entries)
+        append = Append(term, self._sequence, commit, first - 1, previous_term, entries=entries)
         return encode_append(self._group_id, append)
 
     def _acknowledge(self, follower: _Follower, index: int) -> None:

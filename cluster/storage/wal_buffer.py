@@ -44,6 +44,7 @@ class Batch:
         offset: int,
         previous_end: int,
         opens_segment: bool,
+        *,
         parts: list[bytes],
     ) -> None:
         self.number = number
@@ -177,7 +178,9 @@ class LogBuffer:
         location = Location(sequence, offset)
         for group in self._touched:
             group.on_placed(location)
-        self._closed.append(Batch(number, sequence, offset, previous_end, opens_segment, parts))
+        self._closed.append(
+            Batch(number, sequence, offset, previous_end, opens_segment, parts=parts)
+        )
         end = offset + BATCH_HEADER.size + nbytes
         self._ends[sequence] = end
         self.position = Position(sequence, end, capacity, number + 1)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import re
 import struct
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from flo.wire.crc import crc32
@@ -42,8 +41,7 @@ class SegmentHeader(NamedTuple):
     first_number: int
 
 
-@dataclass(slots=True, init=False)
-class BatchHeader:
+class BatchHeader(NamedTuple):
     """The header before the records of a batch.
 
     `sequence` is the segment that it was written for, and `previous_end` the offset at which the
@@ -59,24 +57,6 @@ class BatchHeader:
     payload_bytes: int
     payload_crc: int
     previous_crc: int
-
-    def __init__(
-        self,
-        crc: int,
-        number: int,
-        sequence: int,
-        previous_end: int,
-        payload_bytes: int,
-        payload_crc: int,
-        previous_crc: int,
-    ) -> None:
-        self.crc = crc
-        self.number = number
-        self.sequence = sequence
-        self.previous_end = previous_end
-        self.payload_bytes = payload_bytes
-        self.payload_crc = payload_crc
-        self.previous_crc = previous_crc
 
 
 def segment_name(sequence: int) -> str:

@@ -272,7 +272,9 @@ class Model:
         self.writes[key] += 1
         self.died_ms.pop(key, None)
         self.keys[key] = Record(
-            *(self.revision, expires_at_ms, value, self.stamp_ms, self.writes[key]), counter, kept
+            *(self.revision, expires_at_ms, value, self.stamp_ms, self.writes[key]),
+            counter=counter,
+            kept=kept,
         )
         return self.revision
 

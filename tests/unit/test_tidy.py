@@ -76,23 +76,13 @@ def test_functions_are_not_too_long() -> None:
     assert not long
 
 
-def _is_record(function) -> bool:
-    """Whether it only stores its parameters in fields, as the constructor of a NamedTuple does."""
-    stored = [ast.unparse(each.value) for each in function.body if isinstance(each, ast.Assign)]
-    return function.name == "__init__" and stored == [each.arg for each in function.args.args[1:]]
-
-
 def test_functions_take_few_positional_parameters() -> None:
     many: list[str] = []
     for path, tree in trees():
         for function in functions(tree):
             names = [each.arg for each in (*function.args.posonlyargs, *function.args.args)]
             count = len([name for name in names if name not in ("self", "cls")])
-            if (
-                count > PARAMETERS_MAX
-                and function.name not in OFFICIAL
-                and not _is_record(function)
-            ):
+            if count > PARAMETERS_MAX and function.name not in OFFICIAL:
                 many.append(f"{path.relative_to(ROOT)}:{function.lineno} {function.name}")
     assert not many
 

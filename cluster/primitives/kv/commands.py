@@ -244,7 +244,9 @@ def store(
         context.recent.written.add(revision, full)
     if context.listening:
         context.touch(b"k" + full, 1)
-    record = Record(revision, expires_at_ms, value, context.stamp_ms, writes + 1, counter, kept)
+    record = Record(
+        revision, expires_at_ms, value, context.stamp_ms, writes + 1, counter=counter, kept=kept
+    )
     keyspace.put(context.txn, full, record)
     return revision
 

@@ -133,7 +133,9 @@ def revive(context: Context, full: bytes) -> tuple[int, Kept | None]:
     if not has_value:
         return writes, NOTHING
     version, created_ms, value, counter = last
-    return writes, keep(context, full, Record(version, 0, value, created_ms, writes, counter, kept))
+    return writes, keep(
+        context, full, Record(version, 0, value, created_ms, writes, counter=counter, kept=kept)
+    )
 
 
 def read_versions(

@@ -69,6 +69,7 @@ class Record:
         value: bytes,
         created_ms: int = 0,
         writes: int = 0,
+        *,
         counter: bool = False,
         kept: Kept | None = None,
     ) -> None:
@@ -138,7 +139,7 @@ def _decode(full: bytes, row: bytes) -> Record:
     if writes <= WRITES_MAX:
         return Record(version, expires_at_ms, row[_HEADER_BYTES:], created_ms, writes)
     writes, value, kept, counter = take_marks(writes, row[_HEADER_BYTES:])
-    return Record(version, expires_at_ms, value, created_ms, writes, counter, kept)
+    return Record(version, expires_at_ms, value, created_ms, writes, counter=counter, kept=kept)
 
 
 def _table_of(full: bytes) -> Table:

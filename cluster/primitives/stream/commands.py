@@ -104,7 +104,15 @@ def add_records(
     first = (ms, sequence)
     ordinal, bytes_before = stream.appended, stream.appended_bytes
     for headers, payload in items:
-        row = Row((ms, sequence), ordinal, bytes_before, partition, key_hash, headers, payload)
+        row = Row(
+            (ms, sequence),
+            ordinal,
+            bytes_before,
+            partition,
+            key_hash,
+            headers=headers,
+            payload=payload,
+        )
         put_record(context.txn, stream, row)
         sequence += 1
         ordinal += 1

@@ -129,6 +129,7 @@ class Row:
         bytes_before: int,
         partition: int,
         key_hash: int,
+        *,
         headers: bytes,
         payload: bytes,
     ) -> None:
@@ -268,7 +269,15 @@ def _decode(key: bytes, row: bytes) -> Row:
     ordinal, bytes_before, partition, key_hash, headers_bytes = _RECORD.unpack_from(body)
     end = _RECORD.size + headers_bytes
     headers = body[_RECORD.size : end]
-    return Row((ms, sequence), ordinal, bytes_before, partition, key_hash, headers, body[end:])
+    return Row(
+        (ms, sequence),
+        ordinal,
+        bytes_before,
+        partition,
+        key_hash,
+        headers=headers,
+        payload=body[end:],
+    )
 
 
 # --- headers: a row stores them with the same size as an answer ---

@@ -85,7 +85,9 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     context.revision = max(context.revision + 1, version + VERSIONS_APART)
     writes, kept = _keep_history(context, full, stored, number)
     counter = _is_counter(row, 7)
-    record = Record(context.revision, expires_at_ms, value, created_ms, writes + 1, counter, kept)
+    record = Record(
+        context.revision, expires_at_ms, value, created_ms, writes + 1, counter=counter, kept=kept
+    )
     old_ms = 0 if stored is None else stored.expires_at_ms
     context.expiry.move(context.txn, full, old_ms=old_ms, new_ms=expires_at_ms)
     keyspace.put(context.txn, full, record)

@@ -130,7 +130,7 @@ class _StreamImport:
             return REFUSED
         headers, payload = encode_headers(cast("Headers", row[6])), cast(bytes, row[7])
         place = (stream.appended, stream.appended_bytes)
-        record = Record(of, *place, partition, key_hash, headers, payload)
+        record = Record(of, *place, partition, key_hash, headers=headers, payload=payload)
         put_record(self._context.txn, stream, record)
         stream.partitions = stream.partition_count
         stream.last_ms, stream.last_sequence = of

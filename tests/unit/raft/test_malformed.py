@@ -145,7 +145,7 @@ def test_entry_with_an_impossible_term_is_malformed(terms: list[int], why: str) 
 
 
 def test_append_survives_its_encoding() -> None:
-    append = Append(5, 77, 3, 7, 2, [(b"\x00one", 8, 3), (b"\x01", 9, 5)])
+    append = Append(5, 77, 3, 7, 2, entries=[(b"\x00one", 8, 3), (b"\x01", 9, 5)])
     kind, group, *fields = encode_append(4, append)
     assert (kind, group) == (messages.APPEND, 4)
     decoded = decode_append(fields)
