@@ -8,11 +8,15 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, cast
 from unittest.mock import patch
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cluster.primitives.kv.layouts import DELETE, EXPIRE, INCR, JSON_DELETE, JSON_SET, PUT
+from cluster.primitives.objects import object_key
+from cluster.primitives.queue import layouts as queue
+from cluster.primitives.queue.deletion import take_last
 from cluster.primitives.queue.reads import stats
+from cluster.primitives.queue.rows import QUEUE_KIND
 from cluster.primitives.stream.reads import stream_info
 from cluster.primitives.table import is_command
 from cluster.primitives.transaction.layouts import TXN_COMMIT
@@ -121,12 +125,18 @@ def test_imported_state_is_the_same_except_for_versions(steps: Steps, cut: int) 
     after.one(bring_back((), flags=IMPORT_FINISH), at_ms=at_ms)
 
 
+ENQUEUE_ONE = (queue.ENQUEUE, 0, 0, 0, NAMESPACE, b"q", b"", 0, 0, None)
+DELETE_QUEUE = (queue.DELETE, 0, 0, 0, NAMESPACE, b"q", 1)
+
+
 @given(logs, logs)
+@example([([ENQUEUE_ONE, DELETE_QUEUE], 0)], [([ENQUEUE_ONE], 0)])
 def test_imported_state_continues_like_the_original(steps: Steps, later: Steps) -> None:
     before = state_of(steps)
     after = empty_beside(before)
     at_ms = before.replica.stamp_ms - START_MS
     forget_kept(before, at_ms)
+    forget_deleted_queues(before, steps)
     after.one(bring_back(numbered(rows_of(before))), at_ms=at_ms)
     after.one(bring_back((), flags=IMPORT_FINISH), at_ms=at_ms)
     # Sessions and versions mean something else there; and it knows nothing of streams that were
@@ -145,6 +155,14 @@ def test_imported_state_continues_like_the_original(steps: Steps, later: Steps) 
     assert [row for row in found if kind_of(row) > Kind.KEY] == [
         row for row in expected if kind_of(row) > Kind.KEY
     ]
+
+
+def forget_deleted_queues(bench: Bench, steps: Steps) -> None:
+    """The last sequence number of a deleted queue is not exported."""
+    for batch, _ in steps:
+        for command in () if isinstance(batch, int) else batch or ():
+            if command[0] == queue.DELETE:
+                take_last(bench.replica._machine._context, object_key(QUEUE_KIND, *command[4:6]))
 
 
 def forget_kept(bench: Bench, at_ms: int) -> None:
