@@ -41,6 +41,7 @@ LEVELS: tuple[Level, ...] = (
         "Counters are marked, the history of keys is bounded in bytes, expiries have a version;"
         " paths of JSON documents have names in quotes; queues can be deleted.",
     ),
+    Level(7, "0.5.0", "Functions, runs, posts and their tables; system keys; commits with posts."),
 )
 """All levels that this program knows, in order."""
 
@@ -49,6 +50,9 @@ NEWEST = LEVELS[-1].number
 
 BOUNDED = 6
 """From this level on, counters are marked, and the history of keys may be bounded in bytes."""
+
+RUNS = 7
+"""From this level on there are runs and posts."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

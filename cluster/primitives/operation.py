@@ -82,6 +82,9 @@ class Operation(NamedTuple):
     empty: wire.Result | Refusal | None = None
     """The answer when nothing was found, or nothing arrived in time."""
 
+    slot: Callable[..., int] | None = None
+    """The slot in the request, which selects the partition in place of a name."""
+
     wait_ms: Callable[..., int] | None = None
     """How long the request may block; 0: not at all."""
     waiting: int | None = None
@@ -90,6 +93,9 @@ class Operation(NamedTuple):
     takes_turns: bool = False
     """If true, all calls blocked on a topic wait for the same data, so a later call must queue
     behind them."""
+    finds: Callable[[ReadTransaction, Sequence[object]], bool] | None = None
+    """Whether a command with these arguments would find something. If not, a blocking call is
+    parked without a log entry."""
 
     txn: Callable[..., int | None] | None = None
     """The id of the transaction in the request."""

@@ -26,7 +26,8 @@ from flo.wire.kv_messages import NamespaceList, NamespaceSet, TxnBegin, TxnCommi
 from flo.wire.kv_watch_messages import KvDeletePrefix, KvWatch
 from flo.wire.queue_messages import QueueList
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.routing import partition_of
+from flo.wire.routing import partition_of, partition_of_slot
+from flo.wire.run_messages import TxnCommitPosts
 from flo.wire.status import Refusal
 from flo.wire.stream_messages import StreamList
 from flo.wire.worker_messages import (
@@ -113,6 +114,7 @@ class Router:
             wire.OpenSession: self._open_session,
             TxnBegin: self._transactions.begin,
             TxnCommit: self._transactions.commit,
+            TxnCommitPosts: self._transactions.commit,
             TxnRollback: self._transactions.rollback,
             wire.ClusterStatusRequest: self._cluster_status,
             NamespaceList: namespaces.list,
@@ -147,7 +149,10 @@ class Router:
             operation = READS[operation.waiting]
         args = self._arguments(operation, ask)
         assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
-        partition = partition_of(body.namespace, operation.name(body), self._partition_count)
+        if operation.slot is None:
+            partition = partition_of(body.namespace, operation.name(body), self._partition_count)
+        else:
+            partition = partition_of_slot(operation.slot(body), self._partition_count)
         dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
         finished = _Answering(operation, done)
         if operation.effect == "write":

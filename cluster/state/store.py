@@ -41,6 +41,11 @@ class Table(IntEnum):
     GROUP_DUE = 18
     GROUP_MEMBERS = 19
     TXNS = 20
+    RUNS = 21
+    RUN_ROWS = 22
+    LINES = 23
+    LISTED = 24
+    POSTS = 25
 
 
 class ReadTransaction(Protocol):

@@ -34,6 +34,7 @@ from flo.wire.kv_watch_messages import (
     KvWatch,
 )
 from flo.wire.queue_messages import QueueBody, QueueResult
+from flo.wire.run_messages import RunBody, RunResult
 from flo.wire.stream_messages import StreamBody, StreamResult
 from flo.wire.worker_messages import WorkerBody, WorkerState
 
@@ -306,6 +307,7 @@ Body: TypeAlias = (
     | QueueBody
     | StreamBody
     | GroupBody
+    | RunBody
     | WorkerBody
     | PartitionTableRequest
     | OpenSession
@@ -335,6 +337,7 @@ Result: TypeAlias = (
     | QueueResult
     | StreamResult
     | GroupResult
+    | RunResult
     | WorkerState
     | PartitionTable
     | SessionOpened

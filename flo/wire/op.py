@@ -9,7 +9,7 @@ from flo.wire.messages import Body, Result
 
 Kind: TypeAlias = Literal["read", "write", "node"]
 Routing: TypeAlias = Literal[
-    "key", "keys", "stream", "routing_key", "txn", "all", "partition", "none"
+    "key", "keys", "stream", "routing_key", "txn", "all", "partition", "run", "slot", "none"
 ]
 AnyCodec: TypeAlias = Codec[Body, Result]
 
@@ -19,7 +19,8 @@ class Op(NamedTuple):
 
     `kind`: a read or write of a partition, or answered by the node itself. `routing`: by the
     request's key or queue, each of its keys, its stream (see `stream_home`), a transaction's
-    routing key, a transaction's id, all partitions, the partition that it names, or none.
+    routing key, a transaction's id, all partitions, the partition that it names, the id of a
+    run, a slot, or none.
     `idempotent`: repeating it after an unknown outcome changes nothing, so it needs no session. A
     codec is None if the revision does not have the operation.
     """

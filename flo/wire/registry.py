@@ -1,6 +1,6 @@
 """The registry of all served operations, with everything specific to each of them in one row.
 
-The rows of queues and streams are in separate modules.
+The rows of queues, streams and runs are in separate modules.
 
 Codes below 0xF000 belong to the protocol, the others are ours. A code is never reused.
 """
@@ -17,6 +17,7 @@ from flo.wire import (
     namespaces,
     own_ops,
     queue_ops,
+    run_ops,
     stream_ops,
     txn,
     worker,
@@ -154,6 +155,7 @@ _ROWS = (
     *stream_ops.STREAM_ROWS,
     *stream_ops.GROUP_ROWS,
     *queue_ops.ROWS,
+    *run_ops.ROWS,
     row(
         0x320,
         "worker.register",

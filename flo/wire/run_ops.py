@@ -1,0 +1,129 @@
+"""The operations on runs, which only our own client uses (v1 frames).
+
+The value of a request is a msgpack array of its fields after the namespace, and an answer one of
+all its fields. A post is `[code, payload]`, with the payload that it would have as a request.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from flo.wire import kv_v1, queue, stream
+from flo.wire import run_shapes as shapes
+from flo.wire.codec import Codec
+from flo.wire.errors import LocalProtocolError, refused
+from flo.wire.limits import check_length, check_namespace
+from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.op import TXN_END, Op, Traits, messages, row
+from flo.wire.payload import Payload, join_payload, split_payload
+from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.run_messages import RunOrder, RunSend, RunStart
+from flo.wire.run_terms import REPORT_BYTES_MAX
+from flo.wire.shapes import items_of, pack, unpack
+from flo.wire.status import Reason
+from flo.wire.stream_messages import StreamAppend
+
+if TYPE_CHECKING:
+    from flo.wire.run_messages import Post
+    from flo.wire.shapes import Answer, Record
+
+DEFINE: Final = 0xF040
+FUNCTION_LIST: Final = 0xF041
+START: Final = 0xF042
+TAKE: Final = 0xF043
+REPORT: Final = 0xF044
+TOUCH: Final = 0xF045
+SEND: Final = 0xF046
+ORDER: Final = 0xF047
+GET: Final = 0xF048
+AWAIT: Final = 0xF049
+LIST: Final = 0xF04A
+COMMIT: Final = 0xF04B
+TXN_COMMIT: Final = 0xF04C
+
+
+class _Packed:
+    """Encodes and decodes one operation."""
+
+    def __init__(self, request: Record, answer: Answer) -> None:
+        self._request = request
+        self._answer = answer
+        self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
+
+    def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
+        check_length("request", payload.value, REPORT_BYTES_MAX)
+        fields = (payload.namespace, *items_of(unpack(payload.value), "the request"))
+        body: Any = self._request.read(fields, "the request")
+        for at in self._nested:
+            if body[at]:
+                posts = tuple([_decode_post(each, value_bytes_max) for each in body[at]])
+                body = body._replace(**{self._request.names[at]: posts})
+        return body
+
+    def encode_request(self, body: tuple[Any, ...]) -> Payload:
+        fields = list(body)
+        for at in self._nested:
+            if fields[at]:
+                fields[at] = [encode_post(each) for each in fields[at]]
+        return Payload(fields[0], b"", pack(fields[1:]))
+
+    def decode_result(self, data: bytes, _request: object) -> object:
+        return self._answer.read(unpack(data), "the answer")
+
+
+def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+    packed = _Packed(request, answer)
+    codec: Any = Codec(packed.decode_request, packed.encode_request, pack, packed.decode_result)
+    kinds: Any = (request.kind, answer.kind)
+    return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
+
+
+_RUN_READ, _RUN_WRITE = Traits("read", "run", True), Traits("write", "run", False)
+_SLOT_READ, _SLOT_WRITE = Traits("read", "slot", True), Traits("write", "slot", False)
+
+ROWS: Final = (
+    _row(DEFINE, "function.define", _SLOT_WRITE, shapes.DEFINE, shapes.FUNCTIONS),
+    _row(FUNCTION_LIST, "function.list", _SLOT_READ, shapes.FUNCTION_LIST, shapes.FUNCTIONS),
+    _row(START, "run.start", _RUN_WRITE, shapes.START, shapes.STARTED),
+    _row(TAKE, "run.take", _SLOT_WRITE, shapes.TAKE, shapes.TASKS),
+    _row(REPORT, "run.report", _RUN_WRITE, shapes.REPORT, shapes.REPORTED),
+    _row(TOUCH, "run.touch", _SLOT_WRITE, shapes.TOUCH, shapes.TOUCHED),
+    _row(SEND, "run.send", _RUN_WRITE, shapes.SEND, shapes.REPORTED),
+    _row(ORDER, "run.order", _RUN_WRITE, shapes.ORDER, shapes.ORDERED),
+    _row(GET, "run.get", _RUN_READ, shapes.GET, shapes.DETAILS),
+    _row(AWAIT, "run.result", _RUN_READ, shapes.AWAIT, shapes.END),
+    _row(LIST, "run.list", _SLOT_READ, shapes.LIST, shapes.PAGE),
+    _row(COMMIT, "kv.commit", _SLOT_WRITE, shapes.COMMIT, shapes.COMMITTED),
+    _row(TXN_COMMIT, "kv.txn_commit_posts", TXN_END, shapes.TXN_COMMIT, shapes.COMMITTED),
+)
+
+_NESTED: Final[dict[object, tuple[int, Any]]] = {
+    KvPut: (0x100, kv_v1.PUT),
+    KvDelete: (0x103, kv_v1.DELETE),
+    KvIncr: (0x10B, kv_v1.INCR),
+    KvExpire: (0x113, kv_v1.TOUCH),
+    StreamAppend: (0x130, stream.APPEND_V1),
+    QueueEnqueue: (0x170, queue.ENQUEUE_V1),
+    **{op.request: (op.code, op.v1) for op in ROWS if op.request in (RunStart, RunSend, RunOrder)},
+}
+_CODECS: Final = dict(_NESTED.values())
+
+
+def encode_post(post: Post) -> tuple[int, bytes]:
+    """Code and payload of a post, or of a change of a commit. Raises `LocalProtocolError`."""
+    if type(post) not in _NESTED:
+        raise LocalProtocolError(f"{type(post).__name__} cannot be posted")
+    code, codec = _NESTED[type(post)]
+    return code, join_payload(codec.encode_request(post))
+
+
+def _decode_post(packed: object, value_bytes_max: int) -> Post:
+    fields = items_of(packed, "a post")
+    if len(fields) != 2 or type(fields[0]) is not int or type(fields[1]) is not bytes:
+        raise refused(Reason.MALFORMED, "a post must be a code and a payload")
+    code, data = fields[0], fields[1]
+    if code not in _CODECS:
+        raise refused(Reason.MALFORMED, f"operation {code:#x} cannot be posted")
+    payload = split_payload(data, 0, len(data))
+    check_namespace(payload.namespace)
+    return cast("Post", _CODECS[code].decode_request(payload, value_bytes_max))

@@ -1,0 +1,128 @@
+"""The shapes of the messages about runs."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from flo.wire import run_messages as run
+from flo.wire import run_terms as terms
+from flo.wire.kv_messages import TxnCommitted
+from flo.wire.limits import (
+    KEY_WITH_NAMESPACE_BYTES_MAX,
+    NAMESPACE_BYTES_MAX,
+    TTL_MS_MAX,
+    U8_MAX,
+    U16_MAX,
+    U32_MAX,
+    U64_MAX,
+    WAIT_MS_MAX,
+)
+from flo.wire.run_ids import ID_BYTES
+from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Maybe, Record, Shape
+
+FLAG: Final = Bool()
+RUN: Final = Blob(ID_BYTES, ID_BYTES)
+ANY_RUN: Final = Maybe(RUN, b"")
+ANY_NAME: Final = Blob(0, terms.NAME_BYTES_MAX)
+STEP_NUMBER: Final = Int(0, terms.STEPS_MAX)
+DATA: Final = Blob(0, terms.DATA_BYTES_MAX)
+_NAMESPACE = Blob(1, NAMESPACE_BYTES_MAX)
+_NAME = Blob(1, terms.NAME_BYTES_MAX)
+_TEXT = Blob(0, terms.TEXT_BYTES_MAX)
+_U8, _SLOT, _U32, _U64 = Int(0, U8_MAX), Int(0, U16_MAX), Int(0, U32_MAX), Int(0, U64_MAX)
+_MS = Int(0, TTL_MS_MAX)
+_WAIT = Int(0, WAIT_MS_MAX)
+_LIMIT = Int(1, terms.ITEMS_MAX)
+_POSTS = Many(Shape(), terms.ITEMS_MAX)
+_CHANGES_MAX = 256
+
+SETTINGS: Final = Record(run.Settings, Int(1, U32_MAX), _MS, _MS, _MS, _MS, _MS, _MS, FLAG)
+_NEW_STEP = Record(
+    run.NewStep,
+    Blob(0, terms.STEP_ID_BYTES_MAX),
+    ANY_NAME,
+    Int(0, terms.StepKind.POST.value),
+    Int(0, terms.StepStatus.FAILED.value),
+    DATA,
+    Maybe(_MS),
+    ANY_RUN,
+    FLAG,
+)
+_NOTE = Record(run.Note, _NAME, _TEXT, _U64)
+
+DEFINE: Final = Record(
+    run.FunctionDefine, _NAMESPACE, _SLOT, _NAME, Int(0, terms.Define.DELETE.value), SETTINGS, _TEXT
+)
+FUNCTION_LIST: Final = Record(run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT)
+START: Final = Record(
+    run.RunStart, _NAMESPACE, RUN, _NAME, DATA, _MS, _U8, Many(_NAME, terms.LABELS_MAX), _U32
+)
+TAKE: Final = Record(
+    run.RunTake,
+    _NAMESPACE,
+    _SLOT,
+    Many(Record(run.Served, _NAME, Maybe(_U32)), terms.TAKE_MAX, least=1),
+    _NAME,
+    Int(1, terms.TAKE_MAX),
+    Many(_NAME, terms.WORKER_LABELS_MAX),
+    Int(0, terms.Suspects.ONLY.value),
+    _WAIT,
+)
+REPORT: Final = Record(
+    run.RunReport,
+    _NAMESPACE,
+    RUN,
+    _U64,
+    _U64,
+    ANY_NAME,
+    Int(0, terms.Next.FAIL.value),
+    DATA,
+    ANY_NAME,
+    Maybe(_MS),
+    Many(_NEW_STEP, terms.ITEMS_MAX),
+    Many(STEP_NUMBER, terms.ITEMS_MAX),
+    Maybe(Blob(0, terms.MEMO_BYTES_MAX)),
+    Many(_NOTE, terms.NOTES_MAX),
+    _POSTS,
+)
+_LEASES = Many(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
+TOUCH: Final = Record(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
+SEND: Final = Record(run.RunSend, _NAMESPACE, RUN, _NAME, DATA)
+ORDER: Final = Record(
+    run.RunOrder, _NAMESPACE, RUN, Int(0, terms.Order.PATCH.value), Maybe(STEP_NUMBER), DATA
+)
+GET: Final = Record(run.RunGet, _NAMESPACE, RUN, Maybe(STEP_NUMBER), FLAG, Maybe(_U64), _WAIT)
+AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)
+LIST: Final = Record(run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT)
+EXPECTED: Final = Many(
+    Record(run.Expected, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
+)
+COMMIT: Final = Record(run.Commit, _NAMESPACE, _SLOT, EXPECTED, Many(Shape(), _CHANGES_MAX), _POSTS)
+TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
+
+
+def _all(shape: Shape) -> Many:
+    return Many(shape, U32_MAX)
+
+
+_PLAIN = _all(Shape())
+_STEPS = _all(Answer(run.Step))
+_SUMMARY = Answer(run.RunSummary)
+_FUNCTION = Answer(run.FunctionInfo, settings=Answer(run.Settings), counts=_PLAIN)
+
+FUNCTIONS: Final = Answer(run.Functions, functions=_all(_FUNCTION))
+STARTED: Final = Answer(run.RunStarted)
+TASKS: Final = Answer(run.Tasks, tasks=_all(Answer(run.Task, steps=_STEPS)))
+REPORTED: Final = Answer(run.Reported)
+TOUCHED: Final = Answer(run.Touched, reasons=_PLAIN)
+ORDERED: Final = Answer(run.Ordered)
+DETAILS: Final = Answer(
+    run.RunDetails,
+    summary=Maybe(_SUMMARY),
+    steps=_STEPS,
+    labels=_PLAIN,
+    notes=_all(Answer(run.Note)),
+)
+END: Final = Answer(run.RunEnd)
+PAGE: Final = Answer(run.RunPage, runs=_all(_SUMMARY))
+COMMITTED: Final = Answer(TxnCommitted)

@@ -1,0 +1,127 @@
+"""The numbers and limits of runs. The numbers are stored and sent, so they never change."""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final
+
+NAME_BYTES_MAX: Final = 255
+"""For names of functions, workers, steps and messages, and for outcomes."""
+STEP_ID_BYTES_MAX: Final = 512
+DATA_BYTES_MAX: Final = 1 << 20
+"""For an input, a result, the output of a step, and a message."""
+TEXT_BYTES_MAX: Final = 16 << 10
+"""For an error, a note, and `about`. A longer error is cut."""
+MEMO_BYTES_MAX: Final = 64 << 10
+REPORT_BYTES_MAX: Final = DATA_BYTES_MAX + (96 << 10)
+"""For an encoded report or commit, which must fit in a frame."""
+RUN_BYTES_MAX: Final = 16 << 20
+"""For the input, steps and untaken messages of a run together."""
+STEPS_MAX: Final = 10_000
+WAITS_MAX: Final = 1000
+"""Open waits of a run."""
+MESSAGES_MAX: Final = 1000
+"""Messages of a run that no wait has taken."""
+NOTES_MAX: Final = 100
+"""A run keeps its latest notes."""
+ITEMS_MAX: Final = 1000
+"""Steps or posts of one report, leases of one touch, rows of one page."""
+TAKE_MAX: Final = 256
+"""Runs and functions of one take."""
+LABELS_MAX: Final = 16
+WORKER_LABELS_MAX: Final = 256
+LABEL_SETS_MAX: Final = 256
+"""Different sets of labels among the unfinished runs of a function."""
+DEFAULT_PRIORITY: Final = 10
+
+
+class RunState(IntEnum):
+    """Where a run is. From `COMPLETED` on it has ended."""
+
+    READY = 0
+    HELD = 1
+    WAITING = 2
+    DELAYED = 3
+    """Before its first task, or between two attempts."""
+    COMPLETED = 4
+    FAILED = 5
+    CANCELLED = 6
+    TIMED_OUT = 7
+
+
+class StepKind(IntEnum):
+    """What a step stands for."""
+
+    STEP = 0
+    SLEEP = 1
+    RECEIVE = 2
+    """A message with the step's name ends it."""
+    CALL = 3
+    """The end of its child ends it."""
+    TRY = 4
+    """A failed try of a step, with the error as output; open during the pause before the next."""
+    VALUE = 5
+    """Something that a replay must see again, such as the time, or the winner of a race."""
+    POST = 6
+    """Marks posts as made, so that a replay leaves them out."""
+
+
+class StepStatus(IntEnum):
+    """How a step has ended. A worker reports the first three; an open step is a *wait*."""
+
+    OPEN = 0
+    DONE = 1
+    FAILED = 2
+    ELAPSED = 3
+    """The time of the wait is over: this is how a sleep ends."""
+    ABANDONED = 4
+    """A report has closed the wait."""
+    CUT = 5
+    """The run ended while the wait was open."""
+    DROPPED = 6
+    """A retry of the run has removed the step. It keeps its number, and a replay ignores it."""
+
+
+class Next(IntEnum):
+    """What follows a report."""
+
+    GO_ON = 0
+    """A checkpoint: the task continues, and its lease is renewed."""
+    WAIT = 1
+    AGAIN = 2
+    """The task failed. After a pause there is another one, if attempts are left."""
+    RELEASE = 3
+    """The run is ready again, and no attempt is counted."""
+    COMPLETE = 4
+    FAIL = 5
+
+
+class Order(IntEnum):
+    """What is done to a run from outside."""
+
+    CANCEL = 0
+    PAUSE = 1
+    RESUME = 2
+    RETRY = 3
+    """Makes an ended run ready. It drops steps that did not succeed, and all from `step` on. A
+    completed run needs `step`."""
+    PATCH = 4
+    """Makes `step` a success with `data` as its output, unless a worker holds the run."""
+
+
+class Suspects(IntEnum):
+    """Which runs a take wants. A *suspect* has lost its latest lease and has one attempt left: it
+    may be what kills workers, so it should not run beside another one."""
+
+    TOO = 0
+    NONE = 1
+    ONLY = 2
+
+
+class Define(IntEnum):
+    """What happens to the definition of a function."""
+
+    REPLACE = 0
+    IF_ABSENT = 1
+    DELETE = 2
+    """No run can be started any more. Existing ones go on."""
