@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from cluster.state.errors import StoreFull, UnknownCommand
 from cluster.state.overlay import Overlay
-from cluster.state.store import Table
+from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
 
 if TYPE_CHECKING:
@@ -207,6 +207,9 @@ class Replica:
         digest = blake2b(digest_size=32)
         with self._store.read():
             for table in Table:
+                # So a release that lacks the table has the same digest.
+                if table in LATER_TABLES and not any(self._changes.scan(table, b"")):
+                    continue
                 digest.update(b"table %d\n" % table)
                 for key, value in self._changes.scan(table, b""):
                     digest.update(b"%d %d\n" % (len(key), len(value)))

@@ -48,6 +48,10 @@ class Table(IntEnum):
     POSTS = 25
 
 
+LATER_TABLES: Final = frozenset(table for table in Table if table > Table.TXNS)
+"""Tables that the first release lacks. Where a file has no such table, it counts as empty."""
+
+
 class ReadTransaction(Protocol):
     """One committed state, unaffected by later commits. End it before the next write begins: LMDB
     cannot reuse pages while they are read."""

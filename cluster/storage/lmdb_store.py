@@ -23,13 +23,14 @@ from typing import TYPE_CHECKING, Any
 import lmdb
 
 from cluster.state.errors import CorruptState, StoreFull
-from cluster.state.store import ReadTransaction, Table
+from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.files import DiskFailed, SyncFailed
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full
+from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.trust import Trust
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Iterator
+    from collections.abc import Callable, Generator
     from contextlib import AbstractContextManager
     from types import TracebackType
 
@@ -65,77 +66,6 @@ def read_boot_id() -> str | None:
         return None
 
 
-class LmdbReadTransaction(ReadTransaction):
-    """Reads one state."""
-
-    __slots__ = ("_cursors", "_tables", "_txn")
-
-    def __init__(self, txn: lmdb.Transaction[bytes], tables: _Tables) -> None:
-        self._txn = txn
-        self._tables = tables
-        self._cursors: list[lmdb.Cursor[bytes] | None] = [None] * len(Table)
-
-    def get(self, table: Table, key: bytes) -> bytes | None:
-        return (self._cursors[table] or self._open_cursor(table)).get(key)
-
-    def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        cursor = self._tables.cursor(self._txn, table)
-        return cursor.iternext() if cursor.set_range(start) else iter(())
-
-    def _open_cursor(self, table: Table) -> lmdb.Cursor[bytes]:
-        cursor = self._cursors[table] = self._tables.cursor(self._txn, table)
-        return cursor
-
-
-class LmdbWriteTransaction(LmdbReadTransaction):
-    """An uncommitted state: see `cluster.state.store.WriteTransaction`."""
-
-    __slots__ = ()
-
-    def put(self, table: Table, key: bytes, value: bytes) -> None:
-        (self._cursors[table] or self._open_cursor(table)).put(key, value)
-
-    def insert(self, table: Table, key: bytes, value: bytes) -> None:
-        (self._cursors[table] or self._open_cursor(table)).put(key, value)
-
-    def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        (self._cursors[table] or self._open_cursor(table)).putmulti(rows)
-
-    def delete(self, table: Table, key: bytes) -> bool:
-        cursor = self._cursors[table] or self._open_cursor(table)
-        return cursor.set_key(key) and cursor.delete()
-
-
-class _Tables:
-    """The environment with its opened databases, in the order of `Table`."""
-
-    __slots__ = ("_databases", "env")
-
-    def __init__(self, env: lmdb.Environment, before_write: Callable[[], None]) -> None:
-        self.env = env
-        self._databases = [self._open(table, before_write) for table in Table]
-
-    def _open(self, table: Table, before_write: Callable[[], None]) -> lmdb._Database:
-        name = table.name.lower().encode()
-        try:
-            return self.env.open_db(name, create=False)
-        except lmdb.NotFoundError:
-            before_write()
-            return self.env.open_db(name)
-
-    def cursor(self, txn: lmdb.Transaction[bytes], table: Table) -> lmdb.Cursor[bytes]:
-        return txn.cursor(self._databases[table])
-
-
-class _CopiedTables(_Tables):
-    """The tables of a copy, which is only read and may lack newer tables."""
-
-    __slots__ = ()
-
-    def _open(self, table: Table, before_write: Callable[[], None]) -> lmdb._Database:
-        return self.env.open_db(table.name.lower().encode(), create=False)
-
-
 @contextmanager
 def read_copy(path: Path) -> Generator[LmdbReadTransaction]:
     """Reads a file that `LmdbStore.copy_to` has written. Raises `CorruptState`."""
@@ -146,17 +76,16 @@ def read_copy(path: Path) -> Generator[LmdbReadTransaction]:
     except (lmdb.Error, OSError) as unopened:
         raise CorruptState(f"{path}: {unopened}") from unopened
     try:
-        tables = _CopiedTables(env, _never)
+        tables = Tables(env)
+        lacking = [table.name for table in tables.lacking() if table not in LATER_TABLES]
+        if lacking:
+            raise CorruptState(f"{path}: the table {lacking[0]} is missing")
         with env.begin() as txn:
             yield LmdbReadTransaction(txn, tables)
     except lmdb.Error as error:
         raise CorruptState(f"{path}: {error}") from error
     finally:
         env.close()
-
-
-def _never() -> None:
-    raise AssertionError("a copy is not written")
 
 
 class _Reader:
@@ -168,7 +97,7 @@ class _Reader:
 
     __slots__ = ("_stale", "_store", "_transaction", "_txn", "_users")
 
-    def __init__(self, store: LmdbStore, tables: _Tables) -> None:
+    def __init__(self, store: LmdbStore, tables: Tables) -> None:
         self._store = store
         self._txn = tables.env.begin()
         self._transaction = LmdbReadTransaction(self._txn, tables)
@@ -204,7 +133,7 @@ class _Writer:
 
     __slots__ = ("_store", "_tables", "_txn")
 
-    def __init__(self, store: LmdbStore, tables: _Tables) -> None:
+    def __init__(self, store: LmdbStore, tables: Tables) -> None:
         self._store = store
         self._tables = tables
 
@@ -276,7 +205,10 @@ class LmdbStore:
             raise CorruptState(f"{path}: {error}; remove this replica's state") from error
         try:
             self._check_length()
-            self._tables = _Tables(self._env, self._trust.revoke)
+            self._tables = Tables(self._env)
+            if any(table not in LATER_TABLES for table in self._tables.lacking()):
+                self._trust.revoke()
+                self._tables.complete()
             self.lengthen()
         except BaseException as failure:
             self._env.close()
@@ -346,6 +278,15 @@ class LmdbStore:
         """Called by a write transaction before it begins."""
         self._trust.revoke()
         self.end_write()
+        # Not at the start: the store of an earlier release must open on a full disk too.
+        if self._tables.lacking():
+            try:
+                self._tables.complete()
+            except (lmdb.Error, OSError) as failure:
+                self.note(failure)
+                raise
+            finally:
+                self.lengthen()
 
     def end_write(self) -> None:
         """Called by a write transaction after its commit: the next read opens a new transaction."""

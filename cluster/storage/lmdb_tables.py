@@ -1,0 +1,97 @@
+"""The tables of a state as databases of an LMDB environment, and transactions on them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import lmdb
+
+from cluster.state.store import ReadTransaction, Table
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+
+class Tables:
+    """The environment with its opened databases, in the order of `Table`.
+
+    Files of earlier releases lack some, which read as empty. Those releases in turn leave databases
+    alone that they do not know.
+    """
+
+    __slots__ = ("databases", "env")
+
+    def __init__(self, env: lmdb.Environment) -> None:
+        self.env = env
+        self.databases = [self._find(table) for table in Table]
+
+    def lacking(self) -> list[Table]:
+        return [Table(number) for number, found in enumerate(self.databases) if found is None]
+
+    def complete(self) -> None:
+        """Creates the lacking tables. No write transaction may be open."""
+        # Open transactions keep their list: they cannot use a database that is newer than they are.
+        self.databases = list(self.databases)
+        for table in self.lacking():
+            self.databases[table] = self.env.open_db(_name(table))
+
+    def _find(self, table: Table) -> lmdb._Database | None:
+        try:
+            return self.env.open_db(_name(table), create=False)
+        except lmdb.NotFoundError:
+            return None
+
+
+def _name(table: Table) -> bytes:
+    return table.name.lower().encode()
+
+
+class LmdbReadTransaction(ReadTransaction):
+    """Reads one state."""
+
+    __slots__ = ("_cursors", "_databases", "_txn")
+
+    def __init__(self, txn: lmdb.Transaction[bytes], tables: Tables) -> None:
+        self._txn = txn
+        self._databases = tables.databases
+        self._cursors: list[lmdb.Cursor[bytes] | None] = [None] * len(Table)
+
+    def get(self, table: Table, key: bytes) -> bytes | None:
+        cursor = self._cursors[table]
+        if cursor is None:
+            if self._databases[table] is None:
+                return None
+            cursor = self._open_cursor(table)
+        return cursor.get(key)
+
+    def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        database = self._databases[table]
+        if database is None:
+            return iter(())
+        cursor = self._txn.cursor(database)
+        return cursor.iternext() if cursor.set_range(start) else iter(())
+
+    def _open_cursor(self, table: Table) -> lmdb.Cursor[bytes]:
+        database = self._databases[table]
+        assert database is not None, "tables are created before a write begins"
+        cursor = self._cursors[table] = self._txn.cursor(database)
+        return cursor
+
+
+class LmdbWriteTransaction(LmdbReadTransaction):
+    """An uncommitted state: see `cluster.state.store.WriteTransaction`."""
+
+    __slots__ = ()
+
+    def put(self, table: Table, key: bytes, value: bytes) -> None:
+        (self._cursors[table] or self._open_cursor(table)).put(key, value)
+
+    def insert(self, table: Table, key: bytes, value: bytes) -> None:
+        (self._cursors[table] or self._open_cursor(table)).put(key, value)
+
+    def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        (self._cursors[table] or self._open_cursor(table)).putmulti(rows)
+
+    def delete(self, table: Table, key: bytes) -> bool:
+        cursor = self._cursors[table] or self._open_cursor(table)
+        return cursor.set_key(key) and cursor.delete()
