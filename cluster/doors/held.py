@@ -47,14 +47,14 @@ class Held:
         return self._size
 
     def add(self, given: Settle) -> None:
-        """Remembers the deliveries that a report names."""
+        """Remembers the deliveries that a report names. Runs are left to their leases."""
         if self._size >= HELD_MAX:
             return
         if isinstance(given, QueueSettle):
             queue = (given.namespace, given.queue)
             for message in given.items:
                 self._size += _note(self._messages, queue, message.sequence, message.token)
-        else:
+        elif isinstance(given, GroupSettle):
             group = (given.namespace, given.stream, given.group)
             for record in given.items:
                 self._size += _note(self._records, group, record.id, record.token)

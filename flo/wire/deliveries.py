@@ -1,4 +1,4 @@
-"""What an answer delivers from a queue or to a group, and the report about all of it.
+"""What an answer delivers from a queue, to a group or to a worker, and the report about it.
 
 Clients and nodes share this: both give back what was taken for somebody who is gone.
 """
@@ -15,24 +15,30 @@ from flo.wire.group_messages import (
     SettledRecord,
 )
 from flo.wire.queue_messages import QueueDequeue, QueueMessages, QueueSettle, SettledMessage
+from flo.wire.run_messages import Lease, RunTake, RunTouch, Tasks
 from flo.wire.stream_messages import Records
 
 if TYPE_CHECKING:
-    from flo.wire.messages import Body
+    from flo.wire.messages import Body, Result
     from flo.wire.outcomes import Outcome
 
-TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim))
-"""Requests that lease messages or records."""
+TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake))
+"""Requests that lease messages, records or runs."""
 
-Settle: TypeAlias = QueueSettle | GroupSettle
+Settle: TypeAlias = QueueSettle | GroupSettle | RunTouch
 
 
 def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     """Reports one outcome for everything that `answer` delivers.
 
     None if it delivers nothing, or without tokens, as a partition below level 5 does: then only the
-    end of the lease brings the messages back.
+    end of the lease brings the messages back. Runs are released, whatever the outcome.
     """
+    if isinstance(request, RunTake):
+        if not isinstance(answer, Tasks) or not answer.tasks:
+            return None
+        leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
+        return RunTouch(request.namespace, request.slot, request.worker, leases, release=True)
     if isinstance(request, QueueDequeue):
         if not isinstance(answer, QueueMessages):
             return None
@@ -53,10 +59,12 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     return GroupSettle(namespace, stream, group, consumer, records)
 
 
-def without_deliveries(answer: object) -> QueueMessages | Records | Claimed:
+def without_deliveries(answer: object) -> Result:
     """The same kind of answer, as if there had been nothing to deliver."""
     if isinstance(answer, QueueMessages):
         return QueueMessages(())
     if isinstance(answer, Claimed):
         return Claimed((), None)
+    if isinstance(answer, Tasks):
+        return Tasks(())
     return Records(())
