@@ -17,6 +17,7 @@ from bench.local_cluster import LocalCluster
 
 ROOT = Path(__file__).parents[1]
 COMMIT = "5df20b33356324895dd9b36efe207b498bbcf47b"
+BEFORE_RUNS = "42237c4d4787e929fd71502b44a48222fdd58b80"
 _PATIENCE_S = 60
 
 
@@ -94,19 +95,30 @@ def unpack(commit: str, source: Path) -> OldRelease:
 
 @pytest.fixture(scope="session")
 def old_release(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
-    """The first release, unpacked once for all workers.
+    """The first release."""
+    return _shared(COMMIT, tmp_path_factory, worker_id)
+
+
+@pytest.fixture(scope="session")
+def before_runs(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
+    """0.4.0, the last release without runs and their tables."""
+    return _shared(BEFORE_RUNS, tmp_path_factory, worker_id)
+
+
+def _shared(commit: str, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
+    """A release, unpacked once for all workers.
 
     Skips where git does not have its commit, as in a shallow clone, but never where CI runs.
     """
     own = tmp_path_factory.getbasetemp()
     shared = own if worker_id == "master" else own.parent
-    source = shared / f"flo-{COMMIT[:7]}"
+    source = shared / f"flo-{commit[:7]}"
     with (shared / "old-release.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
-            return OldRelease(source) if source.is_dir() else unpack(COMMIT, source)
+            return OldRelease(source) if source.is_dir() else unpack(commit, source)
         except NoSuchCommitError as error:
-            reason = f"the release {COMMIT[:7]} is not in this copy of the repository: {error}"
+            reason = f"the release {commit[:7]} is not in this copy of the repository: {error}"
     if os.environ.get("CI"):
         pytest.fail(f"{reason}\nCI needs the whole history: git fetch --unshallow")
     pytest.skip(reason)

@@ -153,7 +153,7 @@ async def _until_raised(client: FloClient) -> None:
     """A new cluster raises its level a moment after its start."""
     for _ in range(_TRIES):
         partitions = (await client.cluster_status())["partitions"]
-        if all(row["level"] == LEVEL for row in partitions):
+        if all(row["level"] >= LEVEL for row in partitions):
             return
         await asyncio.sleep(0.01)
     raise TimeoutError
