@@ -14,7 +14,6 @@ from tests.old_release import PRESENT, MixedCluster
 from tests.releases.record import SMALL_LOG
 
 _WRITES_MAX = 200
-_INSTALLING = "installing the snapshot"
 
 
 def leave_without(path, tables):
@@ -72,28 +71,33 @@ class SmallLogs(MixedCluster):
             self.old[node] = release
             self.start(node)
 
-    def log_of(self, node):
-        return (self.directory / f"node-{node}.log").read_text()
+    def snapshots_of(self, node):
+        return set((self.directory / f"node-{node}").rglob("*.snapshot"))
 
     async def send_snapshot_to(self, release, client):
         """Node 3 stays away until the logs of the others lack what it needs."""
         self.stop(3)
-        before = self.log_of(3).count(_INSTALLING)
+        before = self.snapshots_of(3)
         needed = list(self.directory.glob("node-[12]/wal/*.segment"))
         for number in range(_WRITES_MAX):
             if not any(path.exists() for path in needed):
                 break
             await client.kv.put("large", b"%900000d" % number)
+        assert not any(path.exists() for path in needed)
         self.old[3] = release
         self.start(3)
 
         async def is_installed():
-            if self.log_of(3).count(_INSTALLING) == before:
-                return False
-            status = await client.cluster_status(self.endpoints.split(",")[2])
-            return status["partitions"][0]["broken"] is None
+            rows = [
+                (await client.cluster_status(endpoint))["partitions"][0]
+                for endpoint in self.endpoints.split(",")
+            ]
+            return {(row["applied_index"], row["broken"]) for row in rows} == {
+                (rows[0]["applied_index"], None)
+            }
 
         await eventually("node 3 has installed a snapshot", is_installed)
+        assert self.snapshots_of(3) != before
         await check_replicas_agree(self)
 
 
