@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from dataclasses import replace
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -16,9 +17,11 @@ from cluster.describe import NodeDescription
 from cluster.gate.admission import Admission
 from cluster.levels import LEVELS
 from cluster.partition.partition import Partition
+from cluster.partition.postman import Postman
 from cluster.partition.storing import Storing
 from cluster.partition.transactions import Budget
 from cluster.partition.turn import Turns
+from cluster.primitives.runs.posts import POSTED
 from cluster.raft.group import RaftGroup
 from cluster.raft.learning import Learner
 from cluster.raft.types import GroupConfig
@@ -218,6 +221,7 @@ class Assembly:
             request_timeout_ms=config.request_timeout_ms,
             request_turn=self.request_turn,
         )
+        self.postman = Postman(self.partitions, self.dispatcher, devices.clock)
         self.describe = NodeDescription(
             topology=self._topology,
             partitions=self.partitions,
@@ -293,11 +297,13 @@ class Assembly:
         partition.refuse_new = self.upgrade.refuse_new
         partition.on_snapshot = self.compaction.snapshot_received
         partition.on_learned = self._learned
+        partition.waiting.watchers[POSTED] = partial(self.postman.look_at, partition.partition_id)
 
     def _leader_changed(self, partition: int, leader: NodeId) -> None:
         if leader == self._config.node_id:
             self.upgrade.look_at(self.partitions[partition])
         self.dispatcher.leader_changed(partition, leader)
+        self.postman.look_at(partition)
 
     def _learned(self, partition: Partition) -> None:
         now = self._clock.monotonic()
@@ -354,6 +360,7 @@ class Assembly:
                 partition.tick()
                 self.turns.request(partition)
         self.dispatcher.tick()
+        self.postman.tick()
         self.leadership.tick(disk_is_stuck=self.turns.disk_is_stuck)
         self.clocks.tick()
         try:

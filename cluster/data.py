@@ -67,6 +67,7 @@ class NodeData:
             self.directory = _open_directory(config)
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
+        self._partition_count = config.partition_count
         self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // config.partition_count)
         share = _UNSTORED_BYTES_MAX // config.partition_count
         self._unstored_bytes_max = max(_UNSTORED_BYTES_LEAST, share)
@@ -299,8 +300,8 @@ class NodeData:
                     begin_anew=lambda: self._begin_anew(number),
                 )
                 self._stores[number] = store
-                most = self._unstored_bytes_max
-                return Replica(store, new_machine(), unstored_bytes_max=most)
+                machine = new_machine(partition=number, partition_count=self._partition_count)
+                return Replica(store, machine, unstored_bytes_max=self._unstored_bytes_max)
         except CorruptState as error:
             raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error
 

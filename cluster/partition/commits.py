@@ -3,16 +3,18 @@ them."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from cluster.levels import RUNS
 from cluster.partition.transactions import PROPOSE
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
+from flo.wire.run_ops import COMMIT
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
     from typing import TypeAlias
 
     from cluster.partition.reads import CallWaiter, Waiter
@@ -38,18 +40,19 @@ class Collecting:
     """Waits for the operations of a transaction, and proposes them as one command. Implements
     `CallWaiter`."""
 
-    __slots__ = ("_submit", "_transactions", "_triple", "_txn_id", "_waiter")
+    __slots__ = ("_posts", "_submit", "_transactions", "_triple", "_txn_id", "_waiter")
 
     def __init__(
         self,
         transactions: Transactions,
-        txn_id: int,
+        args: Sequence[Any],
         triple: tuple[int, int, int],
         submit: Submit,
         waiter: CallWaiter,
     ) -> None:
         self._transactions = transactions
-        self._txn_id = txn_id
+        self._txn_id: int = args[1]
+        self._posts = args[2] if len(args) > 2 else ()
         self._triple = triple
         self._submit = submit
         self._waiter = waiter
@@ -62,8 +65,11 @@ class Collecting:
         if result[0] != PROPOSE:
             self._waiter.on_result(result)
             return
-        operations = result[1]
-        command: Command = (TXN_COMMIT, *self._triple, self._txn_id, operations)  # type: ignore[assignment]
+        proposed: Any = result
+        _, operations, level = proposed
+        command: Command = (TXN_COMMIT, *self._triple, self._txn_id, operations)
+        if level >= RUNS or self._posts:
+            command = (COMMIT, *command[1:], (), self._posts)
         waiter = _Committing(self._transactions, self._txn_id, self._waiter)
         self._submit(command, bytes_of(command), waiter)
 

@@ -6,13 +6,15 @@ result, `not_leader` (nothing was appended), or `unknown` (the command may or ma
 
 import logging
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, cast
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from cluster.partition import defaults as partition_defaults
 from cluster.partition.applying import Applying
+from cluster.partition.breaking import BROKEN, tell_of
 from cluster.partition.commits import Collecting
 from cluster.partition.expansions import expand_all
-from cluster.partition.reads import BUGS, TRANSACT, CallWaiter, PartitionReads, Waiter
+from cluster.partition.reads import TRANSACT, CallWaiter, PartitionReads, Waiter
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.stamps import Stamps
 from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
@@ -20,11 +22,10 @@ from cluster.partition.waiting import Waiting
 from cluster.partition.waiting_commands import WaitingCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
-from cluster.raft.types import InvariantBrokenError, LogFullError, NodeId, NotLeaderError
+from cluster.raft.types import LogFullError, NodeId, NotLeaderError
 from cluster.room import Room
 from cluster.state.commands import encode_entry
-from cluster.state.errors import CorruptState, UnknownCommand
-from cluster.storage.wal_errors import WalDamaged, WalFailed
+from cluster.state.errors import CorruptState
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -34,20 +35,16 @@ if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import Outgoing
     from cluster.state.commands import Command
+    from cluster.state.store import ReadTransaction
     from cluster.storage.group_log import GroupLog
     from cluster.storage.snapshots import Incoming, Snapshots
 
 logger = logging.getLogger("flo.partition")
 
-BROKEN: Final = (
-    *(InvariantBrokenError, CorruptState, UnknownCommand),
-    *(WalDamaged, WalFailed, AssertionError, *BUGS),
-)
-"""Errors that stop this replica, since it could only guess; the node's other ones continue."""
-
 _FOLLOWER_BACKLOG_MAX: Final = 128
 """Committed entries that a follower may leave unapplied between two ticks."""
 _HOUSEKEEPING_MS: Final = 1000
+_T = TypeVar("_T")
 
 
 class Partition:
@@ -158,7 +155,7 @@ class Partition:
     ) -> None:
         """Runs a call of a transaction that is open here; see `cluster.partition.transactions`."""
         if code == TXN_COMMIT_ASKED:
-            waiter = Collecting(self.transactions, cast(int, args[1]), triple, self.submit, waiter)
+            waiter = Collecting(self.transactions, args, triple, self.submit, waiter)
         args = (code, *triple[:2], *args)
         # Until a turn notices a change of leadership, the open transactions belong to an old term.
         may_answer = not self.broken and self._led_term == self.group.leads_term
@@ -167,16 +164,22 @@ class Partition:
 
     def read_stale(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         """Answers from the applied state of this replica, however old it is."""
-        if self.broken or not self.takes_part:
-            waiter.on_not_leader(0)
-            return
-        try:
-            result = self._reads.read_applied(code, args)
-        except CorruptState as error:
-            self._break(error)
+        result = self.look(partial(self._reads.read_applied, code, args))
+        if result is None:
             waiter.on_not_leader(0)
         else:
             waiter.on_result(result)
+
+    def look(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
+        """What `read` finds in the applied state; None if this replica must not be read."""
+        if self.broken or not self.takes_part:
+            return None
+        try:
+            with self.replica.view() as (txn, _):
+                return read(txn)
+        except CorruptState as error:
+            self._break(error)
+            return None
 
     # --- a turn, in this order ---
 
@@ -390,11 +393,4 @@ class Partition:
 
     def _break(self, error: BaseException) -> None:
         """Stops this replica after an error; the node and its other partitions go on."""
-        what = f"{type(error).__name__}: {error}"
-        logger.critical(
-            "partition %d: this replica stops, the others go on: %s. Nothing was deleted; keep the"
-            " data directory for inspection",
-            *(self.partition_id, what),
-            exc_info=error,
-        )
-        self.retire(what)
+        self.retire(tell_of(self.partition_id, error))

@@ -274,10 +274,9 @@ class PartitionReads:
         self._asked, self._confirmed, self._new, self._behind_clock = {}, [], [], []
         self._refuse(lost)
 
-    def read_applied(self, code: int, args: Sequence[object]) -> Result:
+    def read_applied(self, code: int, args: Sequence[object], txn: "ReadTransaction") -> Result:
         """Reads the applied state of this replica, however old it is. Raises CorruptState."""
-        with self._replica.view() as (txn, stamp_ms):
-            return self.query(self._view(txn, stamp_ms, None), code, args)
+        return self.query(self._view(txn, self._replica.stamp_ms, None), code, args)
 
     def _view(self, txn: "ReadTransaction", stamp_ms: int, now_ms: int | None) -> View:
         replica = self._replica

@@ -18,9 +18,10 @@ from cluster.primitives.context import Context
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.kv.queries import EXISTS, GET, find, marked
+from cluster.primitives.runs.delivery import POSTS
 from cluster.primitives.table import is_command
+from cluster.primitives.transaction.commands import WRITES
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX
-from cluster.primitives.transaction.operations import WRITES
 from cluster.primitives.transaction.outcomes import read_outcome
 from cluster.room import Room
 from cluster.state.overlay import Overlay
@@ -54,7 +55,7 @@ _OPERATION_BYTES = 512
 IDLE_S = 60.0
 
 PROPOSE = 1004
-"""Internal result: the operations that follow are to be proposed as a commit."""
+"""Internal result: the operations that follow are to be proposed; the level comes last."""
 
 MOVING: Result = (1005,)
 """Internal result: leadership is being transferred, so the client must ask the next leader."""
@@ -76,7 +77,7 @@ _OWN_CAS: Result = (
 _FIELDS: dict[int, tuple[type | tuple[type, ...], ...]] = {
     TXN_BEGIN: (bytes, int),  # namespace, hash of the routing key
     TXN_ROLLBACK: (bytes, int),  # namespace, transaction
-    TXN_COMMIT_ASKED: (bytes, int),
+    TXN_COMMIT_ASKED: (bytes, int),  # and its posts, if it has any
     TXN_DO: (
         bytes,
         int,
@@ -91,6 +92,8 @@ TRANSACTION_CALLS = frozenset(_FIELDS)
 
 def is_transaction_call(code: int, args: Sequence[object]) -> bool:
     """Whether a call from another node is well-formed and known to this version."""
+    if code == TXN_COMMIT_ASKED and len(args) == 3:
+        return POSTS.allows(args[2]) and is_transaction_call(code, args[:2])
     fields = _FIELDS.get(code)
     if fields is None or len(fields) != len(args) or not all(map(isinstance, args, fields)):
         return False
@@ -183,7 +186,7 @@ class Transactions:
         if code == TXN_COMMIT_ASKED:
             # If the commit is proposed twice, it runs once: the state keeps its outcome.
             entry.commits += 1
-            return PROPOSE, tuple(entry.operations)
+            return PROPOSE, tuple(entry.operations), view.level
         if code == TXN_ROLLBACK:
             self.forget(what)
             return (0,)

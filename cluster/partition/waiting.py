@@ -19,7 +19,7 @@ from itertools import count, islice
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
 _KEY, _PREFIX = b"k", b"p"
 _ENDS_SLACK = 1024
@@ -66,6 +66,8 @@ class Waiting:
 
     def __init__(self, most: int) -> None:
         self._most = most
+        self.watchers: dict[bytes, Callable[[], None]] = {}
+        """Called whenever their topic is touched. They do not count as blocked calls."""
         self._tickets = count(1)
         self._pushes = count()
         self._parked: dict[bytes, list[Patient]] = {}
@@ -113,6 +115,9 @@ class Waiting:
     def wake(self, touched: Mapping[bytes, int]) -> None:
         """Wakes calls after entries touched these topics; the values tell about how many can be
         served."""
+        for topic, watcher in self.watchers.items():
+            if topic in touched:
+                watcher()
         if not self._members:
             return
         if self._prefixes:

@@ -12,6 +12,8 @@ from cluster.primitives.kv.history import Graves
 from cluster.primitives.objects import Objects
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.rows import Queue, decode_queue
+from cluster.primitives.runs.functions import Function, decode_function
+from cluster.primitives.runs.posts import Posts
 from cluster.primitives.stream.rows import Stream, decode_stream, drop_part
 from cluster.primitives.transaction.outcomes import Outcomes
 from cluster.state.context import BaseContext
@@ -36,16 +38,18 @@ class Context(BaseContext):
         "bounds",
         "changed",
         "expiry",
+        "functions",
         "graves",
         "groups",
         "letters_room",
         "one_revision",
         "outcomes",
+        "posts",
         "queues",
         "streams",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, partition: int = 0, partition_count: int = 1) -> None:
         super().__init__(
             {
                 Table.QUEUE_READY: drop_ready,
@@ -62,6 +66,8 @@ class Context(BaseContext):
         self.queues: Objects[Queue] = Objects(decode_queue)
         self.streams: Objects[Stream] = Objects(decode_stream)
         self.groups: Objects[Group] = Objects(decode_group)
+        self.functions: Objects[Function] = Objects(decode_function)
+        self.posts = Posts(partition, partition_count)
         self.one_revision = False
         """True during a commit: all changes share one revision. The commit then keeps the earlier
         versions of the keys in `changed`, once for all operations."""
@@ -84,6 +90,8 @@ class Context(BaseContext):
         self.queues.load()
         self.streams.load()
         self.groups.load()
+        self.functions.load()
+        self.posts.load(txn)
         self.bounds.load(txn)
         self.graves.load(txn, buried)
         self.outcomes.load(txn)
@@ -93,6 +101,7 @@ class Context(BaseContext):
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         super().begin_entry(txn, index, stamp_ms)
+        self.posts.begin_entry()
         self.bounds.room = COUNTED_BYTES_MAX
         self.letters_room = LETTERS_BYTES_MAX
 
@@ -115,6 +124,8 @@ class Context(BaseContext):
         self.queues.flush(txn)
         self.streams.flush(txn)
         self.groups.flush(txn)
+        self.functions.flush(txn)
+        self.posts.flush(txn)
 
     def next_revision(self) -> int:
         """The version for a change made now."""

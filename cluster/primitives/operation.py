@@ -93,7 +93,7 @@ class Operation(NamedTuple):
     takes_turns: bool = False
     """If true, all calls blocked on a topic wait for the same data, so a later call must queue
     behind them."""
-    finds: Callable[[ReadTransaction, Sequence[object]], bool] | None = None
+    finds: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether a command with these arguments would find something. If not, a blocking call is
     parked without a log entry."""
 

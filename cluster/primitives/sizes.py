@@ -14,7 +14,7 @@ _NUMBER_BYTES: Final = 40
 
 def bytes_of(args: Iterable[object]) -> int:
     """Approximate size of a command's arguments in memory, which is also an upper bound of their
-    size in the log."""
+    size in the log. It decides how many posts an entry makes, so a change needs a new level."""
     size = 0
     for arg in args:
         if type(arg) is bytes:

@@ -20,6 +20,8 @@ from cluster.primitives.queue.dedup import dedup_due
 from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
+from cluster.primitives.runs.operations import RUN_OPERATIONS, run_due
+from cluster.primitives.runs.record import RUN_TIMER
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
 from cluster.primitives.transaction.operations import TRANSACTION_OPERATIONS
@@ -49,6 +51,7 @@ OPERATIONS: Final = (
     *QUEUE_OPERATIONS,
     *STREAM_OPERATIONS,
     *GROUP_OPERATIONS,
+    *RUN_OPERATIONS,
     *TRANSFER_OPERATIONS,
 )
 
@@ -59,9 +62,11 @@ REQUESTS: Final = {
     for each in OPERATIONS
     for code in ((each.code,) if each.requests is None else each.requests)
 }
-"""By request type: requests for one key, queue or stream."""
+"""By request type: requests for one key, queue, stream, function or run."""
 SINCE: Final = {code: each.level for code, each in COMMANDS.items() if each.level > FIRST}
 """The level that a partition needs before a command may be written to its log."""
+FINDS: Final = {code: each.finds for code, each in COMMANDS.items() if each.finds}
+"""See `Operation.finds`."""
 
 _LAYOUTS: dict[object, Layout] = {code: (*HEAD, *each.layout) for code, each in COMMANDS.items()}
 _ROWS_AT: dict[object, int] = {
@@ -132,11 +137,18 @@ RULES: Final = Rules(
         AGE_TIMER: age_due,
         ENTRY_TIMER: entry_due,
         LEASE_TIMER: lease_due,
+        RUN_TIMER: run_due,
     },
     rows_of=rows_of,
 )
 
 
-def new_machine(rules: Rules = RULES, newest_level: int = NEWEST) -> StateMachine:
-    """Creates the state machine of a partition."""
-    return StateMachine(rules, Context(), newest_level=newest_level)
+def new_machine(
+    rules: Rules = RULES,
+    newest_level: int = NEWEST,
+    *,
+    partition: int = 0,
+    partition_count: int = 1,
+) -> StateMachine:
+    """Creates the state machine of a partition, which needs its place to address posts."""
+    return StateMachine(rules, Context(partition, partition_count), newest_level=newest_level)

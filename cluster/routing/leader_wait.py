@@ -7,11 +7,12 @@ repeats the call unchanged after a lost answer.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
 
 from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.table import takes_turns, topics_of
+from cluster.primitives.table import FINDS, takes_turns, topics_of
 from cluster.state.commands import EMPTY
 from flo.wire.status import Reason
 
@@ -106,6 +107,8 @@ class LeaderWait:
         if asked.is_new and takes_turns(asked.code) and waiting.has_any(self.topics[0]):
             # Existing data belongs to the calls that came first.
             self._park()
+        elif asked.is_new and self._is_in_vain():
+            self._park()
         else:
             self._try()
 
@@ -133,6 +136,9 @@ class LeaderWait:
         self._woken_for = line if self.is_write else b""
         if self._is_over:
             self._pass_on()
+        elif self._is_in_vain():
+            self._woken_for = b""
+            self._park()
         else:
             self._try()
 
@@ -181,6 +187,14 @@ class LeaderWait:
             self._waiter.on_unknown()
 
     # --- inside ---
+
+    def _is_in_vain(self) -> bool:
+        """Whether the leader's state shows that the command would find nothing. An entry that is
+        applied later wakes the call."""
+        finds, partition = FINDS.get(self._asked.code), self._partition
+        if finds is None or not (partition.group.is_ready and partition.group.accepts_proposals):
+            return False
+        return partition.look(partial(finds, self._args)) is False
 
     def _try(self) -> None:
         partition, asked = self._partition, self._asked

@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from cluster.partition.reads import CallWaiter, Waiter
     from cluster.partition.waiting import Waiting
     from cluster.raft.types import GroupConfig, NodeId
     from cluster.state.commands import Command
+    from cluster.state.store import ReadTransaction
 
 
 class LocalGroup(Protocol):
@@ -87,6 +88,8 @@ class LocalPartition(Protocol):
     def read(self, code: int, args: Sequence[object], waiter: Waiter) -> None: ...
 
     def read_stale(self, code: int, args: Sequence[object], waiter: Waiter) -> None: ...
+
+    def look(self, read: Callable[[ReadTransaction], bool]) -> bool | None: ...
 
     def transact(
         self, code: int, triple: tuple[int, int, int], args: Sequence[object], waiter: CallWaiter

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Protocol, cast
 
 from cluster.gate import refusals
 from cluster.partition.transactions import (
@@ -15,11 +15,14 @@ from cluster.partition.transactions import (
     partition_of_id,
 )
 from cluster.primitives.operation import Placed, to_answer
+from cluster.primitives.runs.delivery import refuse_posts, to_posts
+from cluster.primitives.transaction.operations import to_committed
 from cluster.routing.calls import answering
 from flo.wire import messages as wire
-from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
+from flo.wire.kv_messages import TxnBegin, TxnBegun
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
+from flo.wire.run_messages import TxnCommitPosts
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -30,6 +33,13 @@ if TYPE_CHECKING:
     from cluster.primitives.view import Result
     from cluster.routing.calls import Outcome
     from cluster.routing.dispatch import Dispatcher
+
+
+class _Ending(Placed, Protocol):
+    """A request that ends a transaction."""
+
+    @property
+    def txn(self) -> int: ...
 
 
 class TransactionCalls:
@@ -52,16 +62,17 @@ class TransactionCalls:
         self._call(ask, partition, TXN_BEGIN, args, answering(begun, done))
 
     def commit(self, ask: Ask, done: DoneCallback) -> None:
-        body = cast("TxnCommit", ask.body)
-
-        def committed(result: Result) -> wire.Result:
-            return TxnCommitted(cast("int", result[1]), cast("int", result[2]))
-
-        self._end(ask, TXN_COMMIT_ASKED, body, answering(committed, done))
+        body = ask.body
+        posts = body.posts if isinstance(body, TxnCommitPosts) else ()
+        refusal = refuse_posts(posts)
+        if refusal is None:
+            more: tuple[object, ...] = (to_posts(posts),) if posts else ()
+            self._end(ask, TXN_COMMIT_ASKED, answering(to_committed, done), more)
+        else:
+            done(refusal)
 
     def rollback(self, ask: Ask, done: DoneCallback) -> None:
-        body = cast("TxnRollback", ask.body)
-        self._end(ask, TXN_ROLLBACK, body, answering(lambda _: wire.Done(), done))
+        self._end(ask, TXN_ROLLBACK, answering(lambda _: wire.Done(), done))
 
     def operate(self, ask: Ask, operation: Operation, txn: int, done: DoneCallback) -> None:
         """Runs an operation inside a transaction."""
@@ -91,14 +102,15 @@ class TransactionCalls:
         self,
         ask: Ask,
         code: int,
-        body: TxnCommit | TxnRollback,
         finished: Callable[[Outcome], None],
+        more: tuple[object, ...] = (),
     ) -> None:
+        body = cast("_Ending", ask.body)
         partition = partition_of_id(body.txn)
         if partition >= self._partition_count:
             finished(refusals.no_such_transaction(body.txn))
         else:
-            self._call(ask, partition, code, (body.namespace, body.txn), finished)
+            self._call(ask, partition, code, (body.namespace, body.txn, *more), finished)
 
     def _call(
         self,

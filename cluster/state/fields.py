@@ -71,6 +71,27 @@ class Each(NamedTuple):
         return len(items) <= self.most and all(self.field.allows(item) for item in items)
 
 
+class Commands(NamedTuple):
+    """At most `most` commands without session, sequence number and floor: a code, then arguments
+    in its layout."""
+
+    layouts: dict[object, tuple[Field, ...]]
+    most: int
+
+    def allows(self, value: object) -> bool:
+        if not isinstance(value, (list, tuple)):
+            return False
+        commands = cast("list[object] | tuple[object, ...]", value)
+        return len(commands) <= self.most and all(map(self._allows_one, commands))
+
+    def _allows_one(self, command: object) -> bool:
+        if not isinstance(command, (list, tuple)) or not command:
+            return False
+        fields = cast("list[object] | tuple[object, ...]", command)
+        layout = self.layouts.get(fields[0]) if type(fields[0]) is int else None
+        return layout is not None and is_row(fields[1:], layout)
+
+
 def is_row(value: object, fields: tuple[Field, ...]) -> bool:
     """Whether `value` is a list or tuple whose items match `fields`."""
     if not isinstance(value, (list, tuple)):

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 _ROW_BYTES: Final = 160
 """Approximate memory of a change beside its key and value."""
 
+_TABLES: Final = list(Table)
+
 _Changes = dict[bytes, bytes | None]
 
 
@@ -39,13 +41,13 @@ class Overlay(WriteTransaction):
         self._below = below
         self.nbytes = 0
         """Approximate memory taken by the changes."""
-        self._changes: list[_Changes] = [{} for _ in Table]
-        self._new: list[dict[bytes, bytes]] = [{} for _ in Table]
+        self._changes: list[_Changes] = [{} for _ in _TABLES]
+        self._new: list[dict[bytes, bytes]] = [{} for _ in _TABLES]
         """Inserted rows, whose keys do not exist in `below` unless deleted here first. If they are
         deleted again, no trace is left."""
-        self._keys: list[list[bytes] | None] = [None] * len(Table)
+        self._keys: list[list[bytes] | None] = [None] * len(_TABLES)
         """Sorted keys of all rows here; created by the first scan of a table."""
-        self._skips: list[dict[bytes, bytes | None]] = [{} for _ in Table]
+        self._skips: list[dict[bytes, bytes | None]] = [{} for _ in _TABLES]
         """Runs of changed keys in `below`: from the first key to the next unchanged one, or None at
         the end. They let scans skip deleted rows, which a queue has at its front."""
 
@@ -122,7 +124,9 @@ class Overlay(WriteTransaction):
 
     def write_to(self, txn: WriteTransaction) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
-        for table in Table:
+        for table in _TABLES:
+            if not self._new[table] and not self._changes[table]:
+                continue
             rows = list(self._new[table].items())
             for key, value in self._changes[table].items():
                 if value is None:

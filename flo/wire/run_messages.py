@@ -385,21 +385,10 @@ class TxnCommitPosts(NamedTuple):
     posts: tuple[Post, ...]
 
 
-RunBody: TypeAlias = (
-    FunctionDefine
-    | FunctionList
-    | RunStart
-    | RunTake
-    | RunReport
-    | RunTouch
-    | RunSend
-    | RunOrder
-    | RunGet
-    | RunAwait
-    | RunList
-    | Commit
-    | TxnCommitPosts
-)
+_OfWorkers: TypeAlias = FunctionDefine | RunTake | RunReport | RunTouch
+_OfCallers: TypeAlias = RunStart | RunSend | RunOrder | Commit | TxnCommitPosts
+_Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
+RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads
 RunResult: TypeAlias = (
     Functions | RunStarted | Tasks | Reported | Touched | Ordered | RunDetails | RunEnd | RunPage
 )

@@ -155,7 +155,7 @@ class Machine(RuleBasedStateMachine):
     @rule(txn=consumes(txns))
     def commit(self, txn: Txn) -> None:
         self.open.remove(txn)
-        code, proposed = self.call(TXN_COMMIT_ASKED, txn.txn_id)
+        code, proposed, _ = self.call(TXN_COMMIT_ASKED, txn.txn_id)
         assert code == PROPOSE
         assert proposed == tuple(txn.operations)
         result = self.bench.one((TXN_COMMIT, 0, 0, 0, txn.txn_id, proposed))

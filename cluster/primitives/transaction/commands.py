@@ -8,65 +8,104 @@ another leader.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv import history, keyspace
+from cluster.primitives.kv.commands import kv_get
+from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
+from cluster.primitives.runs.delivery import carry_out
+from cluster.primitives.runs.refusals import POSTS_FULL
 from cluster.primitives.transaction.outcomes import Outcome, read_outcome
 from cluster.state.overlay import Overlay
+from flo.wire.routing import partition_of
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
     from cluster.primitives.context import Context
     from cluster.primitives.kv.kept import Kept
-    from cluster.primitives.transaction.layouts import TxnCommitCommand
+    from cluster.primitives.transaction.layouts import CommitCommand, Operations, TxnCommitCommand
     from cluster.state.commands import Result
-    from cluster.state.store import ReadTransaction
+
+WRITES: Final = {each.code: each for each in (PUT, DELETE, INCR, EXPIRE)}
+"""Operations that a transaction may contain."""
+
+_ELSEWHERE: Final[Result] = (
+    int(Reason.WRONG_ROUTING_KEY),
+    b"a key is in another partition than the commit: give all its keys the same {tag} in braces",
+)
 
 
-def make_commit(
-    handlers: Mapping[int, Callable[..., Result]],
-) -> Callable[[Context, TxnCommitCommand], Result]:
-    """Makes the handler of a commit, which runs its operations with `handlers`."""
+def commit_keys(context: Context, command: TxnCommitCommand) -> Result:
+    """The commit below level 7, which has only changes of keys."""
+    return commit(context, (0, 0, 0, 0, command[4], command[5], (), ()))
 
-    def commit(context: Context, command: TxnCommitCommand) -> Result:
-        """Makes all changes under one revision, or returns the first refusal."""
-        txn_id, operations = command[4:]
+
+def commit(context: Context, command: CommitCommand) -> Result:
+    """Makes all changes under one revision, and then the posts; or returns the first refusal."""
+    _, _, _, _, txn_id, operations, expected, posts = command
+    if txn_id:
         known = read_outcome(context.txn, txn_id)
         if known is not None:
             return 0, known.revision, known.operations
-        below, overlay = context.txn, Overlay(context.txn)
-        with context.as_one(overlay):
-            for code, *arguments in operations:
-                result = handlers[code](context, (code, 0, 0, 0, *arguments))
-                if result[0] != 0:
-                    # Its writes are dropped. The skipped revision is harmless.
-                    return result
-            _keep_history(context, below)
-        overlay.write_to(below)
-        outcome = Outcome(context.stamp_ms, context.revision, len(operations))
+    else:  # The keys of a transaction were checked one by one.
+        for namespace, key in [each[1:3] for each in operations] + [e[:2] for e in expected]:
+            here = context.posts.partition
+            if partition_of(namespace, key, context.posts.partition_count) != here:
+                return _ELSEWHERE
+    if posts and context.posts.is_full:
+        return POSTS_FULL
+    for namespace, key, version in expected:
+        record = kv_get(context.txn, context.stamp_ms, namespace, key)
+        found = 0 if record is None else record.version
+        if found != version:
+            return int(Reason.CAS_MISMATCH), found
+    refusal = _change(context, operations)
+    if refusal is not None:
+        return refusal
+    revision = context.revision
+    if txn_id:
+        outcome = Outcome(context.stamp_ms, revision, len(operations))
         context.outcomes.keep(context.txn, txn_id, outcome)
-        return 0, outcome.revision, outcome.operations
+    for post in posts:
+        context.posts.add(context, post)
+    carry_out(context)
+    return 0, revision, len(operations)
 
-    return commit
+
+def _change(context: Context, operations: Operations) -> Result | None:
+    """Runs all operations or none. A single one needs no overlay: if refused, it wrote nothing."""
+    below = context.txn
+    overlay = Overlay(below) if len(operations) > 1 else None
+    only: keyspace.Record | None = None
+    if len(operations) == 1:
+        only = keyspace.get(below, operations[0][1] + b"\x00" + operations[0][2])
+    with context.as_one(below if overlay is None else overlay):
+        for code, *arguments in operations:
+            result: Result = WRITES[code].run(context, (code, 0, 0, 0, *arguments))
+            if result[0] != 0:
+                return result  # The skipped revision is harmless.
+        for full in context.changed:
+            _keep_history(context, full, only if overlay is None else keyspace.get(below, full))
+    if overlay is not None:
+        overlay.write_to(below)
+    return None
 
 
-def _keep_history(context: Context, below: ReadTransaction) -> None:
-    """Keeps the versions that were visible before the commit, not those that the commit itself
-    wrote and replaced. `below` is the state before it."""
-    for full in context.changed:
-        before, after = keyspace.get(below, full), keyspace.get(context.txn, full)
-        recent = context.recent.gone if after is None else context.recent.written
-        recent.add(context.revision, full)
-        if after is None:
-            if before is not None:
-                history.bury(context, full, before)
-            continue
-        writes = 0 if before is None else before.writes
-        kept: Kept | None = None
+def _keep_history(context: Context, full: bytes, before: keyspace.Record | None) -> None:
+    """Keeps the version that was visible before the commit, not those that the commit itself wrote
+    and replaced."""
+    after = keyspace.get(context.txn, full)
+    recent = context.recent.gone if after is None else context.recent.written
+    recent.add(context.revision, full)
+    if after is None:
         if before is not None:
-            kept = history.keep(context, full, before)
-        elif context.graves.count:
-            writes, kept = history.revive(context, full)
-        if (after.writes, after.kept) != (writes + 1, kept):
-            keyspace.put(context.txn, full, replace(after, writes=writes + 1, kept=kept))
+            history.bury(context, full, before)
+        return
+    writes = 0 if before is None else before.writes
+    kept: Kept | None = None
+    if before is not None:
+        kept = history.keep(context, full, before)
+    elif context.graves.count:
+        writes, kept = history.revive(context, full)
+    if (after.writes, after.kept) != (writes + 1, kept):
+        keyspace.put(context.txn, full, replace(after, writes=writes + 1, kept=kept))

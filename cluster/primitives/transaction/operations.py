@@ -1,22 +1,74 @@
-"""The commit of a transaction. `cluster.partition.transactions` has the calls before it."""
+"""Commits. `cluster.partition.transactions` has the calls of a transaction before its commit."""
 
 from __future__ import annotations
 
-from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
-from cluster.primitives.operation import Operation
-from cluster.primitives.transaction.commands import make_commit
-from cluster.primitives.transaction.layouts import TXN_COMMIT, layout_of_commit
+from typing import TYPE_CHECKING, Any, cast
 
-WRITES = {each.code: each for each in (PUT, DELETE, INCR, EXPIRE)}
-"""Operations that a transaction may contain."""
+from cluster.gate.refusals import malformed
+from cluster.levels import RUNS
+from cluster.primitives.operation import Operation
+from cluster.primitives.runs.delivery import POSTS, refuse_posts, to_posts
+from cluster.primitives.transaction.commands import WRITES, commit, commit_keys
+from cluster.primitives.transaction.layouts import OPERATIONS_MAX, TXN_COMMIT
+from cluster.state.fields import NAME, U64, Commands, ListOf
+from flo.wire.kv_messages import TxnCommitted
+from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
+from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.run_ops import COMMIT
+
+if TYPE_CHECKING:
+    from cluster.primitives.operation import Arguments
+    from cluster.primitives.view import Result
+    from flo.wire.run_messages import Commit
+    from flo.wire.status import Refusal
+
+
+def _slot(body: Commit) -> int:
+    return body.slot
+
+
+def _refuse_early(body: Commit) -> Refusal | None:
+    for key, _ in body.expected:
+        if len(body.namespace) + len(key) > KEY_WITH_NAMESPACE_BYTES_MAX or 0 in key:
+            return malformed("an expected key is too long, or contains a NUL byte")
+    for change in cast("tuple[Any, ...]", body.changes):
+        op = OP_OF_REQUEST[type(change)]
+        if op.code not in WRITES or change.txn is not None:
+            return malformed(f"this {op.name} cannot be among the changes of a commit")
+        early = WRITES[op.code].early
+        refusal = None if early is None else early(change)
+        if refusal is not None:
+            return refusal
+    return refuse_posts(body.posts)
+
+
+def _arguments(body: Commit) -> Arguments:
+    changes: list[Arguments] = []
+    for change in cast("tuple[Any, ...]", body.changes):
+        code = OP_OF_REQUEST[type(change)].code
+        changes.append((code, *WRITES[code].arguments(change)))
+    expected = tuple([(body.namespace, key, version) for key, version in body.expected])
+    return 0, tuple(changes), expected, to_posts(body.posts)
+
+
+def to_committed(result: Result) -> TxnCommitted:
+    return TxnCommitted(cast(int, result[1]), cast(int, result[2]))
+
+
+_CHANGES = Commands({code: each.layout for code, each in WRITES.items()}, OPERATIONS_MAX)
 
 TRANSACTION_OPERATIONS = (
+    Operation(TXN_COMMIT, "write", (U64, _CHANGES), commit_keys, requests=(), rows_at=5),
     Operation(
-        TXN_COMMIT,
+        COMMIT,
         "write",
-        layout_of_commit({code: each.layout for code, each in WRITES.items()}),
-        make_commit({code: each.run for code, each in WRITES.items()}),
-        requests=(),
+        (U64, _CHANGES, ListOf((NAME, NAME, U64), OPERATIONS_MAX), POSTS),
+        commit,
+        arguments=_arguments,
+        answer=to_committed,
+        early=_refuse_early,
+        slot=_slot,
+        level=RUNS,
         rows_at=5,
     ),
 )

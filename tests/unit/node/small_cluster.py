@@ -75,7 +75,13 @@ class SmallData:
         self.wal = Wal.open(self.storage, cluster.wal_config)
         own = [number for number, owners in enumerate(cluster.replicas) if node_id in owners]
         self.stores = {number: _new_store() for number in own}
-        self.replicas = {number: Replica(self.stores[number], new_machine()) for number in own}
+        self.replicas = {
+            number: Replica(
+                self.stores[number],
+                new_machine(partition=number, partition_count=len(cluster.replicas)),
+            )
+            for number in own
+        }
         self.snapshots = {
             number: MemorySnapshots(partial(self.stores.__getitem__, number)) for number in own
         }
@@ -131,6 +137,7 @@ class SmallNode:
         parts = Assembly(config, topology, data, devices, handler, on_failure=_fail)
         self.partitions, self.turns, self.storing = parts.partitions, parts.turns, parts.storing
         self.forwarding, self.dispatcher = parts.forwarding, parts.dispatcher
+        self.postman = parts.postman
         self.router, self.request_turn = parts.router, parts.request_turn
         for partition in self.partitions.values():
             self.turns.request(partition)
@@ -182,6 +189,7 @@ class SmallCluster:
                 partition.tick()
                 node.turns.request(partition)
             node.dispatcher.tick()
+            node.postman.tick()
             node.storing.tick()
         self.settle()
 

@@ -1,0 +1,104 @@
+"""What the one timer of a run does."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.ending import abort, answer_callers, count_failure, finish
+from cluster.primitives.runs.functions import function_key
+from cluster.primitives.runs.moves import CHANGED, fence, function_of, move, save, withdraw
+from cluster.primitives.runs.record import (
+    DELAYED,
+    HELD,
+    LATE_LEASE,
+    LATE_WORK,
+    READY,
+    TIMED_OUT,
+    Run,
+    read_run,
+)
+from cluster.primitives.runs.refusals import shown
+from cluster.primitives.runs.starting import forget_if_unused
+from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
+from cluster.state.checksum import corrupt
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+
+_GRACE_MS: Final = 1000
+"""The second step for a task without a lease."""
+_WAIT_COST: Final = 1024
+_RUN_OVER: Final = b"the run did not end within the longest time that its function allows"
+_TASK_OVER: Final = b"the task did not end within the longest time that its function allows"
+
+
+def run_due(context: Context, run_id: bytes) -> None:
+    run = read_run(context.txn, run_id)
+    if run is None:
+        raise corrupt(Table.RUNS, run_id, "the run of a timer is missing")
+    run.at_ms = 0
+    now_ms, before = context.stamp_ms, (run.state, run.order)
+    if run.has_ended:
+        if not run.callers:
+            _remove(context, run)
+            return
+        answer_callers(context, run)
+    elif run.state != HELD and 0 < run.run_end_ms <= now_ms:
+        abort(context, run, TIMED_OUT, _RUN_OVER)
+        return
+    else:
+        while 0 < run.wake_ms <= now_ms and context.posts.room > 0:
+            end_first_wait(context, run, ELAPSED)
+            context.posts.room -= _WAIT_COST
+        wake(context, run)
+        if run.state == HELD:
+            _look_at_task(context, run)
+        elif run.state == DELAYED and run.due_ms <= now_ms:
+            move(context, run, READY)
+    save(context, run, is_news=before != (run.state, run.order))
+
+
+def _look_at_task(context: Context, run: Run) -> None:
+    """Takes a run from its worker in two steps. The second counts from the entry that made the
+    first, so an outage or a jump of the clock leaves a living worker time to show itself."""
+    now_ms = context.stamp_ms
+    is_due = 0 < run.due_ms <= now_ms
+    is_overtime = 0 < run.task_end_ms <= now_ms or 0 < run.run_end_ms <= now_ms
+    if run.late:
+        if is_due:
+            _take_back(context, run)
+    elif is_due or is_overtime:
+        run.late = LATE_WORK if is_overtime else LATE_LEASE
+        run.due_ms = now_ms + (run.lease_ms // 4 if run.lease_ms else _GRACE_MS)
+
+
+def _take_back(context: Context, run: Run) -> None:
+    fence(context, run)
+    if 0 < run.run_end_ms <= context.stamp_ms:
+        finish(context, run, TIMED_OUT, _RUN_OVER)
+        return
+    silent = b"worker %b did not renew its lease of %d ms: it has died, hangs or is cut off"
+    error = _TASK_OVER if run.late == LATE_WORK else silent % (shown(run.holder), run.lease_ms)
+    left = count_failure(context, run, b"lost", error)
+    if left:
+        run.suspect = left == 1 and run.late == LATE_LEASE
+        move(context, run, READY)
+    else:
+        finish(context, run, TIMED_OUT, error)
+
+
+def _remove(context: Context, run: Run) -> None:
+    txn, function = context.txn, function_of(context, run)
+    withdraw(context, function, run)
+    txn.delete(Table.RUNS, run.id)
+    txn.delete(Table.LISTED, function.listed_key(run.number))
+    if run.steps or run.notes or run.messages:
+        context.garbage.add(txn, Table.RUN_ROWS, run.number)
+    else:
+        for place in (rows.BIRTH, rows.MEMO, rows.END):
+            rows.delete(txn, run, place)
+    forget_if_unused(context, function_key(run.namespace, run.function), function)
+    if context.listening:
+        context.touch(CHANGED + run.id, 1)

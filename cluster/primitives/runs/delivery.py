@@ -1,0 +1,127 @@
+"""Carries posts out: in place, or when the postman of another partition delivers them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.gate.refusals import malformed, out_of_range
+from cluster.primitives.kv.operations import DELETE, INCR, PUT
+from cluster.primitives.queue.layouts import ENQUEUE
+from cluster.primitives.queue.operations import QUEUE_OPERATIONS
+from cluster.primitives.runs import layouts, messages, orders, starting
+from cluster.primitives.stream.layouts import STREAM_APPEND
+from cluster.primitives.stream.operations import STREAM_OPERATIONS
+from cluster.state.checksum import seal, unseal
+from cluster.state.fields import Commands, Number
+from cluster.state.store import Table
+from flo.wire import run_ops
+from flo.wire import run_shapes as shapes
+from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.shapes import Maybe
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.state.commands import Result
+    from cluster.state.fields import Layout
+    from flo.wire.status import Refusal
+
+_RECORDS_MAX: Final = 10_000
+_CONDITIONS: Final = ("if_absent", "if_present", "cas", "txn")
+
+_WRITES: Final = {
+    each.code: each
+    for each in (PUT, DELETE, INCR, *QUEUE_OPERATIONS, *STREAM_OPERATIONS)
+    if each.code in (PUT.code, DELETE.code, INCR.code, ENQUEUE, STREAM_APPEND)
+}
+_OF_CLIENTS: Final[dict[object, Layout]] = {
+    **{code: each.layout for code, each in _WRITES.items()},
+    run_ops.START: shapes.START.shapes,
+    run_ops.SEND: shapes.SEND.shapes,
+    run_ops.ORDER: shapes.ORDER.shapes,
+}
+_TO: Final = shapes.START.shapes[:2]
+_STEP: Final = shapes.STEP_NUMBER
+_OF_RUNS: Final[dict[object, Layout]] = {
+    layouts.START_CHILD: (*shapes.START.shapes, shapes.RUN, shapes.ANY_NAME, Maybe(_STEP)),
+    layouts.JOIN: (*_TO, shapes.RUN, _STEP),
+    layouts.LEAVE: (*_TO, shapes.RUN, _STEP),
+    layouts.ANSWER: (*_TO, _STEP, shapes.RUN, Number(1, 2), shapes.DATA, shapes.ANY_NAME),
+}
+POSTS: Final = Commands(_OF_CLIENTS, ITEMS_MAX)
+"""The posts of a report or commit."""
+ALL_POSTS: Final = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
+
+_HANDLERS: Final[dict[int, Callable[[Context, Fields], object]]] = {
+    **{code: each.run for code, each in _WRITES.items()},
+    run_ops.START: starting.start_posted,
+    run_ops.SEND: messages.send_posted,
+    run_ops.ORDER: orders.order,
+    layouts.START_CHILD: starting.start_child,
+    layouts.JOIN: messages.join,
+    layouts.LEAVE: messages.leave,
+    layouts.ANSWER: messages.answer,
+}
+
+
+def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
+    """Refuses requests that cannot be posted, before they reach the log."""
+    records = 0
+    for request in requests:
+        op = OP_OF_REQUEST[type(request)]
+        if op.code not in _OF_CLIENTS:
+            return malformed(f"{op.name} cannot be posted")
+        for name in _CONDITIONS:
+            condition = getattr(request, name, None)
+            if condition is not None and condition is not False:
+                return malformed(f"a posted {op.name} cannot have {name}: nobody hears its answer")
+        early = _WRITES[op.code].early if op.code in _WRITES else None
+        refusal = None if early is None else early(request)
+        if refusal is not None:
+            return refusal
+        records += len(getattr(request, "records", ()))
+    if records > _RECORDS_MAX:
+        return out_of_range(f"posts with {records} records: at most {_RECORDS_MAX}")
+    return None
+
+
+def to_posts(requests: tuple[Any, ...]) -> tuple[Fields, ...]:
+    """Requests as they stand in the log."""
+    posts: list[Fields] = []
+    for request in requests:
+        code = OP_OF_REQUEST[type(request)].code
+        posts.append((code, *(_WRITES[code].arguments(request) if code in _WRITES else request)))
+    return tuple(posts)
+
+
+def carry_out(context: Context) -> None:
+    """Runs the posts for this partition, and those that they make. A refused one has no effect."""
+    here = context.posts.here
+    while here:
+        post = here.popleft()
+        _HANDLERS[post[0]](context, (post[0], 0, 0, 0, *post[1:]))
+
+
+def deliver(context: Context, command: Fields) -> Result:
+    """Runs the posts that are new here, and answers the number of the last one from the source."""
+    source, numbers, posts = command[4:]
+    key = b"in" + source.to_bytes(2, "big")
+    row = context.txn.get(Table.META, key)
+    last = 0 if row is None else int.from_bytes(unseal(Table.META, key, row), "big")
+    for number, post in zip(numbers, posts, strict=False):
+        if number > last:
+            last = number
+            context.posts.here.append(post)
+            carry_out(context)
+            if context.posts.room <= 0:
+                break
+    context.txn.put(Table.META, key, seal(key, last.to_bytes(8, "big")))
+    return 0, last
+
+
+def delivered(context: Context, command: Fields) -> Result:
+    """Removes posts that their target has; answers whether all of them are gone."""
+    return 0, context.posts.remove(context.txn, command[4], command[5])

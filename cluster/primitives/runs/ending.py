@@ -1,0 +1,92 @@
+"""The end of a run, and how its callers hear of it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.layouts import ANSWER
+from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
+from cluster.primitives.runs.record import COMPLETED, Run
+from cluster.primitives.runs.refusals import state_name
+from cluster.primitives.runs.steps import DONE, end_first_wait
+from flo.wire.run_terms import TEXT_BYTES_MAX, StepStatus
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+
+_SUCCESS: Final = b"success"
+_STEP_FAILED: Final = int(StepStatus.FAILED)
+_CUT: Final = int(StepStatus.CUT)
+
+
+def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes = b"") -> None:
+    """Ends a run with a result or an error. It leaves its children, and answers its callers."""
+    while run.waits:
+        end_first_wait(context, run, _CUT)
+    function = move(context, run, state)
+    function.remove_demand(run.demand)
+    keep_ms = function.settings.keep_ms
+    run.ended_ms, run.due_ms = context.stamp_ms, context.stamp_ms + keep_ms if keep_ms else 0
+    run.paused = run.suspect = False
+    if state == COMPLETED:
+        rows.put(context.txn, run, rows.END, (output, outcome or _SUCCESS, b""))
+    else:
+        _keep_error(context, run, output)
+    answer_callers(context, run)
+    if context.listening:
+        context.touch(ENDED + run.id, 1)
+
+
+def abort(context: Context, run: Run, state: int, error: bytes) -> None:
+    """Ends a run against the will of its holder, and saves it."""
+    fence(context, run)
+    finish(context, run, state, error)
+    save(context, run)
+
+
+def count_failure(context: Context, run: Run, kind: bytes, error: bytes) -> int:
+    """Notes a failed task, and returns the attempts that are left."""
+    run.failures += 1
+    note(context, run, kind, error)
+    _keep_error(context, run, error)
+    return max(0, function_of(context, run).settings.attempts - run.failures)
+
+
+def _keep_error(context: Context, run: Run, error: bytes) -> None:
+    text = error[:TEXT_BYTES_MAX].decode(errors="ignore").encode()
+    rows.put(context.txn, run, rows.END, (b"", b"", text))
+
+
+def add_caller(context: Context, run: Run, caller: bytes, step: int) -> None:
+    """Has a wait end with this run, which may have ended already."""
+    place = rows.caller_place(caller, step)
+    if caller == run.id:
+        refuse_caller(context, run.namespace, run.id, (caller, step), b"a run cannot call itself")
+    elif rows.get(context.txn, run, place) is None:
+        rows.put(context.txn, run, place, ())
+        run.callers += 1
+        if run.has_ended:
+            answer_callers(context, run)
+
+
+def answer_callers(context: Context, run: Run) -> None:
+    """Answers as many callers as the entry has room for. The run's timer goes on with the rest."""
+    if not run.callers or context.posts.room <= 0:
+        return
+    output, outcome, error = rows.need(context.txn, run, rows.END)
+    succeeded = run.state == COMPLETED
+    end = (DONE, output, outcome) if succeeded else (_STEP_FAILED, error, state_name(run.state))
+    while run.callers and context.posts.room > 0:
+        place = rows.first(context.txn, run, rows.CALLER)
+        rows.delete(context.txn, run, place)
+        run.callers -= 1
+        answer = (ANSWER, run.namespace, place[1:-2], rows.step_of(place), run.id, *end)
+        context.posts.add(context, answer)
+
+
+def refuse_caller(
+    context: Context, namespace: bytes, child: bytes, wait: tuple[bytes, int], error: object
+) -> None:
+    """Ends the wait of a caller whose child does not exist."""
+    context.posts.add(context, (ANSWER, namespace, *wait, child, _STEP_FAILED, error, b"refused"))

@@ -1,0 +1,98 @@
+"""The record of a function, and the lines in which its ready runs stand.
+
+A *line* holds the runs that the same workers may take. Its key is the function's number, the digest
+of a demand, a version, and whether the runs are suspects. A row of LINES is `line + inverted
+priority + number -> id`, and one of LISTED `function's number + inverted number -> id`.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.primitives.objects import object_key
+from cluster.state.packing import pack, unpack
+from flo.wire.run_messages import Settings
+from flo.wire.run_terms import LABEL_SETS_MAX, RunState, Suspects
+
+if TYPE_CHECKING:
+    from cluster.primitives.runs.record import Run
+
+LINE_BYTES: Final = 21
+_INVERTED: Final = bytes(range(255, -1, -1))
+_ACTION: Final = b"a"
+"""The kind of a function that any worker may serve."""
+_TOO: Final = int(Suspects.TOO)
+_ONLY: Final = int(Suspects.ONLY)
+_STATES: Final = len(RunState)
+
+
+class Function:
+    def __init__(self, number: bytes, settings: Settings, about: bytes) -> None:
+        self.number = number
+        self.settings = settings
+        self.about = about
+        self.revision = 1
+        self.deleted = False
+        self.counts = [0] * _STATES
+        self.demands: dict[bytes, tuple[tuple[bytes, ...], int]] = {}
+        """By digest: the labels, and how many unfinished runs ask for them."""
+        self.lines: dict[bytes, int] = {}
+        """The lengths of the lines that are not empty."""
+
+    def encode(self) -> bytes:
+        defined = (self.number, self.settings, self.about, self.revision, self.deleted)
+        return pack((*defined, self.counts, self.demands, self.lines))
+
+    def add_demand(self, labels: tuple[bytes, ...], version: int) -> bytes:
+        """Counts an unfinished run, and returns its demand; nothing if there are too many."""
+        demand = blake2b(pack((labels, version)), digest_size=8).digest()
+        known = self.demands.get(demand)
+        if known is None and len(self.demands) >= LABEL_SETS_MAX:
+            return b""
+        self.demands[demand] = (labels, 1 if known is None else known[1] + 1)
+        return demand
+
+    def remove_demand(self, demand: bytes) -> None:
+        labels, count = self.demands[demand]
+        if count == 1:
+            del self.demands[demand]
+        else:
+            self.demands[demand] = (labels, count - 1)
+
+    def line_of(self, run: Run) -> bytes:
+        return self.number + run.demand + (run.version << 8 | run.suspect).to_bytes(5, "big")
+
+    def lines_for(self, labels: set[bytes], version: int | None, suspects: int) -> list[bytes]:
+        """The lines with runs for a worker."""
+        return [
+            line
+            for line in self.lines
+            if (suspects == _TOO or bool(line[20]) == (suspects == _ONLY))
+            and (version is None or version_of(line) <= version)
+            and labels.issuperset(self.demands[line[8:16]][0])
+        ]
+
+    def listed_key(self, number: bytes) -> bytes:
+        return self.number + number.translate(_INVERTED)
+
+
+def decode_function(body: bytes) -> Function:
+    row: Any = unpack(body)
+    function = Function(row[0], Settings(*row[1]), row[2])
+    function.revision, function.deleted, function.counts = row[3], row[4], list(row[5])
+    function.demands, function.lines = row[6], row[7]
+    return function
+
+
+def function_key(namespace: bytes, name: bytes) -> bytes:
+    """The full key of a function's record, and the topic of takes that wait for its runs."""
+    return object_key(b"f", namespace, _ACTION + name)
+
+
+def line_key(line: bytes, run: Run) -> bytes:
+    return line + _INVERTED[run.priority : run.priority + 1] + run.number
+
+
+def version_of(line: bytes) -> int:
+    return int.from_bytes(line[16:20], "big")

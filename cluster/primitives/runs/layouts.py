@@ -1,0 +1,24 @@
+"""Codes of what only nodes send. Commands of clients have the codes of `flo.wire.run_ops`, and the
+fields of their requests without `slot` and `wait_ms`."""
+
+from __future__ import annotations
+
+from typing import Any, Final, TypeAlias
+
+DELIVER: Final = 0x1F040
+"""source partition, the numbers of the posts, the posts"""
+DELIVERED: Final = 0x1F041
+"""target partition, the number of the last post that it has"""
+
+# Posts that runs make for each other. Each begins with the namespace and the id of its target.
+START_CHILD: Final = 0x1F042
+"""the other fields of a start; parent, its function, its step that waits for the child or None"""
+JOIN: Final = 0x1F043
+"""caller, its step"""
+LEAVE: Final = 0x1F044
+"""caller, its step"""
+ANSWER: Final = 0x1F045
+"""step, child, status, output, detail"""
+
+Fields: TypeAlias = tuple[Any, ...]
+"""A command; or a post, which is a command without session, sequence number and floor."""

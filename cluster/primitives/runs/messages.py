@@ -1,0 +1,87 @@
+"""Handlers of what ends waits: messages, and the posts between callers and their children."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cluster.primitives.runs import refusals, rows, steps
+from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
+from cluster.primitives.runs.moves import save
+from cluster.primitives.runs.record import CANCELLED, FAILED, find_run
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.state.commands import Result
+
+
+def send(context: Context, command: Fields, *, is_posted: bool = False) -> Result:
+    """Ends the first open wait for a message, or keeps it for the next one."""
+    namespace, run_id, name, data = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    if run.has_ended:
+        return refusals.not_now(run, b"it receives no more messages")
+    receiver = steps.find_receiver(context.txn, run, name)
+    error = refusals.excess(run, len(data), messages=1 if receiver is None else 0)
+    if error:
+        if is_posted:  # Its sender hears no refusal.
+            abort(context, run, FAILED, error)
+        return refusals.out_of_range(error)
+    if receiver is None:
+        steps.keep_message(context, run, name, data)
+    else:
+        receiver.set_output(run, data)
+        steps.end_wait(context, run, receiver, steps.DONE)
+        steps.wake(context, run)
+    save(context, run)
+    return 0, run.state
+
+
+def send_posted(context: Context, command: Fields) -> Result:
+    return send(context, command, is_posted=True)
+
+
+def answer(context: Context, command: Fields) -> None:
+    """Ends the wait of a caller with the end of its child."""
+    namespace, run_id, number, child, status, output, detail = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None or number >= run.steps:
+        return
+    step = steps.read_step(context.txn, run, number)
+    if step.status != steps.OPEN or step.kind != steps.CALL or step.child != child:
+        return
+    error = refusals.excess(run, len(output))
+    if error:
+        abort(context, run, FAILED, error)
+        return
+    step.detail = detail
+    step.set_output(run, output)
+    steps.end_wait(context, run, step, status)
+    steps.wake(context, run)
+    save(context, run)
+
+
+def join(context: Context, command: Fields) -> None:
+    """Adds a caller to a run that it has not started itself."""
+    namespace, run_id, caller, step = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None:
+        refuse_caller(context, namespace, run_id, (caller, step), refusals.no_run(run_id)[1])
+    else:
+        add_caller(context, run, caller, step)
+        save(context, run, is_news=False)
+
+
+def leave(context: Context, command: Fields) -> None:
+    """Removes a caller. A run that only calls have started ends with the last of them."""
+    namespace, run_id, caller, step = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None or not rows.delete(context.txn, run, rows.caller_place(caller, step)):
+        return
+    run.callers -= 1
+    if run.only_called and not run.callers and not run.has_ended:
+        abort(context, run, CANCELLED, b"no caller waits for it any more")
+    else:
+        save(context, run, is_news=False)

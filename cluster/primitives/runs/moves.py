@@ -1,0 +1,105 @@
+"""Changes of a run's state, with the counts, lines and timer that follow from it.
+
+A handler reads a run, changes it, and calls `save` once. It changes other runs only by posts.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.functions import Function, function_key, line_key
+from cluster.primitives.runs.record import READY, RUN_TIMER, Run, write_run
+from cluster.state.checksum import corrupt, seal
+from cluster.state.store import Table
+from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+
+CHANGED: Final = b"r"
+ENDED: Final = b"e"
+"""These two begin topics, which go on with the id of a run."""
+
+_LINES: Final = Table.LINES
+
+
+def function_of(context: Context, run: Run) -> Function:
+    """The run's function, whose record may be changed then. Raises `CorruptState`."""
+    full = function_key(run.namespace, run.function)
+    function = context.functions.get(context.txn, full)
+    if function is None:
+        raise corrupt(Table.RUNS, run.id, "the function of a run is missing")
+    context.functions.changed(full, function)
+    return function
+
+
+def move(context: Context, run: Run, state: int, due_ms: int = 0) -> Function:
+    """Puts a run into a state that lasts until `due_ms`, and returns its function."""
+    function = function_of(context, run)
+    withdraw(context, function, run)
+    run.state, run.due_ms = state, due_ms
+    run.late = run.task_end_ms = 0
+    enlist(context, function, run)
+    return function
+
+
+def enlist(context: Context, function: Function, run: Run) -> None:
+    """Counts a run, and puts a ready one in line. What selects the line must not change before
+    `withdraw`."""
+    function.counts[run.state] += 1
+    if run.state == READY and not run.paused:
+        line = function.line_of(run)
+        function.lines[line] = function.lines.get(line, 0) + 1
+        key = line_key(line, run)
+        context.txn.insert(_LINES, key, seal(key, run.id))
+        context.touch(function_key(run.namespace, run.function), 1)
+
+
+def withdraw(context: Context, function: Function, run: Run) -> None:
+    """Undoes `enlist`. Raises `CorruptState`."""
+    function.counts[run.state] -= 1
+    if run.state == READY and not run.paused:
+        line = function.line_of(run)
+        if not context.txn.delete(_LINES, line_key(line, run)):
+            raise corrupt(Table.RUNS, run.id, "a ready run is not in its line")
+        function.lines[line] -= 1
+        if not function.lines[line]:
+            del function.lines[line]
+
+
+def fence(context: Context, run: Run) -> None:
+    """Makes all reports of earlier tasks stale, also those of a removed run with the same id."""
+    run.task = context.new_id()
+    run.report = 0
+
+
+def lease(context: Context, run: Run, lease_ms: int) -> None:
+    """Begins the first step of a lease: three quarters of it."""
+    run.lease_ms, run.late = lease_ms, 0
+    run.due_ms = context.stamp_ms + lease_ms - lease_ms // 4 if lease_ms else 0
+
+
+def note(context: Context, run: Run, kind: bytes, detail: bytes = b"") -> None:
+    """Adds a line to the history of a run, in place of the oldest if there are too many."""
+    if run.notes >= NOTES_MAX:
+        rows.delete(context.txn, run, rows.NOTE + (run.notes - NOTES_MAX).to_bytes(8, "big"))
+    row = (kind, detail[:TEXT_BYTES_MAX], context.stamp_ms)
+    rows.put(context.txn, run, rows.NOTE + run.notes.to_bytes(8, "big"), row)
+    run.notes += 1
+
+
+def save(context: Context, run: Run, *, is_news: bool = True) -> None:
+    """Writes the record, and sets its timer. News wakes those who follow the run."""
+    at_ms = run.next_ms()
+    if at_ms != run.at_ms:
+        if run.at_ms:
+            context.timers.remove(context.txn, run.at_ms, RUN_TIMER, run.id)
+        if at_ms:
+            context.timers.insert(context.txn, at_ms, RUN_TIMER, run.id)
+        run.at_ms = at_ms
+    if is_news:
+        run.change += 1
+        if context.listening:
+            context.touch(CHANGED + run.id, 1)
+    write_run(context.txn, run)

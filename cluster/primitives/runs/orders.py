@@ -1,0 +1,100 @@
+"""The handler of orders, which change a run from outside."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cluster.primitives.runs import refusals, rows, steps
+from cluster.primitives.runs.ending import abort
+from cluster.primitives.runs.moves import enlist, fence, function_of, move, note, save, withdraw
+from cluster.primitives.runs.record import CANCELLED, COMPLETED, HELD, READY, Run, find_run
+from flo.wire.run_terms import Order, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.state.commands import Result
+
+
+def order(context: Context, command: Fields) -> Result:
+    namespace, run_id, what, number, data = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    if what == Order.RETRY:
+        return _retry(context, run, number)
+    if what == Order.PATCH:
+        return _patch(context, run, number, data)
+    if run.has_ended or (what != Order.CANCEL and run.paused == (what == Order.PAUSE)):
+        return 0, False, run.state
+    if what == Order.CANCEL:
+        note(context, run, b"cancelled", data)
+        abort(context, run, CANCELLED, data or b"the run was cancelled")
+    else:
+        function = function_of(context, run)
+        withdraw(context, function, run)
+        run.paused = not run.paused
+        enlist(context, function, run)
+        note(context, run, b"paused" if run.paused else b"resumed")
+        save(context, run)
+    return 0, True, run.state
+
+
+def _retry(context: Context, run: Run, first: int | None) -> Result:
+    if not run.has_ended:
+        return refusals.not_now(run, b"cancel it first, or wait for its end")
+    if run.callers:
+        return refusals.not_now(run, b"its callers are being told, try again in a moment")
+    if run.state == COMPLETED and first is None:
+        return refusals.not_now(run, b"name the step from which it shall run again, 0 for all")
+    if first and first >= run.steps:
+        return refusals.no_step(run)
+    txn, function = context.txn, function_of(context, run)
+    _, labels, version, _, _ = rows.need(txn, run, rows.BIRTH)
+    if not function.add_demand(labels, version):
+        return refusals.TOO_MANY_DEMANDS
+    for number in range(run.steps):
+        step = steps.read_step(txn, run, number)
+        if _has_failed(step) or (first is not None and number >= first):
+            step.status = int(StepStatus.DROPPED)
+            step.write(txn, run)
+    output, _, error = rows.need(txn, run, rows.END)
+    note(context, run, b"retried", error or output)
+    rows.delete(txn, run, rows.END)
+    run_ms = function.settings.run_ms
+    run.run_end_ms = context.stamp_ms + run_ms if run_ms else 0
+    run.failures, run.ended_ms, run.only_called = 0, 0, False
+    fence(context, run)
+    move(context, run, READY)
+    save(context, run)
+    return 0, True, run.state
+
+
+def _has_failed(step: steps.Step) -> bool:
+    if step.status == steps.ELAPSED:
+        return step.kind in (StepKind.TRY, StepKind.CALL)
+    return step.status in (StepStatus.FAILED, StepStatus.CUT)
+
+
+def _patch(context: Context, run: Run, number: int | None, output: bytes) -> Result:
+    if run.state == HELD:
+        return refusals.not_now(run, b"pause it, and wait for the end of its task")
+    if number is None or number >= run.steps:
+        return refusals.no_step(run)
+    step = steps.read_step(context.txn, run, number)
+    if step.status in (StepStatus.DROPPED, StepStatus.ABANDONED):
+        return refusals.out_of_range(b"the run no longer uses step %d: name another one" % number)
+    error = refusals.excess(run, len(output) - len(step.output))
+    if error:
+        return refusals.out_of_range(error)
+    note(context, run, b"patched", b"step %d was: %b" % (number, step.output))
+    step.set_output(run, output)
+    if step.status == steps.OPEN:
+        steps.end_wait(context, run, step, steps.DONE)
+    else:
+        step.status = steps.DONE
+        step.write(context.txn, run)
+    run.unseen += steps.URGENT
+    steps.wake(context, run)
+    save(context, run)
+    return 0, True, run.state

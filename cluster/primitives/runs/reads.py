@@ -1,0 +1,121 @@
+"""Reads of functions and runs. After its 0, a result has the fields of the client's answer."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.primitives.objects import read_object, scan_objects
+from cluster.primitives.runs import refusals, rows
+from cluster.primitives.runs.functions import Function, decode_function, function_key, version_of
+from cluster.primitives.runs.record import COMPLETED, DELAYED, Run, find_run, read_run
+from cluster.primitives.runs.steps import bytes_of_step
+from cluster.state.checksum import corrupt, unseal
+from cluster.state.commands import EMPTY
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cluster.primitives.view import Result, View
+    from cluster.state.store import ReadTransaction
+
+PAGE_BYTES: Final = 256 << 10
+STEP_BYTES: Final = 128
+"""What a step takes of a page beside its id, name and output."""
+_LOOKED_AT_MAX: Final = 2000
+"""Runs that one page of a listing may read."""
+
+
+def describe_function(name: bytes, function: Function) -> rows.Row:
+    wanted = max(map(version_of, function.lines), default=0)
+    defined = (name, function.revision, function.deleted, tuple(function.settings), function.about)
+    return *defined, tuple(function.counts), wanted
+
+
+def list_functions(view: View, args: Sequence[Any]) -> Result:
+    namespace, prefix, after, limit = args
+    view.check_timers()
+    head = function_key(namespace, b"")
+    found: list[rows.Row] = []
+    room = PAGE_BYTES
+    start = head + after if after else b""
+    for full, function in scan_objects(view.txn, head + prefix, start, decode_function):
+        if len(found) == limit or room < 0:
+            return 0, found, True
+        found.append(describe_function(full[len(head) :], function))
+        room -= len(full) + len(function.about)
+    return 0, found, False
+
+
+def read_steps(txn: ReadTransaction, run: Run, first: int, room: int) -> tuple[list[rows.Row], int]:
+    """Steps from `first` on until the room is used up, and the room that is left."""
+    steps: list[rows.Row] = []
+    while room > 0 and first + len(steps) < run.steps:
+        row = rows.need(txn, run, rows.step_place(first + len(steps)))
+        room -= STEP_BYTES + bytes_of_step(row)
+        steps.append(row)
+    return steps, room
+
+
+def _summary(run: Run) -> rows.Row:
+    what = (run.id, run.function, run.state, run.paused, run.change, run.version, run.priority)
+    times = (run.created_ms, run.taken_ms, run.ended_ms, run.due_ms if run.state == DELAYED else 0)
+    counts = (run.steps, run.waits, run.messages, run.order)
+    return *what, run.attempt, run.failures, run.holder, *times, *counts
+
+
+def _find(view: View, namespace: bytes, run_id: bytes) -> Run | None:
+    run = find_run(view.txn, namespace, run_id)
+    if run is not None and 0 < run.at_ms <= view.now_ms:
+        view.check_timers()
+    return run
+
+
+def get(view: View, args: Sequence[Any]) -> Result:
+    namespace, run_id, first_step, whole, seen = args
+    txn, run = view.txn, _find(view, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    if run.change == seen:
+        return (EMPTY,)
+    steps = [] if first_step is None else read_steps(txn, run, first_step, PAGE_BYTES)[0]
+    if not whole:
+        return 0, _summary(run), steps, *rows.NO_END, b"", (), b"", ()
+    data, labels, _, parent, _ = rows.need(txn, run, rows.BIRTH)
+    notes = [row for _, row in rows.scan(txn, run, rows.NOTE)] if run.notes else []
+    end = rows.get(txn, run, rows.END) or rows.NO_END
+    return 0, _summary(run), steps, *end, data, labels, parent, notes
+
+
+def get_end(view: View, args: Sequence[Any]) -> Result:
+    namespace, run_id = args
+    run = _find(view, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    if not run.has_ended:
+        return (EMPTY,)
+    output, outcome, error = rows.need(view.txn, run, rows.END)
+    return 0, run.state, output if run.state == COMPLETED else error, outcome
+
+
+def list_runs(view: View, args: Sequence[Any]) -> Result:
+    """The cursor is the number of the next run to look at."""
+    namespace, name, states, cursor, limit = args
+    view.check_timers()
+    function = read_object(view.txn, function_key(namespace, name), decode_function)
+    if function is None:
+        return refusals.no_function(name)
+    wanted = sum(count for state, count in enumerate(function.counts) if states >> state & 1)
+    start = function.listed_key(cursor.to_bytes(8, "big")) if cursor else function.number
+    found: list[rows.Row] = []
+    for looked_at, (key, row) in enumerate(view.txn.scan(Table.LISTED, start)):
+        if len(found) == wanted or not key.startswith(function.number):
+            break
+        run = read_run(view.txn, unseal(Table.LISTED, key, row))
+        if run is None:
+            raise corrupt(Table.LISTED, key, "a listed run is missing")
+        if len(found) == limit or looked_at == _LOOKED_AT_MAX:
+            return 0, found, int.from_bytes(run.number, "big")
+        if states >> run.state & 1:
+            found.append(_summary(run))
+    return 0, found, 0

@@ -1,0 +1,158 @@
+"""The record of a run: everything that changes with its state, in one row of RUNS."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.state.checksum import seal, unseal
+from cluster.state.packing import pack, unpack
+from cluster.state.store import Table
+from flo.wire.run_terms import RunState
+
+if TYPE_CHECKING:
+    from cluster.state.store import ReadTransaction, WriteTransaction
+
+RUN_TIMER: Final = 7
+
+READY: Final = int(RunState.READY)
+HELD: Final = int(RunState.HELD)
+WAITING: Final = int(RunState.WAITING)
+DELAYED: Final = int(RunState.DELAYED)
+COMPLETED: Final = int(RunState.COMPLETED)
+FAILED: Final = int(RunState.FAILED)
+CANCELLED: Final = int(RunState.CANCELLED)
+TIMED_OUT: Final = int(RunState.TIMED_OUT)
+
+LATE_LEASE: Final = 1
+"""Three quarters of the lease are over: a touch or a report saves the task."""
+LATE_WORK: Final = 2
+"""The longest time of task or run is over: only a report that ends the task is in time."""
+
+_RUNS: Final = Table.RUNS
+_BLANK: Final = (*[b""] * 5, *[False] * 3, *[0] * 28)
+
+
+class Run:
+    """Times are unix milliseconds, and 0 where there is none."""
+
+    def __init__(self, run_id: bytes, row: tuple[Any, ...] = _BLANK) -> None:
+        self.id = run_id
+        self.number: bytes = row[0]
+        """Begins the keys of its other rows: an id may come back, a number never does."""
+        self.namespace: bytes = row[1]
+        self.function: bytes = row[2]
+        self.demand: bytes = row[3]
+        """A digest of the labels and the version that it was started with."""
+        self.holder: bytes = row[4]
+        self.paused: bool = row[5]
+        self.suspect: bool = row[6]
+        self.only_called: bool = row[7]
+        """Nobody but its callers has started it, so it ends when the last one leaves."""
+        self.state: int = row[8]
+        self.change: int = row[9]
+        self.priority: int = row[10]
+        self.version: int = row[11]
+        self.task: int = row[12]
+        self.report: int = row[13]
+        """The number of the task's latest report; its checksum if the worker sends no numbers."""
+        self.attempt: int = row[14]
+        self.failures: int = row[15]
+        self.late: int = row[16]
+        self.lease_ms: int = row[17]
+        self.created_ms: int = row[18]
+        self.taken_ms: int = row[19]
+        self.ended_ms: int = row[20]
+        self.due_ms: int = row[21]
+        """When its state ends: a delay, a step of the lease, or the time that it is kept."""
+        self.task_end_ms: int = row[22]
+        self.run_end_ms: int = row[23]
+        self.wake_ms: int = row[24]
+        """The earliest end of its open waits."""
+        self.at_ms: int = row[25]
+        """The time of its only timer."""
+        self.steps: int = row[26]
+        self.order: int = row[27]
+        self.waits: int = row[28]
+        self.unseen: int = row[29]
+        """The weight of the waits that have ended since it was taken."""
+        self.least: int = row[30]
+        self.messages: int = row[31]
+        self.callers: int = row[32]
+        self.notes: int = row[33]
+        self.memo_bytes: int = row[34]
+        self.nbytes: int = row[35]
+        """The size of input, steps and messages."""
+
+    def row(self) -> list[object]:
+        return [
+            self.number,
+            self.namespace,
+            self.function,
+            self.demand,
+            self.holder,
+            self.paused,
+            self.suspect,
+            self.only_called,
+            self.state,
+            self.change,
+            self.priority,
+            self.version,
+            self.task,
+            self.report,
+            self.attempt,
+            self.failures,
+            self.late,
+            self.lease_ms,
+            self.created_ms,
+            self.taken_ms,
+            self.ended_ms,
+            self.due_ms,
+            self.task_end_ms,
+            self.run_end_ms,
+            self.wake_ms,
+            self.at_ms,
+            self.steps,
+            self.order,
+            self.waits,
+            self.unseen,
+            self.least,
+            self.messages,
+            self.callers,
+            self.notes,
+            self.memo_bytes,
+            self.nbytes,
+        ]
+
+    @property
+    def has_ended(self) -> bool:
+        return self.state >= COMPLETED
+
+    def next_ms(self) -> int:
+        """When its timer must run."""
+        if self.state >= COMPLETED:
+            return self.ended_ms if self.callers else self.due_ms
+        at_ms = _earlier(self.due_ms, self.wake_ms)
+        return at_ms if self.late else _earlier(at_ms, _earlier(self.task_end_ms, self.run_end_ms))
+
+
+def _earlier(one_ms: int, other_ms: int) -> int:
+    return one_ms if not other_ms or 0 < one_ms < other_ms else other_ms
+
+
+def read_run(txn: ReadTransaction, run_id: bytes) -> Run | None:
+    """Raises `CorruptState`."""
+    stored = txn.get(_RUNS, run_id)
+    if stored is None:
+        return None
+    row: Any = unpack(unseal(_RUNS, run_id, stored))
+    return Run(run_id, row)
+
+
+def find_run(txn: ReadTransaction, namespace: bytes, run_id: bytes) -> Run | None:
+    """A run of this namespace. Raises `CorruptState`."""
+    run = read_run(txn, run_id)
+    return run if run is not None and run.namespace == namespace else None
+
+
+def write_run(txn: WriteTransaction, run: Run) -> None:
+    txn.put(_RUNS, run.id, seal(run.id, pack(run.row())))

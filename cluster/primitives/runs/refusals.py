@@ -1,0 +1,88 @@
+"""The words with which commands about runs are refused, and runs are ended.
+
+They are stored in results and rows, so other words need a new level.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from flo.wire import run_terms as terms
+from flo.wire.run_ids import format_id
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from cluster.primitives.runs.record import Run
+    from cluster.state.commands import Result
+
+POSTS_FULL: Final[Result] = (
+    int(Reason.SHARD_BUSY),
+    b"too many posts of this partition wait for another one: see `flo cluster status`, and try"
+    b" again later",
+)
+TOO_MANY_DEMANDS: Final[Result] = (
+    int(Reason.OUT_OF_RANGE),
+    b"the unfinished runs of the function ask for %d different sets of labels already: use labels"
+    b" for kinds of workers, and put other data into the input" % terms.LABEL_SETS_MAX,
+)
+ID_TAKEN: Final[Result] = (
+    int(Reason.CONDITION_FAILED),
+    b"a run of another function has this id: make a new one",
+)
+
+
+def state_name(state: int) -> bytes:
+    return terms.RunState(state).name.lower().encode()
+
+
+def shown(name: bytes) -> bytes:
+    """A name in quotes, as valid UTF-8."""
+    return b"'" + name.decode(errors="replace").encode() + b"'"
+
+
+def no_function(name: bytes) -> Result:
+    remedy = b"start a worker that has it, or register it"
+    return int(Reason.NOT_FOUND), b"the function %b is not defined: %b" % (shown(name), remedy)
+
+
+def no_run(run_id: bytes) -> Result:
+    cause = "it was never started in this namespace, or is no longer kept"
+    return int(Reason.NOT_FOUND), f"there is no run {format_id(run_id)}: {cause}".encode()
+
+
+def stale(run: Run) -> Result:
+    text = b"the task is over, and the run's state is %b: drop the task" % state_name(run.state)
+    return int(Reason.STALE_REPORT), text
+
+
+def not_now(run: Run, rule: bytes) -> Result:
+    text = b"the run's state is %b: %b" % (state_name(run.state), rule)
+    return int(Reason.CONDITION_FAILED), text
+
+
+def out_of_range(text: bytes) -> Result:
+    return int(Reason.OUT_OF_RANGE), text
+
+
+def no_step(run: Run) -> Result:
+    return out_of_range(b"the run has %d steps, numbered from 0: name one of them" % run.steps)
+
+
+def excess(run: Run, nbytes: int, *, steps: int = 0, waits: int = 0, messages: int = 0) -> bytes:
+    """Why the run cannot grow by so much; empty if it can."""
+    if run.steps + steps > terms.STEPS_MAX:
+        remedy = b"divide the work among child runs, or start a new run that goes on"
+        return _over(run.steps + steps, b"steps", terms.STEPS_MAX, remedy)
+    if run.waits + waits > terms.WAITS_MAX:
+        return _over(run.waits + waits, b"open waits", terms.WAITS_MAX, b"wait for fewer at a time")
+    if messages and run.messages + messages > terms.MESSAGES_MAX:
+        remedy = b"send more when it has received some"
+        return _over(run.messages + messages, b"unread messages", terms.MESSAGES_MAX, remedy)
+    if nbytes > 0 and run.nbytes + nbytes > terms.RUN_BYTES_MAX:
+        remedy = b"store large data elsewhere, and pass its key"
+        return _over(run.nbytes + nbytes, b"bytes of data", terms.RUN_BYTES_MAX, remedy)
+    return b""
+
+
+def _over(figure: int, what: bytes, most: int, remedy: bytes) -> bytes:
+    return b"the run would have %d %b, at most %d are allowed: %b" % (figure, what, most, remedy)

@@ -1,0 +1,134 @@
+"""The handler of a report: what a task has done, and what comes next."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.pauses import pause_ms
+from cluster.primitives.runs import refusals, rows, steps
+from cluster.primitives.runs.ending import abort, count_failure, finish
+from cluster.primitives.runs.layouts import JOIN, START_CHILD
+from cluster.primitives.runs.moves import function_of, lease, move, note, save
+from cluster.primitives.runs.record import (
+    COMPLETED,
+    DELAYED,
+    FAILED,
+    HELD,
+    LATE_WORK,
+    READY,
+    WAITING,
+    Run,
+    find_run,
+)
+from cluster.primitives.runs.taking import is_of_task, release
+from flo.wire.crc import crc32
+from flo.wire.outcomes import Retries
+from flo.wire.run_ops import START
+from flo.wire.run_terms import Next
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.state.commands import Result
+
+_GO_ON: Final = int(Next.GO_ON)
+_WAIT: Final = int(Next.WAIT)
+_RELEASE: Final = int(Next.RELEASE)
+_COMPLETE: Final = int(Next.COMPLETE)
+_FAIL: Final = int(Next.FAIL)
+_CHECKSUM: Final = 1 << 32
+"""Marks a checksum in the place of a report's number."""
+
+
+def report(context: Context, command: Fields) -> Result:
+    namespace, run_id, task, number, worker, what, output, outcome = command[4:12]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    if not is_of_task(run, task, worker):
+        return refusals.stale(run)
+    if not task:
+        number = _CHECKSUM | crc32(output, crc32(outcome, what))
+    if number == run.report > 0 or 0 < number < run.report < _CHECKSUM:
+        return 0, run.state
+    if run.state != HELD or (task and number != run.report + 1):
+        return refusals.stale(run)
+    abandoned: tuple[int, ...] = command[14]
+    if abandoned:
+        if max(abandoned) >= run.steps:
+            return refusals.no_step(run)
+        steps.abandon(context, run, abandoned)
+    error = _excess(run, command[13])
+    if error:
+        abort(context, run, FAILED, error)
+        return refusals.out_of_range(error)
+    run.report = number
+    _keep(context, run, command)
+    _go_on(context, run, command)
+    save(context, run)
+    return 0, run.state
+
+
+def _excess(run: Run, new: tuple[rows.Row, ...]) -> bytes:
+    nbytes = waits = 0
+    for step in new:
+        nbytes += steps.bytes_of_step(step)
+        if step[3] == steps.OPEN:
+            waits += 1
+    return refusals.excess(run, nbytes, steps=len(new), waits=waits) if new else b""
+
+
+def _keep(context: Context, run: Run, command: Fields) -> None:
+    """Writes steps, memo and notes, and makes the posts."""
+    new, _, memo, notes, posts = command[13:]
+    calls: dict[bytes, list[int]] = {}
+    for step in new:
+        if step[2] == steps.CALL and step[3] == steps.OPEN and step[6]:
+            calls.setdefault(step[6], []).append(run.steps)
+        steps.add_step(context, run, step)
+    if new and run.failures and not function_of(context, run).settings.counts_all:
+        run.failures, run.suspect = 0, False
+    if memo is not None:
+        rows.put(context.txn, run, rows.MEMO, (memo,))
+        run.memo_bytes = len(memo)
+    for kind, detail, _ in notes:
+        note(context, run, kind, detail)
+    for post in posts:
+        if post[0] == START and post[1] == run.namespace:
+            waits = calls.get(post[2])
+            post = (START_CHILD, *post[1:], run.id, run.function, waits.pop(0) if waits else None)
+        context.posts.add(context, post)
+    for child, numbers in calls.items():
+        for number in numbers:
+            context.posts.add(context, (JOIN, run.namespace, child, run.id, number))
+
+
+def _go_on(context: Context, run: Run, command: Fields) -> None:
+    what: int = command[9]
+    output, outcome, amount = command[10:13]
+    if what == _COMPLETE:
+        finish(context, run, COMPLETED, output, outcome)
+    elif what == _WAIT:
+        run.least = min(amount or 1, steps.URGENT)
+        move(context, run, READY if steps.has_news(run) else WAITING)
+    elif what == _GO_ON:
+        if run.paused:
+            move(context, run, READY)
+        elif run.late != LATE_WORK:
+            lease(context, run, run.lease_ms)
+    elif what == _RELEASE:
+        release(context, run)
+        if amount:
+            move(context, run, DELAYED, context.stamp_ms + amount)
+    elif not count_failure(context, run, b"failed", output) or what == _FAIL:
+        finish(context, run, FAILED, output)
+    else:
+        run.suspect = False
+        delay_ms = _backoff_ms(context, run) if amount is None else amount
+        move(context, run, DELAYED if delay_ms else READY, delay_ms and context.stamp_ms + delay_ms)
+
+
+def _backoff_ms(context: Context, run: Run) -> int:
+    settings = function_of(context, run).settings
+    retries = Retries(settings.backoff_first_ms, settings.backoff_max_ms)
+    return pause_ms(retries, run.failures, int.from_bytes(run.id[8:], "big"), run.task)

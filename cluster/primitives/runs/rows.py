@@ -1,0 +1,116 @@
+"""The rows of a run beside its record. Their keys in RUN_ROWS are its number and a *place*, which
+begins with one of the bytes below; their values are msgpack arrays."""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from cluster.state.checksum import corrupt, seal, unseal
+from cluster.state.packing import pack, unpack
+from cluster.state.store import Table
+from cluster.state.timers import NEVER_MS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from cluster.primitives.runs.record import Run
+    from cluster.state.store import ReadTransaction, WriteTransaction
+
+BIRTH: Final = b"\x01"
+"""input, labels, version, parent, the parent's function"""
+MEMO: Final = b"\x02"
+STEP: Final = b"\x03"
+"""+ step: the fields of `flo.wire.run_messages.Step`"""
+WAIT: Final = b"\x04"
+"""+ time + step: whether it is pooled"""
+MESSAGE: Final = b"\x05"
+"""+ digest of the name + position: name, data"""
+NOTE: Final = b"\x06"
+"""+ number: kind, detail, time"""
+END: Final = b"\x07"
+"""output, outcome, latest error"""
+CALLER: Final = b"\x08"
+"""+ the caller's id + its step: nothing"""
+RECEIVER: Final = b"\x09"
+"""+ digest of the name + step, for an open wait for a message: nothing"""
+
+Row: TypeAlias = tuple[Any, ...]
+NO_END: Final[Row] = (b"", b"", b"")
+
+_ROWS: Final = Table.RUN_ROWS
+
+
+def step_place(step: int) -> bytes:
+    return STEP + step.to_bytes(2, "big")
+
+
+def wait_place(until_ms: int, step: int) -> bytes:
+    return WAIT + (until_ms or NEVER_MS).to_bytes(8, "big") + step.to_bytes(2, "big")
+
+
+def time_of_wait(place: bytes) -> int:
+    until_ms = int.from_bytes(place[1:9], "big")
+    return 0 if until_ms == NEVER_MS else until_ms
+
+
+def caller_place(caller: bytes, step: int) -> bytes:
+    return CALLER + caller + step.to_bytes(2, "big")
+
+
+def named(kind: bytes, name: bytes) -> bytes:
+    """The beginning of the places of all messages, or receivers, with a name."""
+    return kind + blake2b(name, digest_size=16).digest()
+
+
+def step_of(place: bytes) -> int:
+    """The number of the step with which a place ends."""
+    return place[-2] << 8 | place[-1]
+
+
+def get(txn: ReadTransaction, run: Run, place: bytes) -> Row | None:
+    key = run.number + place
+    stored = txn.get(_ROWS, key)
+    return None if stored is None else _decode(key, stored)
+
+
+def need(txn: ReadTransaction, run: Run, place: bytes) -> Row:
+    """A row that must exist. Raises `CorruptState`."""
+    row = get(txn, run, place)
+    if row is None:
+        raise corrupt(_ROWS, run.number + place, "a row of a run is missing")
+    return row
+
+
+def put(txn: WriteTransaction, run: Run, place: bytes, row: Row) -> None:
+    key = run.number + place
+    txn.put(_ROWS, key, seal(key, pack(row)))
+
+
+def delete(txn: WriteTransaction, run: Run, place: bytes) -> bool:
+    return txn.delete(_ROWS, run.number + place)
+
+
+def scan(
+    txn: ReadTransaction, run: Run, prefix: bytes, start: bytes = b""
+) -> Iterator[tuple[bytes, Row]]:
+    """Places that begin with `prefix`, from `start` on, with their rows."""
+    head = run.number + prefix
+    for key, stored in txn.scan(_ROWS, run.number + (start or prefix)):
+        if not key.startswith(head):
+            return
+        yield key[8:], _decode(key, stored)
+
+
+def first(txn: ReadTransaction, run: Run, prefix: bytes) -> bytes:
+    """The first place that begins with `prefix`; empty if there is none."""
+    head = run.number + prefix
+    for key, _ in txn.scan(_ROWS, head):
+        return key[8:] if key.startswith(head) else b""
+    return b""
+
+
+def _decode(key: bytes, stored: bytes) -> Row:
+    row = unpack(unseal(_ROWS, key, stored))
+    assert isinstance(row, tuple)
+    return row

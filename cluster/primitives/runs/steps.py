@@ -1,0 +1,180 @@
+"""Steps, waits and messages. A wait is an open step, and the log ends it once."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.layouts import LEAVE
+from cluster.primitives.runs.moves import move
+from cluster.primitives.runs.record import READY, WAITING, Run
+from flo.wire.run_terms import STEPS_MAX, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.state.store import ReadTransaction, WriteTransaction
+
+RECEIVE: Final = int(StepKind.RECEIVE)
+CALL: Final = int(StepKind.CALL)
+OPEN: Final = int(StepStatus.OPEN)
+DONE: Final = int(StepStatus.DONE)
+ELAPSED: Final = int(StepStatus.ELAPSED)
+ABANDONED: Final = int(StepStatus.ABANDONED)
+
+URGENT: Final = STEPS_MAX
+"""The weight of a wait that wakes its run at once; a pooled one weighs 1."""
+_MIDDLE: Final = 1 << 63
+
+
+class Step:
+    """The fields of `flo.wire.run_messages.Step`, and the step's number."""
+
+    def __init__(self, number: int, row: rows.Row) -> None:
+        self.number = number
+        self.id: bytes = row[0]
+        self.name: bytes = row[1]
+        self.kind: int = row[2]
+        self.status: int = row[3]
+        self.output: bytes = row[4]
+        self.child: bytes = row[5]
+        self.detail: bytes = row[6]
+        self.order: int = row[7]
+        self.began_ms: int = row[8]
+        self.ended_ms: int = row[9]
+
+    def write(self, txn: WriteTransaction, run: Run) -> None:
+        said = (self.id, self.name, self.kind, self.status, self.output, self.child, self.detail)
+        row = (*said, self.order, self.began_ms, self.ended_ms)
+        rows.put(txn, run, rows.step_place(self.number), row)
+
+    def set_output(self, run: Run, output: bytes) -> None:
+        run.nbytes += len(output) - len(self.output)
+        self.output = output
+
+    def receiver_place(self) -> bytes:
+        return rows.named(rows.RECEIVER, self.name) + self.number.to_bytes(2, "big")
+
+
+def read_step(txn: ReadTransaction, run: Run, number: int) -> Step:
+    return Step(number, rows.need(txn, run, rows.step_place(number)))
+
+
+def bytes_of_step(row: rows.Row) -> int:
+    """The size of a stored or reported step: its id, name and output."""
+    return len(row[0]) + len(row[1]) + len(row[4])
+
+
+def add_step(context: Context, run: Run, reported: rows.Row) -> None:
+    """Appends a step. A wait for a message takes the first one that is there."""
+    step_id, name, kind, status, output, ms, child, pooled = reported
+    txn, now_ms, number = context.txn, context.stamp_ms, run.steps
+    run.steps += 1
+    run.nbytes += bytes_of_step(reported)
+    if status != OPEN:
+        run.order += 1
+        began_ms = max(0, now_ms - (ms or 0))
+        row = (step_id, name, kind, status, output, child, b"", run.order, began_ms, now_ms)
+        rows.put(txn, run, rows.step_place(number), row)
+        return
+    until_ms = 0 if ms is None else now_ms + ms
+    step = Step(number, (step_id, name, kind, OPEN, output, child, b"", 0, now_ms, until_ms))
+    open_wait(txn, run, step, pooled=pooled)
+    if kind == RECEIVE and run.messages:
+        place = rows.first(txn, run, rows.named(rows.MESSAGE, name))
+        if place:
+            data = rows.need(txn, run, place)[1]
+            rows.delete(txn, run, place)
+            run.messages -= 1
+            run.nbytes -= len(data)
+            step.set_output(run, data)
+            end_wait(context, run, step, DONE)
+
+
+def open_wait(txn: WriteTransaction, run: Run, step: Step, *, pooled: bool) -> None:
+    """Writes an open step, and the rows by which its end finds it."""
+    step.write(txn, run)
+    rows.put(txn, run, rows.wait_place(step.ended_ms, step.number), (pooled,))
+    if step.kind == RECEIVE:
+        rows.put(txn, run, step.receiver_place(), ())
+    run.waits += 1
+    if step.ended_ms and not 0 < run.wake_ms <= step.ended_ms:
+        run.wake_ms = step.ended_ms
+
+
+def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
+    """Writes the end into an open step. The run leaves a child that has not answered."""
+    txn, until_ms = context.txn, step.ended_ms
+    place = rows.wait_place(until_ms, step.number)
+    if status != ABANDONED:
+        run.unseen += 1 if status == DONE and rows.need(txn, run, place)[0] else URGENT
+    rows.delete(txn, run, place)
+    run.waits -= 1
+    if until_ms and until_ms == run.wake_ms:
+        run.wake_ms = rows.time_of_wait(rows.first(txn, run, rows.WAIT)) if run.waits else 0
+    if step.kind == RECEIVE:
+        rows.delete(txn, run, step.receiver_place())
+    elif step.kind == CALL and step.child and not step.detail:
+        leave = (LEAVE, run.namespace, step.child, run.id, step.number)
+        context.posts.add(context, leave, can_wait=True)
+    run.order += 1
+    step.status, step.order, step.ended_ms = status, run.order, context.stamp_ms
+    step.write(txn, run)
+
+
+def end_first_wait(context: Context, run: Run, status: int) -> None:
+    """Ends the open wait whose time is over first."""
+    number = rows.step_of(rows.first(context.txn, run, rows.WAIT))
+    end_wait(context, run, read_step(context.txn, run, number), status)
+
+
+def has_news(run: Run) -> bool:
+    """Whether another task would get further than the latest one."""
+    return not run.waits or run.unseen >= run.least
+
+
+def wake(context: Context, run: Run) -> None:
+    """Makes a waiting run ready if enough of its waits have ended."""
+    if run.state == WAITING and has_news(run):
+        move(context, run, READY)
+
+
+def abandon(context: Context, run: Run, numbers: tuple[int, ...]) -> None:
+    """Closes waits whose ends the code will not use, and hands their messages on in order."""
+    taken: list[Step] = []
+    for number in sorted(set(numbers)):
+        step = read_step(context.txn, run, number)
+        if step.status == OPEN:
+            end_wait(context, run, step, ABANDONED)
+        elif step.kind == RECEIVE and step.status == DONE:
+            taken.append(step)
+    unwanted: list[tuple[bytes, bytes]] = []
+    for step in taken:
+        data, step.status = step.output, ABANDONED
+        step.set_output(run, b"")
+        step.write(context.txn, run)
+        receiver = find_receiver(context.txn, run, step.name)
+        if receiver is None:
+            unwanted.append((step.name, data))
+        else:
+            receiver.set_output(run, data)
+            end_wait(context, run, receiver, DONE)
+    for name, data in reversed(unwanted):
+        keep_message(context, run, name, data, in_front=True)
+
+
+def find_receiver(txn: ReadTransaction, run: Run, name: bytes) -> Step | None:
+    """The first open wait for a message."""
+    place = rows.first(txn, run, rows.named(rows.RECEIVER, name)) if run.waits else b""
+    return read_step(txn, run, rows.step_of(place)) if place else None
+
+
+def keep_message(
+    context: Context, run: Run, name: bytes, data: bytes, *, in_front: bool = False
+) -> None:
+    """Keeps a message for a later wait, behind the others of its name or in front of them."""
+    head = rows.named(rows.MESSAGE, name)
+    first = rows.first(context.txn, run, head) if in_front else b""
+    position = int.from_bytes(first[-8:], "big") - 1 if first else _MIDDLE + context.new_id()
+    rows.put(context.txn, run, head + position.to_bytes(8, "big"), (name, data))
+    run.messages += 1
+    run.nbytes += len(data)

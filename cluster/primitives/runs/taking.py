@@ -1,0 +1,140 @@
+"""Handlers that lease runs to workers, and renew the leases."""
+
+from __future__ import annotations
+
+from heapq import merge
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.primitives.objects import read_object
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.functions import LINE_BYTES, decode_function, function_key
+from cluster.primitives.runs.moves import fence, function_of, lease, move, save
+from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
+from cluster.primitives.runs.record import HELD, LATE_WORK, READY, Run, find_run, read_run
+from cluster.state.checksum import corrupt, unseal
+from cluster.state.commands import EMPTY
+from cluster.state.store import Table
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.state.commands import Result
+    from cluster.state.store import ReadTransaction
+
+_TAKEN: Final = b"tasks"
+"""Marks a result that has only ids and task numbers."""
+_LINES: Final = Table.LINES
+
+
+def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
+    """Whether a take would get a run."""
+    namespace, served, _, _, labels, suspects = args
+    for name, version in served:
+        function = read_object(txn, function_key(namespace, name), decode_function)
+        if function is not None and function.lines_for(set(labels), version, suspects):
+            return True
+    return False
+
+
+def take(context: Context, command: Fields) -> Result:
+    """Leases runs by priority, then by age: as many as fit in an answer, and at least one."""
+    namespace, served, worker, limit, labels, suspects = command[4:]
+    txn, has = context.txn, set(labels)
+    versions: dict[bytes, int | None] = dict(served)
+    lines: list[Iterator[tuple[bytes, bytes]]] = []
+    lengths: dict[bytes, int] = {}
+    for name, version in versions.items():
+        function = context.functions.get(txn, function_key(namespace, name))
+        if function is not None:
+            for line in function.lines_for(has, version, suspects):
+                lines.append(islice(txn.scan(_LINES, line), function.lines[line]))
+                lengths[name] = lengths.get(name, 0) + function.lines[line]
+    if not lines:
+        return (EMPTY,)
+    taken: list[tuple[bytes, int]] = []
+    room = PAGE_BYTES
+    for key, row in list(islice(lines[0] if len(lines) == 1 else merge(*lines, key=_rank), limit)):
+        run = read_run(txn, unseal(_LINES, key, row))
+        if run is None:
+            raise corrupt(_LINES, key, "a run that stands in a line is missing")
+        room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
+        if taken and room < 0:
+            break
+        _hold(context, run, worker, versions[run.function])
+        lengths[run.function] -= 1
+        taken.append((run.id, run.task))
+    for name, length in lengths.items():
+        if length:  # This take may have been woken for a run that it has left.
+            context.touch(function_key(namespace, name), 1)
+    return 0, _TAKEN, tuple(taken)
+
+
+def _rank(row: tuple[bytes, bytes]) -> bytes:
+    return row[0][LINE_BYTES:]
+
+
+def _hold(context: Context, run: Run, worker: bytes, version: int | None) -> None:
+    settings = move(context, run, HELD).settings
+    fence(context, run)
+    lease(context, run, settings.lease_ms)
+    if settings.task_ms:
+        run.task_end_ms = context.stamp_ms + settings.task_ms
+    if version is not None and not run.attempt and not run.steps:
+        run.version = version
+    run.holder, run.taken_ms, run.unseen = worker, context.stamp_ms, 0
+    run.attempt += 1
+    save(context, run)
+
+
+def expand(txn: ReadTransaction, result: Result) -> Result:
+    """Looks up the tasks of a take. Those that are over by now are left out."""
+    if len(result) != 3 or result[1] != _TAKEN:
+        return result
+    taken: Any = result[2]
+    tasks: list[Fields] = []
+    room = PAGE_BYTES
+    for run_id, task in taken:
+        run = read_run(txn, run_id)
+        if run is None or run.task != task or run.state != HELD:
+            continue
+        data, _, _, parent, parent_function = rows.need(txn, run, rows.BIRTH)
+        memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
+        steps, room = read_steps(txn, run, 0, room)
+        what = (run.id, task, run.function, data, run.version, run.attempt, run.failures)
+        whence = (run.lease_ms, run.created_ms, parent, parent_function)
+        tasks.append((*what, *whence, memo, run.order, run.steps, steps))
+    return 0, tuple(tasks)
+
+
+def is_of_task(run: Run, task: int, worker: bytes) -> bool:
+    """Whether a worker speaks of the run's latest task. Official SDKs send no task number."""
+    return task == run.task if task else worker == run.holder
+
+
+def release(context: Context, run: Run) -> None:
+    """Makes a held run ready, as if it had not been taken."""
+    run.attempt -= 1
+    move(context, run, READY)
+
+
+def touch(context: Context, command: Fields) -> Result:
+    """Renews leases, or gives their runs back."""
+    namespace, worker, leases, lease_ms, releases = command[4:]
+    reasons: list[int] = []
+    for run_id, task in leases:
+        run = find_run(context.txn, namespace, run_id)
+        if run is None or run.state != HELD or not is_of_task(run, task, worker):
+            reasons.append(int(Reason.NOT_FOUND if run is None else Reason.STALE_REPORT))
+            continue
+        if releases:
+            fence(context, run)
+            release(context, run)
+        elif run.late != LATE_WORK:
+            lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)
+        save(context, run, is_news=releases)
+        reasons.append(0)
+    return 0, tuple(reasons)

@@ -1,0 +1,163 @@
+"""Runs without waits: lines, leases, the fence, orders."""
+
+import pytest
+
+from flo.wire import run_messages as wire
+from flo.wire.run_terms import Define, Next, Order, RunState, StepStatus, Suspects
+from flo.wire.status import Reason
+from tests.unit.node.run_kit import NS, done, sleep
+
+
+def test_a_job_is_taken_completed_and_removed(runs):
+    task = runs.held()
+    waiting = runs.cluster.start(wire.RunAwait(NS, task.run, 5000))
+    assert runs.take() == ()
+    assert (task.input, task.attempt, waiting.given) == (b"in", 1, [])
+    runs.report(task, Next.COMPLETE, output=b"out")
+    assert waiting.answer == (RunState.COMPLETED, b"out", b"success")
+    assert runs.ask(wire.RunStart(NS, task.run, b"f", b"")).existed
+    assert runs.ask(wire.RunAwait(b"other", task.run)).reason == Reason.NOT_FOUND
+    runs.advance(86_400)
+    assert runs.audit() == []
+
+
+def test_runs_go_by_priority_and_age_to_workers_with_their_labels_and_version(runs):
+    old, newer = runs.start(), runs.start(version=2)
+    urgent, gpu = runs.start(priority=11, labels=(b"a=1",)), runs.start(labels=(b"gpu=true",))
+    late = runs.start(priority=99, delay_ms=500)
+    assert [each.run for each in runs.take(version=1, labels=(b"a=1",), limit=9)] == [urgent, old]
+    assert runs.ask(wire.FunctionList(NS, 1)).functions[0].wanted_version == 2
+    runs.advance(0.5)
+    tasks = runs.take(version=3, labels=(b"gpu=true",), limit=9)
+    assert [(each.run, each.version) for each in tasks] == [(late, 3), (newer, 3), (gpu, 3)]
+
+
+def test_a_function_has_256_sets_of_labels(runs):
+    started = [runs.start(labels=(b"n=%d" % number,)) for number in range(256)]
+    assert "256 different sets" in runs.ask(runs.starting()).message
+    runs.order(started[0], Order.CANCEL)
+    runs.start()
+
+
+def test_an_idle_take_writes_no_entry_and_any_of_its_functions_wakes_it(runs):
+    runs.define(b"g")
+    take = wire.RunTake(NS, 1, (wire.Served(b"f"), wire.Served(b"g")), b"w", wait_ms=5000)
+    for name in (b"f", b"g"):
+        before = runs.partition(1).commands_applied
+        waiting = runs.cluster.start(take)
+        runs.start(labels=(b"gpu=true",))
+        opened_session = name == b"f"
+        assert runs.partition(1).commands_applied == before + 1 + opened_session
+        assert runs.start(name) == waiting.answer.tasks[0].run
+
+
+def test_a_lease_ends_in_two_steps(runs):
+    task = runs.held()
+    touch = wire.RunTouch(NS, 1, b"w", (wire.Lease(task.run, task.task),))
+    runs.advance(3600)
+    runs.advance(7)
+    assert runs.ask(touch).reasons == (0,)
+    runs.advance(22.5)
+    runs.advance(7)
+    assert runs.state(task.run) == RunState.HELD
+    runs.advance(0.5)
+    assert runs.take()[0].failures == 1
+    assert runs.ask(touch).reasons == (Reason.STALE_REPORT,)
+    assert runs.report(task, Next.COMPLETE).reason == Reason.STALE_REPORT
+
+
+def test_a_run_that_loses_its_leases_becomes_a_suspect_and_times_out(runs):
+    run = runs.start()
+    for wanted in (Suspects.NONE, Suspects.NONE, Suspects.ONLY):
+        assert not runs.take(suspects=Suspects.NONE + Suspects.ONLY - wanted)
+        assert runs.take(suspects=wanted)
+        runs.advance(30)
+        runs.advance(30)
+    assert runs.state(run) == RunState.TIMED_OUT
+    assert b"worker 'w' did not renew" in runs.get(run).error
+
+
+@pytest.mark.parametrize(("limit", "state"), [("task_ms", "READY"), ("run_ms", "TIMED_OUT")])
+def test_a_touch_does_not_extend_the_longest_time(runs, limit, state):
+    runs.define(**{limit: 1000})
+    task = runs.held()
+    runs.advance(1)
+    runs.ask(wire.RunTouch(NS, 1, b"w", (wire.Lease(task.run, task.task),)))
+    runs.advance(7.5)
+    assert runs.state(task.run) == RunState[state]
+
+
+@pytest.mark.parametrize(("counts_all", "tasks"), [(False, 4), (True, 3)])
+def test_failures_are_counted_since_the_last_new_step(runs, counts_all, tasks):
+    runs.define(counts_all=counts_all)
+    run = runs.start()
+    for number in range(tasks):
+        steps = (done(b"a"),) if number == 1 else ()
+        runs.report(runs.take()[0], Next.AGAIN, output=b"boom", steps=steps)
+        assert runs.take() == ()
+        runs.advance(2)
+    assert (runs.state(run), runs.get(run).error) == (RunState.FAILED, b"boom")
+
+
+def test_without_numbers_the_holder_may_repeat_its_result(runs):
+    report = wire.RunReport(NS, runs.held().run, 0, 0, b"w", Next.COMPLETE, b"out")
+    assert runs.ask(report._replace(worker=b"other")).reason == Reason.STALE_REPORT
+    assert runs.ask(report) == runs.ask(report) == (RunState.COMPLETED,)
+    assert runs.ask(report._replace(output=b"else")).reason == Reason.STALE_REPORT
+
+
+def test_a_pause_ends_the_task_with_its_next_report(runs):
+    task = runs.held()
+    assert runs.order(task.run, Order.PAUSE) == (True, RunState.HELD)
+    assert runs.order(task.run, Order.PATCH, 0).reason == Reason.CONDITION_FAILED
+    assert runs.report(task, Next.GO_ON, steps=(done(b"a"),), memo=b"m") == (RunState.READY,)
+    assert runs.take() == ()
+    runs.order(task.run, Order.PATCH, 0, b"patched")
+    runs.order(task.run, Order.RESUME)
+    (task,) = runs.take()
+    assert (task.steps[0].output, task.memo) == (b"patched", b"m")
+
+
+def test_a_retry_keeps_the_steps_that_succeeded(runs):
+    task = runs.held()
+    assert "cancel it first" in runs.order(task.run, Order.RETRY).message
+    failed = done(b"b")._replace(status=StepStatus.FAILED)
+    runs.report(task, Next.FAIL, steps=(done(b"a"), failed, sleep(9)))
+    runs.order(task.run, Order.RETRY)
+    (task,) = runs.take()
+    assert [step.status for step in task.steps] == [StepStatus.DONE, *[StepStatus.DROPPED] * 2]
+
+
+def test_a_deleted_function_goes_with_its_last_run(runs):
+    runs.start()
+    runs.ask(wire.FunctionDefine(NS, 1, b"f", Define.DELETE))
+    assert "'f' is not defined" in runs.ask(runs.starting()).message
+    runs.report(runs.take()[0], Next.COMPLETE, steps=(done(b"a"),))
+    runs.advance(86_400)
+    assert runs.ask(wire.FunctionList(NS, 1)).functions == ()
+
+
+def test_listings_come_in_pages_newest_first(runs):
+    started = [runs.start() for _ in range(4)]
+    runs.order(started.pop(1), Order.CANCEL)
+    listing = wire.RunList(NS, 1, b"f", 1 << RunState.READY, limit=2)
+    first = runs.ask(listing)
+    last = runs.ask(listing._replace(cursor=first.cursor))
+    assert ([each.run for each in first.runs + last.runs], last.cursor) == (started[::-1], 0)
+
+
+@pytest.mark.parametrize(
+    ("steps", "reports", "words"),
+    [
+        ((done(b"a"),) * 1000, 11, "11000 steps, at most 10000"),
+        ((sleep(None),) * 501, 2, "1002 open waits, at most 1000"),
+        ((done(b"", bytes(1 << 20)),), 16, "bytes of data, at most 16777216"),
+    ],
+)
+def test_a_report_over_a_limit_ends_the_run(runs, steps, reports, words):
+    task = runs.held()
+    for number in range(1, reports):
+        assert runs.report(task, Next.GO_ON, number, steps=steps) == (RunState.HELD,)
+    assert words in runs.report(task, Next.GO_ON, reports, steps=steps).message
+    assert runs.state(task.run) == RunState.FAILED
+    assert words.encode() in runs.get(task.run).error

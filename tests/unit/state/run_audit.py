@@ -1,0 +1,70 @@
+"""Checks that everything that a partition stores about runs agrees."""
+
+from collections import Counter
+
+from cluster.primitives.objects import scan_objects
+from cluster.primitives.runs import rows, steps
+from cluster.primitives.runs.functions import decode_function, function_key, line_key
+from cluster.primitives.runs.posts import Posts
+from cluster.primitives.runs.record import READY, RUN_TIMER, WAITING, read_run
+from cluster.state.store import Table
+
+
+def keys_of(txn, table):
+    return [key for key, _ in txn.scan(table, b"")]
+
+
+def audit(txn):
+    """Returns the runs."""
+    runs = [read_run(txn, key) for key in keys_of(txn, Table.RUNS)]
+    functions = dict(scan_objects(txn, b"\x00f", b"", decode_function))
+    lines, listed = [], []
+    for full, function in functions.items():
+        own = [run for run in runs if function_key(run.namespace, run.function) == full]
+        ready = [run for run in own if run.state == READY and not run.paused]
+        assert own or not function.deleted
+        assert function.counts == [sum(run.state == state for run in own) for state in range(8)]
+        assert function.lines == dict(Counter(map(function.line_of, ready)))
+        demands = {demand: count for demand, (_, count) in function.demands.items()}
+        assert demands == dict(Counter(run.demand for run in own if not run.has_ended))
+        lines += [line_key(function.line_of(run), run) for run in ready]
+        listed += [function.listed_key(run.number) for run in own]
+    assert len(listed) == len(runs)
+    assert keys_of(txn, Table.LINES) == sorted(lines)
+    assert keys_of(txn, Table.LISTED) == sorted(listed)
+    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == RUN_TIMER]
+    due = sorted((run.next_ms(), run.id) for run in runs if run.next_ms())
+    assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
+    garbage = {key[1:] for key in keys_of(txn, Table.GARBAGE) if key[0] == Table.RUN_ROWS}
+    owners = {key[:8] for key in keys_of(txn, Table.RUN_ROWS)}
+    assert owners - garbage == {run.number for run in runs}
+    for run in runs:
+        _audit_run(txn, run)
+    posts = Posts(0, 1)
+    posts.load(txn)
+    sizes = [len(row) for _, row in txn.scan(Table.POSTS, b"")]
+    assert (posts.rows, posts.nbytes) == (len(sizes), sum(sizes))
+    return runs
+
+
+def _audit_run(txn, run):
+    def found(kind):
+        return dict(rows.scan(txn, run, kind))
+
+    stored, messages = found(rows.STEP), list(found(rows.MESSAGE).values())
+    assert list(stored) == [rows.step_place(number) for number in range(run.steps)]
+    every = [steps.Step(number, row) for number, row in enumerate(stored.values())]
+    waits = [step for step in every if step.status == steps.OPEN]
+    receivers = [step for step in waits if step.kind == steps.RECEIVE]
+    assert sorted(step.order for step in every if step.order) == list(range(1, run.order + 1))
+    assert run.waits == len(waits) == run.steps - run.order
+    assert set(found(rows.WAIT)) == {rows.wait_place(each.ended_ms, each.number) for each in waits}
+    assert set(found(rows.RECEIVER)) == {step.receiver_place() for step in receivers}
+    assert not {name for name, _ in messages} & {step.name for step in receivers}
+    assert run.wake_ms == min((step.ended_ms for step in waits if step.ended_ms), default=0)
+    assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
+    data = len(rows.need(txn, run, rows.BIRTH)[0]) + sum(len(data) for _, data in messages)
+    assert run.nbytes == data + sum(map(steps.bytes_of_step, stored.values()))
+    assert run.at_ms == run.next_ms()
+    assert not (run.has_ended and waits)
+    assert not (run.state == WAITING and steps.has_news(run)), "a run sleeps on"
