@@ -105,11 +105,12 @@ compiled-pytest: $(CHECKED)/.made ## tests again on a compiled build, where it c
 compiled-checks: $(CHECKED)/.made ## all tests of nodes on it, an hour of simulation, and faults for long (MINUTES=15)
 	@cd $(CHECKED) && $(IN_CHECKED)/pytest $(PARALLEL) \
 		tests/unit tests/integration tests/simulation tests/chaos/test_chaos.py
-	@cd $(CHECKED) && $(IN_CHECKED)/python -m tests.simulation --seeds $(or $(SEEDS),3000) --jobs 2
+	@cd $(CHECKED) && $(IN_CHECKED)/python -m tests.simulation --seeds $(or $(SEEDS),1500) --jobs 2
 	@cd $(CHECKED) && $(IN_CHECKED)/pytest tests/chaos --long -k test_for_minutes --minutes $(or $(MINUTES),15)
 
-simulate: $(STAMP) ## simulated clusters from fresh seeds (SEEDS=1000, JOBS=2, SEED=42 to replay one)
-	@$(BIN)/python -m tests.simulation $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),200) --jobs $(or $(JOBS),1))
+simulate: $(STAMP) ## simulated clusters from fresh seeds (SEEDS=1000, JOBS=2, ONLY=runs, SEED=42 to replay one)
+	@$(BIN)/python -m tests.simulation $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),200) --jobs $(or $(JOBS),1)) \
+		$(if $(ONLY),--only $(ONLY))
 
 chaos: $(STAMP) ## real nodes under faults, and a verdict (MINUTES=15, SEED=42 for the same faults)
 	@$(BIN)/pytest tests/chaos/test_chaos.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))

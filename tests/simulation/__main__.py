@@ -38,15 +38,16 @@ def main() -> int:
             return 1
         _say(f"{path} does not fail any more: delete it once a test keeps what it found")
     if arguments.seed is not None:
-        return 0 if _simulate((plan_of(arguments.seed, size) for size in SIZES), 1) else 1
+        return 0 if _simulate(_spread([arguments.seed], arguments.only), 1) else 1
     seeds = (randbits(_SEED_BITS) for _ in range(arguments.seeds))
-    return 0 if _simulate(_spread(seeds), arguments.jobs) else 1
+    return 0 if _simulate(_spread(seeds, arguments.only), arguments.jobs) else 1
 
 
 class _Arguments(argparse.Namespace):
     seeds: int
     seed: int | None
     jobs: int
+    only: str | None
 
 
 def _arguments() -> _Arguments:
@@ -54,13 +55,21 @@ def _arguments() -> _Arguments:
     parser.add_argument("--seeds", type=int, default=200, help="so many fresh seeds (default 200)")
     parser.add_argument("--seed", type=int, help="this seed again, at every size")
     parser.add_argument("--jobs", type=int, default=1, help="processes at once (default 1)")
+    parser.add_argument(
+        "--only",
+        choices=("runs", "data"),
+        help="only plans with runs, or with keys, queues and streams",
+    )
     return parser.parse_args(namespace=_Arguments())
 
 
-def _spread(seeds: Iterable[int]) -> Iterator[Plan]:
+def _spread(seeds: Iterable[int], only: str | None) -> Iterator[Plan]:
     for seed in seeds:
         for size in SIZES:
-            yield plan_of(seed, size)
+            if only != "runs":
+                yield plan_of(seed, size)
+            if only != "data":
+                yield plan_of(seed, size, has_runs=True)
 
 
 def _simulate(plans: Iterable[Plan], jobs: int) -> bool:

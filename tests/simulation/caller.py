@@ -11,6 +11,7 @@ from cluster.gate.ask import Ask, Asker
 from flo.wire import messages as wire
 from flo.wire.group_messages import GroupRead
 from flo.wire.queue_messages import QueueDequeue
+from flo.wire.run_messages import RunAwait, RunTake
 from flo.wire.status import Ran, Reason, Refusal
 from flo.wire.stream_messages import StreamRead
 
@@ -38,7 +39,7 @@ _NOT_NOW = frozenset(
 )
 """Refusals that faults explain. Any other one is a bug."""
 
-_WAITING = (QueueDequeue, StreamRead, GroupRead)
+_WAITING = (QueueDequeue, StreamRead, GroupRead, RunTake, RunAwait)
 
 
 @dataclass

@@ -10,6 +10,7 @@ from tests.simulation.caller import Session
 from tests.simulation.clients import History, Worker
 from tests.simulation.queue_clients import QueueClient, QueueDrain
 from tests.simulation.queue_judge import judge_queue
+from tests.simulation.run_crowd import RunCrowd
 from tests.simulation.stream_clients import StreamClient, StreamDrain
 from tests.simulation.stream_judge import judge_stream
 from tests.simulation.txn_clients import TxnClient
@@ -28,7 +29,7 @@ class Crowd:
     """The clients of a plan by their numbers.
 
     0 to 4 use keys, 5 and 6 a queue, 7 and 8 a stream, 9 and 10 transactions. 0 and 1 share a
-    session, so do 5, 7 and 9; 2, 8 and 10 have their own.
+    session, so do 5, 7 and 9; 2, 8 and 10 have their own. A plan with runs has other clients.
     """
 
     def __init__(self, world: World, plan: Plan) -> None:
@@ -48,6 +49,9 @@ class Crowd:
             StreamClient(world, self._rng(8), Session(), self.stream),
             *self.txns,
         ]
+        self.runs = RunCrowd(world, self._rng) if plan.has_runs else None
+        if self.runs is not None:
+            everybody = self.runs.everybody
         self.clients = {number: everybody[number] for number in plan.workers}
         self.txn_last = self._txn_client(_LAST, None)
         """Reads the keys of the transactions after the faults."""
@@ -65,10 +69,10 @@ class Crowd:
     # --- after the faults ---
 
     def drains(self) -> list[Actor]:
-        """Creates the clients that empty the queue and the group."""
+        """Creates the clients that empty the queue and the group, and finish the runs."""
         self._queue_drain = QueueDrain(self._world, self._rng(_LAST), None, self.queue)
         self._stream_drain = StreamDrain(self._world, self._rng(_LAST), None, self.stream)
-        return [self._queue_drain, self._stream_drain]
+        return [self._queue_drain, self._stream_drain, *(self.runs.drains() if self.runs else ())]
 
     def tell_drains(self) -> None:
         """Tells them whether other clients may still add data."""
@@ -77,7 +81,7 @@ class Crowd:
         self._stream_drain.others_are_busy = are_busy
 
     def judge(self) -> dict[str, Evidence]:
-        """Checks everything but the keys. Raises Violation."""
+        """Checks the queue and the stream. Raises Violation."""
         dead, log = self._queue_drain.dead, self._stream_drain.log
         assert dead is not None
         assert log is not None
@@ -90,4 +94,5 @@ class Crowd:
     def trace(self) -> list[str]:
         """Everything that clients observed."""
         calls = [f"{each.start} {each.end} {each.key} {each}" for each in self.history.all()]
+        calls += self.runs.ledger.trace if self.runs else []
         return calls + self.queue.trace + self.stream.trace

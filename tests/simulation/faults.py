@@ -22,6 +22,8 @@ class Fault(NamedTuple):
     name: str
     weight: int
     inject: Callable[[World], None]
+    is_mild: bool = False
+    """It stops no work, so plans with runs need not make it rarer."""
 
 
 def heal(world: World) -> None:
@@ -209,6 +211,16 @@ def _everybody_sleeps(world: World) -> None:
     world.faults["everybody sleeps"] += 1
 
 
+def _outage(world: World) -> None:
+    """A partition has no majority for an hour."""
+    node_ids = world.rng.choice(world.founding.replicas)
+    for node_id in world.rng.sample(node_ids, len(node_ids) // 2 + 1):
+        world.nodes[node_id].paused = True
+    world.clock.now += 3_600
+    world.faults["outage"] += 1
+    world.clock_leaps += 1
+
+
 # --- disks ---
 
 
@@ -294,7 +306,7 @@ FAULTS = [
     Fault("bit flip on the way", 4, _flip_bit_on_the_way),
     Fault("isolation", 5, _isolate),
     Fault("partition", 2, _part),
-    Fault("partition ends", 16, _rejoin),
+    Fault("partition ends", 16, _rejoin, is_mild=True),
     Fault("reconnection storm", 3, _reconnect_at_once),
     Fault("crash", 4, _crash),
     Fault("crash and restart", 4, _crash_and_restart),
@@ -302,18 +314,19 @@ FAULTS = [
     Fault("disk lost", 1, _lose_disk),
     Fault("bit flip on the disk", 1, _flip_bit_on_the_disk),
     Fault("pause", 5, _pause),
-    Fault("clock jump", 10, _wall_clock_jumps),
+    Fault("clock jump", 10, _wall_clock_jumps, is_mild=True),
     Fault("clock leap", 1, _wall_clock_leaps),
     Fault("everybody sleeps", 5, _everybody_sleeps),
     Fault("disk speed", 5, _change_disk_speed),
     Fault("disk fails", 1, _disk_fails),
     Fault("disk full", 2, _disk_fills_up),
     Fault("state full", 2, _state_fills_up),
-    Fault("space returns", 12, _space_returns),
+    Fault("space returns", 12, _space_returns, is_mild=True),
     Fault("snapshot without space", 3, _snapshots_find_no_space),
     Fault("snapshot damaged", 4, _snapshot_is_damaged),
     Fault("hand-over", 10, _hand_over),
     Fault("release changed", 8, _change_release),
 ]
-assert sum(fault.weight for fault in FAULTS) < 1000
-BY_NAME = {fault.name: fault for fault in FAULTS}
+FAULTS_OF_RUNS = [*FAULTS, Fault("outage", 5, _outage)]
+assert sum(fault.weight for fault in FAULTS_OF_RUNS) < 1000
+BY_NAME = {fault.name: fault for fault in FAULTS_OF_RUNS}

@@ -44,8 +44,8 @@ def kept(folder: Path = FOLDER) -> Iterator[tuple[Path, Plan]]:
 
 
 def _store(plan: Plan, failure: Failure, folder: Path) -> Path:
-    """One file per seed and size, which smaller plans overwrite."""
-    path = folder / "failing" / f"{plan.seed}-{plan.nodes}.json"
+    """One file per seed, size and kind of clients, which smaller plans overwrite."""
+    path = folder / "failing" / f"{plan.seed}-{plan.nodes}{'-runs' if plan.has_runs else ''}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_suffix(f".{os.getpid()}")
     temporary.write_text(to_text(plan, str(failure)))

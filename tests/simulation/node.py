@@ -65,6 +65,7 @@ class Setup:
     wal: WalConfig = WAL
     message_bytes: int = 200
     window_bytes: int = 600
+    transfer: TransferConfig = TRANSFER
     files: "Callable[[Storage], Storage]" = _files
     """Wraps the storage of the log, for observation."""
     state: "Callable[[Store], Store]" = _state
@@ -78,6 +79,14 @@ class Setup:
 
 
 RARE_THINGS = Setup()
+WITH_RUNS = Setup(
+    replace(LIMITS, batch_bytes_max=2_000, apply_bytes_per_turn=1_000),
+    replace(WAL, segment_bytes=12_000, tail_bytes=3_000, batch_bytes_max=10_000),
+    message_bytes=1_000,
+    window_bytes=3_000,
+    transfer=TransferConfig(piece_bytes=8_000, window_bytes=24_000),
+)
+"""Reports and deliveries are larger than other commands, and so are the states."""
 
 
 def address_of(node_id: NodeId) -> str:
@@ -190,7 +199,12 @@ class SimNode:
             self.turns.request(partition)
 
     def _replica(self, number: int) -> Replica:
-        machine = new_machine(self.release.rules, self.release.newest_level)
+        machine = new_machine(
+            self.release.rules,
+            self.release.newest_level,
+            partition=number,
+            partition_count=self.world.founding.partition_count,
+        )
         return Replica(self.setup.state(self.stores[number]), machine)
 
     def _assemble(self) -> None:
@@ -232,7 +246,7 @@ class SimNode:
                 message_bytes=setup.message_bytes,
                 window_bytes=setup.window_bytes,
             ),
-            transfer_config=TRANSFER,
+            transfer_config=setup.transfer,
             levels=self.release.levels,
         )
         self.partitions, self.turns, self.router = parts.partitions, parts.turns, parts.router

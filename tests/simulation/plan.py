@@ -5,10 +5,10 @@ from bisect import bisect_right
 from dataclasses import asdict, dataclass, replace
 from itertools import accumulate
 from random import Random
-from typing import NamedTuple, TypedDict, cast
+from typing import NamedTuple, NotRequired, TypedDict, cast
 
 from cluster.raft.types import NodeId
-from tests.simulation.faults import FAULTS
+from tests.simulation.faults import FAULTS, FAULTS_OF_RUNS
 
 STEPS = 800
 WORKERS = 11
@@ -22,8 +22,11 @@ LAYOUTS: dict[int, tuple[tuple[NodeId, ...], ...]] = {
 """Replicas of each partition, by number of nodes. Of four nodes, two have no replica of a
 partition, but serve its clients too."""
 SIZES = tuple(LAYOUTS)
+_LAYOUTS_OF_RUNS = LAYOUTS | {3: ((1, 2, 3), (2, 3, 1)), 4: (*LAYOUTS[4], (3, 1, 4))}
+"""With more partitions, for posts between them."""
+_CALM = (2, 4, 8, 16)
+"""In plans with runs most faults are so many times rarer, as a run needs many calls in a row."""
 
-_ENDS = list(accumulate(fault.weight for fault in FAULTS))
 _SEED_BITS = 32
 
 
@@ -44,6 +47,12 @@ class Plan:
     steps: int = STEPS
     workers: tuple[int, ...] = tuple(range(WORKERS))
     events: tuple[Event, ...] = ()
+    has_runs: bool = False
+    """Its clients are those of `RunCrowd`."""
+
+    @property
+    def layout(self) -> tuple[tuple[NodeId, ...], ...]:
+        return (_LAYOUTS_OF_RUNS if self.has_runs else LAYOUTS)[self.nodes]
 
     def up_to(self, steps: int) -> "Plan":
         """The same plan with fewer steps."""
@@ -57,20 +66,23 @@ class Plan:
     def __str__(self) -> str:
         kinds = {each.fault for each in self.events}
         return (
-            f"seed {self.seed}, {self.nodes} nodes, {len(self.workers)} clients,"
+            f"seed {self.seed}, {self.nodes} nodes, {len(self.workers)} clients"
+            f"{' of runs' if self.has_runs else ''},"
             f" {self.steps} steps, {len(self.events)} faults of {len(kinds)} kinds"
         )
 
 
-def plan_of(seed: int, nodes: int, *, steps: int = STEPS) -> Plan:
+def plan_of(seed: int, nodes: int, *, steps: int = STEPS, has_runs: bool = False) -> Plan:
     """The plan of a seed."""
     rng = Random(f"{seed} faults {nodes}")
+    faults, calm = (FAULTS_OF_RUNS, rng.choice(_CALM)) if has_runs else (FAULTS, 1)
+    ends = list(accumulate(each.weight * (calm if each.is_mild else 1) for each in faults))
     events: list[Event] = []
     for step in range(steps):
-        place = bisect_right(_ENDS, int(rng.random() * 1000))
-        if place < len(FAULTS):
-            events.append(Event(step, FAULTS[place].name, rng.getrandbits(_SEED_BITS)))
-    return Plan(seed, nodes, steps, events=tuple(events))
+        place = bisect_right(ends, int(rng.random() * 1000 * calm))
+        if place < len(faults):
+            events.append(Event(step, faults[place].name, rng.getrandbits(_SEED_BITS)))
+    return Plan(seed, nodes, steps, events=tuple(events), has_runs=has_runs)
 
 
 class _Fields(TypedDict):
@@ -79,6 +91,7 @@ class _Fields(TypedDict):
     steps: int
     workers: list[int]
     events: list[tuple[int, str, int]]
+    has_runs: NotRequired[bool]
 
 
 def to_text(plan: Plan, error: str) -> str:
@@ -93,5 +106,5 @@ def from_text(text: str) -> Plan:
     """Decodes the result of `to_text`."""
     fields = cast(_Fields, json.loads(text))
     events = tuple(Event(*each) for each in fields["events"])
-    workers = tuple(fields["workers"])
-    return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events)
+    workers, has_runs = tuple(fields["workers"]), fields.get("has_runs", False)
+    return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events, has_runs)

@@ -17,8 +17,8 @@ from tests.simulation.caller import NAMESPACE, Actor
 from tests.simulation.clients import KEYS
 from tests.simulation.crowd import Crowd
 from tests.simulation.faults import BY_NAME, finish_upgrade, heal
-from tests.simulation.node import RARE_THINGS
-from tests.simulation.plan import LAYOUTS, WORKERS, Plan
+from tests.simulation.node import RARE_THINGS, WITH_RUNS
+from tests.simulation.plan import WORKERS, Plan
 from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
 
@@ -41,14 +41,20 @@ class Run:
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         setup = replace(
-            RARE_THINGS,
+            WITH_RUNS if plan.has_runs else RARE_THINGS,
             level_wait_s=(0.0, 0.5, 2.0)[plan.seed % 3],
             is_new_cluster=plan.seed % 2 == 0,
             release=NEXT if plan.seed % 5 < 2 else PRESENT,
         )
-        self.world = World(plan.seed, plan.nodes, replicas=LAYOUTS[plan.nodes], setup=setup)
+        self.world = World(
+            plan.seed,
+            plan.nodes,
+            log_bytes_max=2 * setup.wal.segment_bytes,
+            replicas=plan.layout,
+            setup=setup,
+        )
         self.world.on_crash = self._crashed
-        self.world.link_room = _LINK_ROOM
+        self.world.link_room = _LINK_ROOM * (len(plan.layout) if plan.has_runs else 1)
         self.crowd = Crowd(self.world, plan)
         self.history = self.crowd.history
         self.workers: list[Actor] = list(self.crowd.clients.values())
@@ -79,6 +85,8 @@ class Run:
         heal(world)
         self.workers += self.crowd.drains()
         self._until(self._settled, "no progress after the faults stopped")
+        if self.crowd.runs is not None:
+            self.crowd.runs.judge(self._until)
         self._judge()
 
     def _step(self) -> None:
