@@ -221,7 +221,9 @@ class Assembly:
             request_timeout_ms=config.request_timeout_ms,
             request_turn=self.request_turn,
         )
-        self.postman = Postman(self.partitions, self.dispatcher, devices.clock)
+        self.postman = Postman(
+            self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
+        )
         self.describe = NodeDescription(
             topology=self._topology,
             partitions=self.partitions,

@@ -53,7 +53,11 @@ class _Route:
 
 
 class Postman:
-    def __init__(self, partitions: Mapping[int, Partition], writer: Writer, clock: Clock) -> None:
+    def __init__(
+        self, partitions: Mapping[int, Partition], writer: Writer, clock: Clock, bytes_max: int
+    ) -> None:
+        """`bytes_max`: what a log entry holds."""
+        self._bytes_max = bytes_max
         self._partitions = partitions
         self._writer = writer
         self._clock = clock
@@ -89,7 +93,7 @@ class Postman:
         partition = self._partitions[route.source]
         if route.is_delivering or route.is_refused or not partition.group.is_leader:
             return
-        args = partition.look(partial(_next_delivery, route))
+        args = partition.look(partial(_next_delivery, route, self._bytes_max))
         if args:
             route.is_delivering = True
             self._writer.write(route.target, DELIVER, args, None, partial(self._answered, route))
@@ -109,8 +113,8 @@ class Postman:
             self._writer.write(route.source, DELIVERED, (route.target, route.arrived), None, done)
 
 
-def _next_delivery(route: _Route, txn: ReadTransaction) -> tuple[object, ...]:
-    numbers, posts = read_batch(txn, route.target, route.arrived)
+def _next_delivery(route: _Route, bytes_max: int, txn: ReadTransaction) -> tuple[object, ...]:
+    numbers, posts = read_batch(txn, route.target, route.arrived, bytes_max)
     return (route.source, numbers, posts) if posts else ()
 
 

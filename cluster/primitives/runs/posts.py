@@ -122,11 +122,13 @@ def read_targets(txn: ReadTransaction) -> list[int]:
     return targets
 
 
-def read_batch(txn: ReadTransaction, target: int, after: int) -> tuple[list[int], list[Any]]:
+def read_batch(
+    txn: ReadTransaction, target: int, after: int, bytes_max: int
+) -> tuple[list[int], list[Any]]:
     """Numbers and posts of the next delivery to a target. Raises `CorruptState`."""
     numbers: list[int] = []
     posts: list[Any] = []
-    room = _BATCH_BYTES
+    room = min(bytes_max, _BATCH_BYTES)
     for key, row in txn.scan(Table.POSTS, _KEY.pack(target, after + 1)):
         partition, number = _KEY.unpack(key)
         room -= len(row)
