@@ -214,6 +214,8 @@ class Node:
         )
         self._client = FloClient(str(endpoint), connector=self._connector)
         await self._client.connect()
+        if self._clock is not None:
+            self._client._open_caller().wall_ms = self._clock.wall_ms
         self._endpoint = endpoint
 
     def _check_used_well(self) -> None:

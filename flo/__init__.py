@@ -60,7 +60,9 @@ from flo.exceptions import (
     ProtocolError,
     RateLimitedError,
     RequestTimeoutError,
+    RunFailedError,
     ServerError,
+    StepError,
     TableMismatchError,
     TransactionTooLargeError,
     TxnFinishedError,
@@ -70,10 +72,18 @@ from flo.exceptions import (
     UnexpectedEofError,
     ValidationError,
     ValueTooLargeError,
+    WaitTimeoutError,
     WrongLoopError,
     is_connection_error,
 )
 from flo.export_types import ImportResult
+from flo.functions.app import App, Function
+from flo.functions.context import Context
+from flo.functions.outbox import Outbox
+from flo.functions.run import Run
+from flo.functions.run_types import FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
+from flo.functions.runs import RunOperations
+from flo.functions.worker import FunctionWorker
 from flo.kv_txn import Transaction
 from flo.lock import Lock
 from flo.namespace_types import (
@@ -171,6 +181,7 @@ from flo.worker_types import (
 __all__ = [
     "DEFAULT_RETRY_POLICY",
     "AckOptions",
+    "App",
     "BadRequestError",
     "BlockTooLongError",
     "CallFinished",
@@ -183,6 +194,7 @@ __all__ = [
     "ConnectFailed",
     "Connected",
     "ConnectionFailedError",
+    "Context",
     "CrossShardError",
     "DeleteOptions",
     "Delivery",
@@ -196,6 +208,9 @@ __all__ = [
     "EnqueueOptions",
     "FloClient",
     "FloError",
+    "Function",
+    "FunctionInfo",
+    "FunctionWorker",
     "GenericServerError",
     "GetJsonResult",
     "GetOptions",
@@ -242,6 +257,7 @@ __all__ = [
     "NotConnectedError",
     "NotFoundError",
     "OpCode",
+    "Outbox",
     "OverloadedError",
     "Payload",
     "PayloadTooLargeError",
@@ -266,10 +282,18 @@ __all__ = [
     "RecordHandled",
     "RequestTimeoutError",
     "RetryPolicy",
+    "Run",
+    "RunDetails",
+    "RunFailedError",
+    "RunInfo",
+    "RunNote",
+    "RunOperations",
+    "RunStep",
     "ScanOptions",
     "ScanResult",
     "ServerError",
     "StatusCode",
+    "StepError",
     "StorageTier",
     "StreamAlterOptions",
     "StreamAppendOptions",
@@ -311,6 +335,7 @@ __all__ = [
     "ValueTooLargeError",
     "VersionEntry",
     "WaitFor",
+    "WaitTimeoutError",
     "WrongLoopError",
     "__version__",
     "is_connection_error",

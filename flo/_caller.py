@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from threading import get_ident
+from time import time_ns
 from typing import Final, TypeVar, cast
 
 from flo import _failures as failures
@@ -79,6 +80,8 @@ class Caller:
         self.home = Home()
         self.kept = Kept()
         self.interruptions = 0
+        self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
+        """The time that functions see; an embedded node sets its own clock here."""
         self._loop = self.home.loop
         self._deadlines = Deadlines(self._loop)
         self.sessions = Sessions(self._open_session)

@@ -24,6 +24,8 @@ from flo._transport import Connector
 from flo.argument_types import Duration
 from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
 from flo.export_types import ImportResult
+from flo.functions._client import FunctionCalls
+from flo.functions.runs import RunOperations
 from flo.kv import KVOperations
 from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
@@ -36,7 +38,7 @@ IN_FLIGHT_MAX_DEFAULT = 10_000
 _logger = logging.getLogger("flo")
 
 
-class FloClient(WorkerFactory, LockFactory):
+class FloClient(WorkerFactory, LockFactory, FunctionCalls):
     """A client of one cluster.
 
     One client serves a whole program: thousands of tasks may call it at once, over one connection
@@ -337,6 +339,7 @@ class FloClient(WorkerFactory, LockFactory):
         self.kv: KVOperations = KVOperations(self._open_caller, namespace)
         self.queue: QueueOperations = QueueOperations(self._open_caller, namespace)
         self.stream: StreamOperations = StreamOperations(self._open_caller, namespace)
+        self.runs: RunOperations = RunOperations(self._open_caller, namespace)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)
 
 

@@ -66,6 +66,36 @@ class NonRetryableError(FloError):
     """Raised by a program's own handlers to say: do not run this again. Never by the client."""
 
 
+class RunFailedError(FloError):
+    """A run has ended without a result: its `state` is "failed", "cancelled" or "timed_out"."""
+
+    outcome: Outcome = "unknown"
+
+    def __init__(self, run_id: str, state: str = "failed", error: str = "") -> None:
+        super().__init__(f"run {run_id} {state.replace('_', ' ')}: {error}")
+        self.run_id = run_id
+        self.state = state
+        self.error = error
+
+
+class StepError(FloError):
+    """A step, call or wait of a durable function has failed for good, and does so in every replay.
+
+    `step` is its name, and `error` the text of its last error.
+    """
+
+    outcome: Outcome = "unknown"
+
+    def __init__(self, step: str, error: str = "") -> None:
+        super().__init__(f"{step} failed: {error}")
+        self.step = step
+        self.error = error
+
+
+class WaitTimeoutError(StepError, TimeoutError):
+    """The timeout of a `ctx.receive` without a default, or of a call, is over."""
+
+
 class LeaseLostError(FloError):
     """Another consumer has got the message or record since, as its lease had ended: leave it to
     that one."""

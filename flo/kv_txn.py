@@ -28,6 +28,8 @@ from flo.exceptions import (
     TxnUnsupportedOpError,
     ValidationError,
 )
+from flo.functions._gateway import Gateway
+from flo.functions.outbox import Letters, Outbox
 from flo.types import (
     DeleteOptions,
     GetResult,
@@ -40,6 +42,7 @@ from flo.types import (
 from flo.wire import messages as wire
 from flo.wire.kv_messages import TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.messages import Body, Result
+from flo.wire.run_messages import TxnCommitPosts
 
 _O = TypeVar("_O", PutOptions, DeleteOptions, KVExpireOptions)
 
@@ -73,6 +76,7 @@ class Transaction:
         self._is_resumed = is_resumed
         self._ended = False
         self._commit_asked = False
+        self._letters: Letters | None = None
 
     @property
     def id(self) -> int:
@@ -83,6 +87,14 @@ class Transaction:
     def pinned_hash(self) -> int:
         """A hash of the routing key; 0 if the transaction was resumed by its id."""
         return self._pinned_hash
+
+    @property
+    def outbox(self) -> Outbox:
+        """Writes for any partition, and starts of runs, that happen if and only if this object
+        commits the transaction."""
+        if self._letters is None:
+            self._letters = Letters(Gateway(self._caller, self._namespace), self._check_unsent)
+        return self._letters.outbox
 
     async def put(
         self,
@@ -214,9 +226,12 @@ class Transaction:
             print((await txn.commit()).op_count)  # 1
         """
         self._check_open()
+        body: Body = TxnCommit(self._namespace, None, self._id)
+        if self._letters is not None and (posts := await self._letters.posts()):
+            body = TxnCommitPosts(self._namespace, self._id, posts)
         self._commit_asked = True
         try:
-            result = await self._write(TxnCommit(self._namespace, None, self._id))
+            result = await self._write(body)
         except FloError as error:
             # The server refused it for good; a commit that did not arrive can be repeated.
             self._ended = isinstance(error, ServerError) and not (
@@ -281,6 +296,11 @@ class Transaction:
             raise TxnFinishedError(
                 "the transaction was committed or rolled back: begin another one"
             )
+
+    def _check_unsent(self) -> None:
+        self._check_open()
+        if self._commit_asked:
+            raise TxnFinishedError("the commit was sent, so its outbox takes nothing more")
 
     def _refuse(self, operation: str) -> NoReturn:
         self._check_open()

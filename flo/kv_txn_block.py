@@ -46,4 +46,6 @@ class TransactionBlock:
             return
         # The block may have ended the transaction.
         with suppress(TxnFinishedError):
-            await self._txn.commit()
+            # This rolls back if the outbox is refused before the commit is sent.
+            async with self._txn:
+                await self._txn.commit()

@@ -11,7 +11,7 @@ import secrets
 import signal
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
 
 from flo._crew import Crew, Measures
 from flo._line import Source
@@ -19,6 +19,7 @@ from flo._observe import Reporter
 from flo._signals import listening, watching
 from flo._sources import QueueSource, StreamSource
 from flo.argument_types import Duration
+from flo.exceptions import FloError
 from flo.stream_types import StreamID as StreamID
 from flo.stream_types import StreamRecord as StreamRecord
 from flo.worker_types import WORKER_BLOCK_MS_DEFAULT as WORKER_BLOCK_MS_DEFAULT
@@ -42,15 +43,21 @@ if TYPE_CHECKING:
 _Handler: TypeAlias = Callable[[DeliveryContext], Awaitable[None]]
 
 
-class Worker:
-    """What workers of queues and of streams have in common."""
+class Shift(Protocol):
+    """One run of a worker, from its start to its stop."""
 
-    def __init__(self, client: "FloClient", handler: _Handler, measures: Measures) -> None:
-        check_handler(handler)
-        self._client = client
-        self._handler = handler
-        self._measures = measures
-        self._crew: Crew | None = None
+    async def run(self) -> FloError | None: ...
+
+    def stop(self) -> None: ...
+
+    def is_handler(self, task: "asyncio.Task[object] | None") -> bool: ...
+
+
+class BaseWorker:
+    """How all workers start and stop."""
+
+    def __init__(self) -> None:
+        self._crew: Shift | None = None
         self._stopping = False
         self._ended = asyncio.Event()
         self._ended.set()
@@ -146,21 +153,38 @@ class Worker:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
+    def _new_crew(self) -> Shift:
+        raise NotImplementedError
+
+    async def _work(self) -> None:
+        self._crew = self._new_crew()
+        failure = await self._crew.run()
+        if failure is not None:
+            raise failure
+
+
+class Worker(BaseWorker):
+    """What workers of queues and of streams have in common."""
+
+    def __init__(self, client: "FloClient", handler: _Handler, measures: Measures) -> None:
+        check_handler(handler)
+        super().__init__()
+        self._client = client
+        self._handler = handler
+        self._measures = measures
+
     def _sources(self) -> Mapping[str, Source]:
         """By what the log calls the work on them."""
         raise NotImplementedError
 
-    async def _work(self) -> None:
-        self._crew = Crew(
+    def _new_crew(self) -> Shift:
+        return Crew(
             self._handler,
             self._sources(),
             self._measures,
             kept=self._client._open_caller().kept,
             reporter=Reporter(self._client.observer),
         )
-        failure = await self._crew.run()
-        if failure is not None:
-            raise failure
 
 
 class StreamWorker(Worker):

@@ -35,7 +35,12 @@ CLASSES = (
     Row("flo.namespaces", "NamespaceOperations", "flo.sync._namespaces"),
     Row("flo.queue", "QueueOperations", "flo.sync._queue"),
     Row("flo.streams", "StreamOperations", "flo.sync._streams"),
+    Row("flo.functions.run", "Run", "flo.sync._run"),
+    Row("flo.functions.runs", "RunOperations", "flo.sync._runs"),
 )
+
+WRITTEN = (Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),)
+"""Twins that are not generated."""
 
 RUN_BY = {"connect": "open", "reconnect": "open", "close": "close"}
 """Methods that begin or end the client's thread, and what of the runner runs them."""
@@ -204,8 +209,12 @@ class _Twin:
         methods = [node for node in cls.body if isinstance(node, Function)]
         methods += self._inherited(self.tree, cls)
         is_root = any(method.name == "connect" for method in methods)
-        lines = [f"class {cls.name}:", _doc(self._docstring(cls), 1)]
-        lines += [self._root_init(methods)] if is_root else [_MEMBER_INIT.format(name=cls.name)]
+        variable = _variable(cls)
+        self.used |= {"Generic", variable} if variable else set()
+        name = f"{cls.name}[{variable}]" if variable else cls.name
+        bases = f"(Generic[{variable}])" if variable else ""
+        lines = [f"class {cls.name}{bases}:", _doc(self._docstring(cls), 1)]
+        lines += [self._root_init(methods)] if is_root else [_MEMBER_INIT.format(name=name)]
         public = [each for each in methods if not each.name.startswith("_")]
         # In the class, `list` means a method of this name from there on.
         public.sort(key=lambda method: method.name == "list")
@@ -224,7 +233,7 @@ class _Twin:
         """The methods of the parts that a class is made of; what they import is noted."""
         found: list[Function] = []
         modules = _imported(tree, self.row.module)
-        for base in cls.bases:
+        for base in [] if _variable(cls) else cls.bases:
             name = ast.unparse(base)
             part = ast.parse((self.root / _path(modules[name])).read_text())
             self.parts.append(part)
@@ -268,6 +277,9 @@ class _Twin:
     def _method(self, method: Function) -> str:
         decorators = [ast.unparse(each) for each in method.decorator_list]
         where = f"{self.row.name}.{method.name}"
+        if decorators == ["overload"]:
+            self.used.add("overload")
+            return f"\n    @overload\n{self._signature(method)} ..."
         if decorators not in ([], ["property"]):
             raise GenerateError(f"{where} is decorated with {decorators}")
         lines = ["", *(f"    @{each}" for each in decorators), self._signature(method)]
@@ -284,6 +296,7 @@ class _Twin:
         returned = "" if method.returns is None else ast.unparse(method.returns).strip("'")
         if any(word in returned for word in ("Awaitable", "Coroutine", "Future", "Task")):
             raise GenerateError(f"{where} returns {returned}: make it an `async def`")
+        returned = returned.partition("[")[0]
         if returned == self.row.name:
             call = f"self._view({call})"
         elif any(returned == row.name for row in self.rows):
@@ -361,6 +374,15 @@ def _imported(tree: ast.Module, module: str) -> dict[str, str]:
     return found
 
 
+def _variable(cls: ast.ClassDef) -> str:
+    """The type variable of a generic class; empty for any other."""
+    match cls.bases:
+        case [ast.Subscript(value=ast.Name(id="Generic"), slice=ast.Name(id=name))]:
+            return name
+        case _:
+            return ""
+
+
 def _items(method: Function) -> ast.expr | None:
     """What an asynchronous iterator gives; None when the method returns none."""
     match method.returns:
@@ -413,7 +435,7 @@ def generate(rows: tuple[Row, ...] = CLASSES, root: Path = ROOT) -> dict[Path, s
     found: dict[Path, str] = {}
     for row in rows:
         tree = ast.parse((root / _path(row.module)).read_text())
-        found[_path(row.twin)] = _Twin(row, rows, tree, root).source()
+        found[_path(row.twin)] = _Twin(row, rows + WRITTEN, tree, root).source()
     return found
 
 

@@ -11,6 +11,8 @@ It has the methods, options, results and errors of `flo.FloClient`, without `awa
 from `flo`. Any number of threads may share one client: their calls are pipelined.
 """
 
+from flo.functions.app import App
+from flo.functions.blocking import Context
 from flo.sync._client import FloClient
 from flo.sync._election import Election
 from flo.sync._kv import KVOperations
@@ -18,15 +20,23 @@ from flo.sync._kv_txn import Transaction
 from flo.sync._lock import Lock
 from flo.sync._namespaces import NamespaceOperations
 from flo.sync._queue import QueueOperations
+from flo.sync._run import Run
+from flo.sync._runs import RunOperations
 from flo.sync._streams import StreamOperations
+from flo.sync._worker import FunctionWorker
 
 __all__ = [
+    "App",
+    "Context",
     "Election",
     "FloClient",
+    "FunctionWorker",
     "KVOperations",
     "Lock",
     "NamespaceOperations",
     "QueueOperations",
+    "Run",
+    "RunOperations",
     "StreamOperations",
     "Transaction",
 ]

@@ -3,6 +3,9 @@
 import asyncio
 import subprocess
 import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import cluster
@@ -32,7 +35,8 @@ def run_program(block: Block, site: Site) -> None:
 def run_example(example: Example, site: Site) -> None:
     """Runs the example of a docstring.
 
-    It may use the public names, `client`, which is connected, and `node`, which runs.
+    It may use the public names, `client`, which is connected, and `node`, which runs; also `app`
+    and its function `greet`, which a worker serves.
     """
     names: dict[str, object] = {"asyncio": asyncio, "cluster": cluster}
     names |= {name: getattr(flo, name) for name in flo.__all__}
@@ -40,14 +44,36 @@ def run_example(example: Example, site: Site) -> None:
     code = Code(text, filename=str(example.path), first_line=example.line)
     if example.path.is_relative_to(example.root / "flo" / "sync"):
         names["FloClient"] = flo.sync.FloClient
-        with flo.sync.FloClient(site.endpoints) as client:
-            code.run(**names, client=client)
+        with flo.sync.FloClient(site.endpoints) as client, _served(code, site) as served:
+            code.run(**names, **served, client=client)
     elif "client" in code.wanted:
-        asyncio.run(_with_client(code, site, **names))
+        with _served(code, site) as served:
+            asyncio.run(_with_client(code, site, **names, **served))
     elif "node" in code.wanted:
         asyncio.run(_with_node(code, site, **names))
     else:
         code.run(**names)
+
+
+@contextmanager
+def _served(code: Code, site: Site) -> Iterator[dict[str, object]]:
+    app = flo.App()
+
+    @app.function
+    async def greet(name: str) -> str:
+        return f"Hello, {name}"
+
+    if "greet" not in code.wanted:
+        yield {"app": app}
+        return
+    with ThreadPoolExecutor() as threads, flo.sync.FloClient(site.endpoints) as client:
+        worker = client.new_worker(app)
+        working = threads.submit(worker.start)
+        try:
+            yield {"app": app, "greet": greet}
+        finally:
+            worker.stop()
+            working.result()
 
 
 async def _with_node(code: Code, site: Site, **names: object) -> None:

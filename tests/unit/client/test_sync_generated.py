@@ -8,7 +8,7 @@ from textwrap import dedent
 
 import pytest
 
-from scripts.generate_sync import CLASSES, NO_TWIN, ROOT, GenerateError, Row, generate
+from scripts.generate_sync import CLASSES, NO_TWIN, ROOT, WRITTEN, GenerateError, Row, generate
 
 # What has no meaning for a program without an event loop.
 ASYNCHRONOUS = re.compile(r"\b(await|async|asyncio|tasks?)\b|event loop's")
@@ -30,7 +30,7 @@ def signature_of(method: object) -> str:
     """With the twins of classes, and of asynchronous iterators, under the names of those."""
     assert callable(method)
     text = str(inspect.signature(method))
-    for row in CLASSES:
+    for row in CLASSES + WRITTEN:
         text = text.replace(f"{row.twin}.{row.name}", f"{row.module}.{row.name}")
     return re.sub(r"AsyncGenerator\[(.*), None\]", r"Iterator[\1]", text)
 
@@ -40,7 +40,7 @@ def test_the_generated_modules_are_up_to_date() -> None:
         assert (ROOT / path).read_text() == text, f"{path} is stale: run `make generate`"
 
 
-@pytest.mark.parametrize("row", CLASSES, ids=lambda row: row.name)
+@pytest.mark.parametrize("row", CLASSES + WRITTEN, ids=lambda row: row.name)
 def test_every_public_name_has_a_twin_with_the_same_signature(row: Row) -> None:
     source, twin = class_of(row.module, row.name), class_of(row.twin, row.name)
     assert public_names(twin) == public_names(source)

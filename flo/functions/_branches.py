@@ -1,0 +1,181 @@
+"""Branches: the asyncio tasks of a durable function, named where they are made.
+
+A step is found by branch, name and occurrence, so the timing of branches never changes its id.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextvars import Context, ContextVar, copy_context
+from enum import IntEnum
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, cast
+
+if TYPE_CHECKING:
+    from random import Random
+
+_ID_BYTES_MAX = 200
+
+current: ContextVar["Branch | None"] = ContextVar("flo branch", default=None)
+"""None outside of durable functions, and inside their steps."""
+
+
+class Activity(IntEnum):
+    """What the branches do that are in no step or wait; the highest counts."""
+
+    JOINED = 0
+    """They wait for other branches."""
+    FOREIGN = 1
+    """One waits for something unknown, such as a socket or a semaphore."""
+    THREAD = 2
+    """One runs the code of a `def` function."""
+    RUNNABLE = 3
+
+
+class Branch:
+    """One task."""
+
+    def __init__(self, tree: "Tree", path: bytes) -> None:
+        self.tree = tree
+        self.path = path
+        self.task: asyncio.Future[Any] | None = None
+        self.random: Random | None = None
+        self.in_thread = False
+        self.uses_context = False
+        self.joins: object = None
+        """The latest future that was found to depend on other branches alone."""
+        self._counts: dict[bytes, int] = {}
+
+    def next_id(self, name: bytes) -> bytes:
+        count = self._counts[name] = self._counts.get(name, 0) + 1
+        found = b"%b%b#%d" % (self.path, name, count)
+        if len(found) > _ID_BYTES_MAX:
+            return blake2b(found, digest_size=16).hexdigest().encode()
+        return found
+
+
+class Tree:
+    """The living branches of one replay. `on_end` is called when one has ended."""
+
+    def __init__(self, on_end: Callable[[], None]) -> None:
+        self._on_end = on_end
+        self.branches: dict[asyncio.Future[Any], Branch] = {}
+        self.size = 0
+        """This counts a task that starts eagerly before `branches` has it."""
+        self.loose: set[Branch] = set()
+        """Those that are in no step or wait."""
+        self.has_forked = False
+        self.is_closed = False
+
+    def plant(self, work: Coroutine[Any, Any, Any]) -> asyncio.Future[Any]:
+        """Starts the root."""
+        loop = asyncio.get_running_loop()
+        installed: Any = loop.get_task_factory()
+        factory = installed if isinstance(installed, _Factory) else _Factory(installed)
+        loop.set_task_factory(cast(Any, factory))
+        root = Branch(self, b"")
+        root.uses_context = True
+        return factory.grow(root, loop, work, {})
+
+    def close(self) -> list[asyncio.Future[Any]]:
+        """Cancels the function's tasks, and returns them. One that has never used the context may
+        belong to a library, so it is left to its maker."""
+        self.is_closed = True
+        tasks = [task for task, branch in self.branches.items() if branch.uses_context]
+        for task in tasks:
+            task.cancel()
+        return tasks
+
+    def ended(self, task: asyncio.Future[Any]) -> None:
+        self.loose.discard(self.branches.pop(task))
+        self.size -= 1
+        self._on_end()
+
+    def activity(self) -> Activity:
+        return max(map(self._activity_of, self.loose), default=Activity.JOINED)
+
+    def _activity_of(self, branch: Branch) -> Activity:
+        # asyncio has no public way to ask what a task waits for. Without this attribute, runs with
+        # several branches stay awake.
+        awaited: Any = getattr(branch.task, "_fut_waiter", branch.task)
+        if awaited is None or awaited.done():
+            return Activity.RUNNABLE
+        if branch.in_thread:
+            return Activity.THREAD
+        if awaited is not branch.joins:
+            if awaited is branch.task or not (self._is_own(awaited) or _is_joining(branch.task)):
+                return Activity.FOREIGN
+            branch.joins = awaited
+        return Activity.JOINED
+
+    def _is_own(self, future: asyncio.Future[Any]) -> bool:
+        gathered = getattr(future, "_children", None)
+        if gathered is None:
+            return future.done() or future in self.branches
+        return all(map(self._is_own, gathered))
+
+
+def _is_joining(task: object) -> bool:
+    """Whether a task is in `wait` or `as_completed`, or at the end of a task group."""
+    inner: object = cast("asyncio.Task[Any]", task).get_coro()
+    while (frame := getattr(inner, "cr_frame", None)) is not None:
+        module = frame.f_globals.get("__name__")
+        if module == "asyncio.taskgroups":
+            return True
+        inner = cast(Any, inner).cr_await
+        if module == "asyncio.tasks" and frame.f_code.co_name in ("_wait", "_wait_for_one"):
+            return True
+    return False
+
+
+class _Factory:
+    """A task factory that makes a branch of each task of a branch. The program's own factory, if
+    there is one, still makes the tasks."""
+
+    def __init__(self, inner: Callable[..., asyncio.Future[Any]] | None) -> None:
+        self._inner: Callable[..., asyncio.Future[Any]] = inner or _new_task
+
+    def __call__(
+        self, loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: object
+    ) -> asyncio.Future[Any]:
+        parent = current.get()
+        # A later factory of the program may call this one, and is itself wrapped by a newer one.
+        if parent is None or parent.tree.is_closed or self._is_superseded(loop):
+            return self._inner(loop, work, **options)
+        parent.tree.has_forked = True
+        path = parent.next_id(getattr(work, "__name__", "task").encode() + b"()") + b"/"
+        return self.grow(Branch(parent.tree, path), loop, work, options)
+
+    def grow(
+        self,
+        branch: Branch,
+        loop: asyncio.AbstractEventLoop,
+        work: Coroutine[Any, Any, Any],
+        options: dict[str, object],
+    ) -> asyncio.Future[Any]:
+        tree = branch.tree
+        given = options.get("context")
+        context = given.copy() if isinstance(given, Context) else copy_context()
+        context.run(current.set, branch)
+        if given is not None:
+            options["context"] = context.copy()
+        tree.size += 1
+        tree.loose.add(branch)
+        try:
+            task = branch.task = context.run(self._inner, loop, work, **options)
+        except BaseException:
+            tree.size -= 1
+            tree.loose.discard(branch)
+            raise
+        tree.branches[task] = branch
+        task.add_done_callback(tree.ended)
+        return task
+
+    def _is_superseded(self, loop: asyncio.AbstractEventLoop) -> bool:
+        installed: object = loop.get_task_factory()
+        return installed is not self and isinstance(installed, _Factory)
+
+
+def _new_task(
+    loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Any], **options: object
+) -> asyncio.Future[Any]:
+    return asyncio.Task(work, loop=loop, **cast(Any, options))

@@ -1,0 +1,144 @@
+"""The part of a client that starts runs and makes their workers."""
+
+from collections.abc import Mapping
+from typing import Any, overload
+
+from flo.argument_types import Duration
+from flo.functions._arguments import span_ms
+from flo.functions._gateway import result_codec
+from flo.functions.app import App, Function, In, Out
+from flo.functions.run import Run
+from flo.functions.runs import RunOperations
+from flo.functions.worker import FunctionWorker
+from flo.wire.run_terms import DEFAULT_PRIORITY
+
+
+class FunctionCalls:
+    """The methods of a client for functions."""
+
+    runs: RunOperations
+
+    @overload
+    async def start(
+        self,
+        function: Function[In, Out],
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Out]: ...
+    @overload
+    async def start(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Any]: ...
+    async def start(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Any]:
+        """Starts a run of a function with `value` as its input; it waits for a worker if need be.
+
+        key: the same key is the same run of this function, for as long as that is kept.
+        delay: seconds, or text such as "10m", before a worker may take it.
+        priority: 0 to 255; the highest is taken first.
+        labels: only a worker with all of these gets the run.
+
+        Raises ValidationError for an input that does not fit the function's annotation, and
+        NotFoundError for a name that is not defined.
+
+        Example:
+            run = await client.start(greet, "Ada", key="ada")
+            print(await run.result())  # Hello, Ada
+        """
+        gateway = self.runs._gateway
+        body = gateway.new_start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        codec = result_codec(function)
+        started = await gateway.start(function, body)
+        return Run(gateway, body.run, codec, existed=started.existed)
+
+    @overload
+    async def call(
+        self,
+        function: Function[In, Out],
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Out: ...
+    @overload
+    async def call(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Any: ...
+    async def call(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Starts a run and returns its result: `start`, then `Run.result`.
+
+        Example:
+            print(await client.call(greet, "Ada", timeout="1m"))  # Hello, Ada
+        """
+        if timeout is not None:
+            span_ms("timeout", timeout)
+        run = await self.start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        return await run.result(timeout)
+
+    def new_worker(
+        self,
+        app: App,
+        *,
+        concurrency: int = 10,
+        labels: Mapping[str, object] | None = None,
+        worker_id: str | None = None,
+    ) -> FunctionWorker:
+        """A worker that serves the functions of an app.
+
+        concurrency: how many runs it works on at once, 1 to 10,000. Sleeping runs do not count.
+        labels: what it offers to runs that ask for labels.
+        worker_id: its name in listings; by default the host's with a random end.
+
+        Raises ValidationError.
+
+        Example:
+            worker = client.new_worker(app, concurrency=100)
+            await worker.close()  # instead of: await worker.run()
+        """
+        return FunctionWorker(
+            self.runs._gateway, app, concurrency=concurrency, labels=labels, worker_id=worker_id
+        )

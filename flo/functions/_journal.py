@@ -1,0 +1,194 @@
+"""The steps of a run as one task knows them, and the reports that store the new ones."""
+
+from collections import deque
+from collections.abc import Iterable
+from functools import partial
+from typing import NamedTuple
+
+from flo._persistence import insist
+from flo.exceptions import LeaseLostError
+from flo.functions._host import Host
+from flo.functions.outbox import ROOM_BYTES, Letter
+from flo.wire import run_messages as wire
+from flo.wire.run_ids import slot_of_id
+from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
+
+_STEP_BYTES = 64
+"""More than a step takes in a report beside its id, name and output."""
+
+
+class Ending(NamedTuple):
+    """What a report says comes next."""
+
+    next: Next
+    output: bytes = b""
+    amount: int | None = None
+
+
+GO_ON = Ending(Next.GO_ON)
+
+
+class Entry:
+    """A stored or new step. `turn` orders the ends of entries, and is 0 until that is known."""
+
+    __slots__ = ("letter", "number", "step", "turn")
+
+    def __init__(self, step: wire.Step | wire.NewStep, letter: Letter | None = None) -> None:
+        self.step = step
+        self.letter = letter
+        self.number: int | None = None
+        """None until a report takes it along."""
+        self.turn = 0
+
+
+class Journal:
+    """Only one report or read may be under way at a time."""
+
+    def __init__(self, host: Host, task: wire.Task) -> None:
+        self._host = host
+        self._task = task
+        self._reports = 0
+        self._turn = task.order
+        self._numbered = task.step_count
+        self._unsent: deque[tuple[wire.NewStep, Entry]] = deque()
+        self._abandoned: list[int] = []
+        self._unsettled: dict[int, Entry] = {}
+        """Reported entries without a turn, by rising number."""
+        self.stored: dict[bytes, Entry] = {}
+        """What earlier tasks have stored, and the code has not asked for yet."""
+
+    @property
+    def count(self) -> int:
+        return self._numbered + len(self._unsent)
+
+    @property
+    def has_news(self) -> bool:
+        return bool(self._unsent or self._abandoned)
+
+    def load(self, steps: Iterable[wire.Step]) -> None:
+        for number, step in enumerate(steps):
+            if step.status >= StepStatus.ABANDONED:
+                continue
+            entry = self.stored[step.id] = Entry(step)
+            entry.number = number
+            if 0 < step.order <= self._task.order:
+                entry.turn = step.order
+            else:
+                self._unsettled[number] = entry
+
+    def add(self, step: wire.NewStep, letter: Letter | None = None) -> Entry:
+        entry = Entry(step, letter)
+        self._unsent.append((step, entry))
+        return entry
+
+    def give_turn(self, entry: Entry) -> None:
+        self._turn += 1
+        entry.turn = self._turn
+
+    def abandon(self, entry: Entry) -> None:
+        """Closes a wait whose end the code will not use."""
+        kind = entry.step.kind
+        if kind in (StepKind.STEP, StepKind.VALUE) or (entry.turn and kind != StepKind.RECEIVE):
+            return
+        if entry.number is None:
+            self._unsent = deque(each for each in self._unsent if each[1] is not entry)
+        else:
+            self._abandoned.append(entry.number)
+            self._unsettled.pop(entry.number, None)
+
+    def discard(self) -> None:
+        """Forgets what is unreported."""
+        self._unsent.clear()
+        self._abandoned.clear()
+
+    async def report(self, ending: Ending) -> None:
+        """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
+        if a checkpoint has ended the task."""
+        while self.has_news:
+            abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
+            steps, letters, room = self._next_batch()
+            is_last = not self.has_news and len(ending.output) <= room
+            for letter in letters:
+                await insist(partial(letter.prepare, self._host.gateway))
+            posts = tuple([letter.post for letter in letters])
+            await self._send(ending if is_last else GO_ON, tuple(steps), tuple(abandoned), posts)
+            if is_last:
+                return
+        await self._send(ending, (), (), ())
+
+    async def refresh(self) -> int:
+        """Gives turns to what has ended, in the order of the log. Returns the run's `change`."""
+        first = next(iter(self._unsettled), None)
+        page = await self.read(first)
+        summary, first = page.summary, first or 0
+        assert summary is not None, "the read does not wait"
+        ended: list[tuple[int, int, wire.Step]] = []
+        for number in list(self._unsettled):
+            if number >= first + len(page.steps):
+                first, page = number, await self.read(number)
+            step = page.steps[number - first]
+            if step.status > StepStatus.ABANDONED:
+                raise LeaseLostError("the run has ended")
+            if 0 < step.order <= summary.order:
+                ended.append((step.order, number, step))
+        for _, number, step in sorted(ended):
+            if entry := self._unsettled.pop(number, None):
+                entry.step = step
+                self.give_turn(entry)
+        return summary.change
+
+    async def read(
+        self, first_step: int | None = None, seen: int | None = None, wait_ms: int = 0
+    ) -> wire.RunDetails:
+        gateway, run = self._host.gateway, self._task.run
+        body = wire.RunGet(gateway.namespace, run, first_step, False, seen, wait_ms)
+        found: wire.RunDetails = await insist(partial(gateway.ask, body, slot_of_id(run), wait_ms))
+        return found
+
+    def _next_batch(self) -> tuple[list[wire.NewStep], list[Letter], int]:
+        """Takes what fits into one report; the number is the room that is left."""
+        steps: list[wire.NewStep] = []
+        letters: list[Letter] = []
+        room = ROOM_BYTES
+        while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
+            step, entry = self._unsent[0]
+            size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
+            size += 0 if entry.letter is None else entry.letter.size
+            if size > room and steps:
+                break
+            self._unsent.popleft()
+            room -= size
+            steps.append(step)
+            if entry.letter is not None:
+                letters.append(entry.letter)
+            entry.number, entry.letter = self._numbered, None
+            self._numbered += 1
+            if not entry.turn:
+                self._unsettled[entry.number] = entry
+        return steps, letters, room
+
+    async def _send(
+        self,
+        ending: Ending,
+        steps: tuple[wire.NewStep, ...],
+        abandoned: tuple[int, ...],
+        posts: tuple[wire.Post, ...],
+    ) -> None:
+        gateway, task = self._host.gateway, self._task
+        body = wire.RunReport(
+            gateway.namespace,
+            task.run,
+            task.task,
+            self._reports + 1,
+            self._host.worker,
+            int(ending.next),
+            ending.output,
+            amount=ending.amount,
+            steps=steps,
+            abandoned=abandoned,
+            posts=posts,
+        )
+        reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
+        self._reports += 1
+        if ending is GO_ON and reported.state != RunState.HELD:
+            raise LeaseLostError("the run was paused, or has ended")

@@ -1,0 +1,326 @@
+"""Compiles an annotation to two functions: from a value to plain JSON data, and back."""
+
+import dataclasses
+import json
+import math
+import reprlib
+import typing
+from base64 import b64decode, b64encode
+from collections import abc
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from datetime import date, datetime, time, timedelta
+from enum import Enum
+from functools import lru_cache, partial
+from itertools import repeat
+from types import NoneType, UnionType
+from typing import Any, NamedTuple, TypeAlias, get_args, get_origin, get_type_hints
+
+Convert: TypeAlias = Callable[[Any], Any]
+
+_LISTS: dict[object, type] = {
+    **{kind: kind for kind in (list, tuple, set, frozenset)},
+    **dict.fromkeys((abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), list),
+    abc.Set: frozenset,
+}
+_AS_TEXT = {("uuid", "UUID"), ("decimal", "Decimal")}
+"""By name, so that their modules need not be imported."""
+
+
+class Shape(NamedTuple):
+    """Both functions raise `MismatchError`."""
+
+    dump: Convert
+    load: Convert
+
+
+class MismatchError(Exception):
+    """A value does not fit its annotation; `path` leads to it from the outermost value."""
+
+    path = ""
+
+    def below(self, part: object) -> "MismatchError":
+        is_name = isinstance(part, str) and part.isidentifier()
+        self.path = (f".{part}" if is_name else f"[{reprlib.repr(part)}]") + self.path
+        return self
+
+
+@lru_cache(maxsize=1024)
+def _shape_of_class(kind: type) -> Shape:
+    return shape_of(kind, {})
+
+
+def shape_of(annotation: object, begun: dict[object, Shape]) -> Shape:
+    """`begun` has the records being compiled, which may contain themselves. Raises TypeError for a
+    type that JSON cannot hold, and NameError."""
+    kind: Any = NoneType if annotation is None else get_origin(annotation) or annotation
+    parts = get_args(annotation)
+    if kind in (Any, object, typing.NoReturn, typing.Never) or isinstance(kind, typing.TypeVar):
+        return ANY
+    if kind in (typing.Annotated, typing.Required, typing.NotRequired, typing.Final):
+        return shape_of(parts[0], begun)
+    if kind in (typing.Union, UnionType):
+        return _union(annotation, [shape_of(each, begun) for each in parts if each is not NoneType])
+    if kind is typing.Literal:
+        return _choice([(each, _plain(each)) for each in parts])
+    if kind in _LISTS:
+        return _list(_LISTS[kind], parts, begun)
+    if kind in (dict, abc.Mapping, abc.MutableMapping):
+        return _dict(*(shape_of(each, begun) for each in parts or (str, Any)))
+    if isinstance(kind, type):
+        return begun.get(kind) or _scalar(kind) or _record(kind, begun)
+    # A NewType, or the alias of a `type` statement.
+    meant = getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)
+    if meant is None:
+        raise TypeError(f"JSON cannot hold {annotation!r}")
+    if kind not in begun:
+        begun[kind] = Shape(lambda value: shape.dump(value), lambda data: shape.load(data))
+        shape = shape_of(meant, begun)
+    return begun[kind]
+
+
+def _expected(what: str, value: object) -> MismatchError:
+    got = "None" if value is None else f"{type(value).__name__} {reprlib.repr(value)}"
+    return MismatchError(f"expected {what}, got {got}")
+
+
+def _same(value: object) -> object:
+    return value
+
+
+def _plain(value: object) -> object:
+    """Dumps a value without an annotation by its own type."""
+    kind: type = type(value)
+    if kind in (str, int, bool, NoneType):
+        return value
+    if isinstance(value, dict | list):
+        kind = dict if isinstance(value, dict) else list
+    if kind not in (bytes, set, frozenset, object):
+        with suppress(TypeError, NameError):
+            return _shape_of_class(kind).dump(value)
+    raise _expected("plain JSON, or a type that an annotation names", value)
+
+
+ANY = Shape(_plain, _same)
+
+
+def _checked(kinds: type | tuple[type, ...], name: str, convert: Convert = _same) -> Convert:
+    def check(value: object) -> object:
+        if not isinstance(value, kinds) or (type(value) is bool and kinds is not bool):
+            raise _expected(name, value)
+        try:
+            return convert(value)
+        except (ValueError, ArithmeticError):
+            raise _expected(name, value) from None
+
+    return check
+
+
+def _finite(number: float) -> float:
+    if not math.isfinite(number):
+        raise ValueError
+    return float(number)
+
+
+def _scalar(kind: type[Any]) -> Shape | None:
+    name = "None" if kind is NoneType else kind.__name__
+    if kind in (str, int, bool, NoneType):
+        return Shape(*[_checked(kind, name)] * 2)
+    if kind is float:
+        return Shape(*[_checked((int, float), "a finite float", _finite)] * 2)
+    if kind is bytes:
+        dump = _checked(bytes, name, lambda value: b64encode(value).decode())
+        return Shape(dump, _checked(str, "base64", partial(b64decode, validate=True)))
+    if kind in (datetime, date, time):
+        load = _checked(str, f"an ISO 8601 {name}", kind.fromisoformat)
+        return Shape(_checked(kind, name, kind.isoformat), load)
+    if kind is timedelta:
+        load = _checked((int, float), "seconds", lambda data: timedelta(seconds=data))
+        return Shape(_checked(kind, name, timedelta.total_seconds), load)
+    if (kind.__module__, name) in _AS_TEXT:
+        return Shape(_checked(kind, name, str), _checked(str, name, kind))
+    if issubclass(kind, Enum):
+        return _choice([(each, _plain(each.value)) for each in kind])
+    return None
+
+
+def _choice(pairs: list[tuple[object, object]]) -> Shape:
+    def choose(side: int, value: object) -> object:
+        for pair in pairs:
+            if type(pair[side]) is type(value) and pair[side] == value:
+                return pair[1 - side]
+        raise _expected("one of " + reprlib.repr([pair[side] for pair in pairs]), value)
+
+    return Shape(partial(choose, 0), partial(choose, 1))
+
+
+def _union(annotation: object, members: list[Shape]) -> Shape:
+    def fitting(side: int, value: object) -> list[tuple[Shape, object]]:
+        found, deepest = [], None
+        for member in members:
+            try:
+                found.append((member, member[side](value)))
+            except MismatchError as error:
+                deepest = error if error.path else deepest
+        if not found:
+            raise deepest or _expected(str(annotation), value)
+        return found
+
+    def load(data: object) -> object:
+        found = fitting(1, data)
+        # A record ignores unknown fields, so the member that uses all of them is preferred.
+        exact = (value for member, value in found if len(found) > 1 and member.dump(value) == data)
+        return next(exact, found[0][1])
+
+    def dump(value: object) -> object:
+        data = fitting(0, value)[0][1]
+        back = load(data)
+        if not isinstance(value, (type(back), list, tuple)) and back != value:
+            raise MismatchError(
+                f"a {type(value).__name__} would be read back as a {type(back).__name__}: give the"
+                " members of the union a Literal field that tells them apart"
+            )
+        return data
+
+    shape = members[0] if len(members) == 1 else Shape(dump, load)
+    if NoneType not in get_args(annotation):
+        return shape
+    return Shape(
+        lambda value: None if value is None else shape.dump(value),
+        lambda data: None if data is None else shape.load(data),
+    )
+
+
+def _list(kind: type, parts: tuple[object, ...], begun: dict[object, Shape]) -> Shape:
+    shapes = [shape_of(each, begun) for each in parts if each is not ...] or [ANY]
+    is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
+
+    def convert(side: int, values: Iterable[object]) -> list[object]:
+        if not isinstance(values, list | tuple | set | frozenset):
+            raise _expected(kind.__name__, values)
+        if is_fixed and len(values) != len(shapes):
+            raise _expected(f"{len(shapes)} items", values)
+        found: list[object] = []
+        try:
+            for shape, value in zip(
+                shapes if is_fixed else repeat(shapes[0]), values, strict=False
+            ):
+                found.append(shape[side](value))
+        except MismatchError as error:
+            raise error.below(len(found)) from None
+        return found
+
+    return Shape(partial(convert, 0), lambda data: kind(convert(1, data)))
+
+
+def _dict(keys: Shape, values: Shape) -> Shape:
+    def dump_key(key: object) -> object:
+        data = keys.dump(key)
+        if type(data) is int and keys is not ANY:
+            return str(data)
+        if not isinstance(data, str):
+            raise _expected("a str as key", key)
+        return data
+
+    def load_key(text: str) -> object:
+        try:
+            return keys.load(text)
+        except MismatchError:
+            if not text.removeprefix("-").isdecimal():
+                raise
+            return keys.load(int(text))
+
+    def convert(of_key: Convert, of_value: Convert, given: object) -> object:
+        if not isinstance(given, Mapping):
+            raise _expected("dict", given)
+        found = {}
+        for key, value in given.items():
+            try:
+                found[of_key(key)] = of_value(value)
+            except MismatchError as error:
+                raise error.below(key) from None
+        return found
+
+    return Shape(partial(convert, dump_key, values.dump), partial(convert, load_key, values.load))
+
+
+def _record(kind: type[Any], begun: dict[object, Shape]) -> Shape:
+    """Of a class with named fields. Unknown ones are ignored, so a version can drop a field."""
+    if hasattr(kind, "model_validate_json"):
+        return _model(kind)
+    hints, required = _fields_of(kind)
+    fields: dict[str, Shape] = {}
+
+    def convert(side: int, given: object) -> dict[str, object]:
+        if not isinstance(given, dict):
+            raise _expected(kind.__name__, given)
+        found = {}
+        for name, shape in fields.items():
+            try:
+                if name in given:
+                    found[name] = shape[side](given[name])
+                elif name in required:
+                    raise MismatchError(f"this field of {kind.__name__} is missing")
+            except MismatchError as error:
+                raise error.below(name) from None
+        return found
+
+    def dump(value: object) -> object:
+        if issubclass(kind, dict):
+            return convert(0, value)
+        if not isinstance(value, kind):
+            raise _expected(kind.__name__, value)
+        return convert(0, {name: getattr(value, name) for name in fields})
+
+    def load(data: object) -> object:
+        arguments = convert(1, data)
+        try:
+            return kind(**arguments)
+        except Exception as error:  # The class's own checks.
+            raise MismatchError(f"{kind.__name__} refuses it: {error}") from error
+
+    begun[kind] = Shape(dump, load)
+    fields.update((name, shape_of(hint, begun)) for name, hint in hints.items())
+    return begun[kind]
+
+
+def _fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:
+    """The annotations of the fields, and the names of those without a default."""
+    hints_of = partial(get_type_hints, kind, localns={kind.__name__: kind}, include_extras=True)
+    if hasattr(kind, "__required_keys__"):
+        hints = hints_of()
+        # The class does not see these marks in annotations that are text.
+        marks = {name: get_origin(hint) for name, hint in hints.items()}
+        required = {n for n in kind.__required_keys__ if marks[n] is not typing.NotRequired}
+        return hints, required | {name for name in marks if marks[name] is typing.Required}
+    if hasattr(kind, "_field_defaults"):
+        hints = dict.fromkeys(kind._fields, Any) | hints_of()
+        return hints, hints.keys() - kind._field_defaults.keys()
+    if not dataclasses.is_dataclass(kind):
+        raise TypeError(f"JSON cannot hold a {kind.__name__}")
+    hints, none = hints_of(), dataclasses.MISSING
+    fields = [each for each in dataclasses.fields(kind) if each.init]
+    required = {each.name for each in fields if each.default is each.default_factory is none}
+    return {each.name: hints[each.name] for each in fields}, required
+
+
+def _model(kind: type[Any]) -> Shape:
+    """Of a pydantic model, which checks itself."""
+
+    def dump(value: object) -> object:
+        if not isinstance(value, kind):
+            raise _expected(kind.__name__, value)
+        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+
+    def load(data: object) -> object:
+        try:
+            # From text, since a strict model accepts a date as a string only there.
+            return kind.model_validate_json(json.dumps(data))
+        except ValueError as error:
+            first = typing.cast(Any, error).errors()[0]
+            mismatch = MismatchError(first["msg"])
+            for part in reversed(first["loc"]):
+                mismatch.below(part)
+            raise mismatch from None
+
+    return Shape(dump, load)

@@ -1,0 +1,234 @@
+"""An app: the functions that a worker serves, with their rules."""
+
+import inspect
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cached_property, update_wrapper
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
+
+from flo._checks import within
+from flo.argument_types import Duration
+from flo.exceptions import ValidationError
+from flo.functions._arguments import backoff_ms, name_of, span_ms
+from flo.functions._values import Codec, annotated, codec_of
+from flo.wire.limits import U32_MAX
+from flo.wire.run_messages import Settings
+
+if TYPE_CHECKING:
+    from flo.functions.blocking import Context as BlockingContext
+    from flo.functions.context import Context
+
+LEASE_MS_MIN = 5000
+"""A shorter lease would not outlast the election of a leader."""
+
+In = TypeVar("In")
+Out = TypeVar("Out")
+
+
+class Function(Generic[In, Out]):
+    """A function of an app, with the types of its input and result. Calling it runs its code here.
+
+    Example:
+        @App().function
+        async def double(number: int) -> int:
+            return 2 * number
+
+        print(double.name, await double(4))  # double 8
+    """
+
+    def __init__(
+        self,
+        code: Callable[..., Any],
+        name: str,
+        settings: Settings,
+        *,
+        app: str,
+        version: int,
+        spread: bool,
+    ) -> None:
+        update_wrapper(self, code, updated=())
+        self.name = name
+        self.version = version
+        self._code = code
+        self._encoded_name = name_of("function name", name)
+        self._settings = settings
+        self._spread = spread
+        self._about = json.dumps({"app": app, "version": version, "spread": spread}).encode()
+        self._is_async = inspect.iscoroutinefunction(code)
+        self._has_context, self._parameter = _parameters_of(code, name)
+
+    def __call__(self, *args: object, **keywords: object) -> Any:
+        return self._code(*args, **keywords)
+
+    def __repr__(self) -> str:
+        return f"<Function {self.name!r}, version {self.version}>"
+
+    # Annotations are compiled at their first use, when the module has defined all its names.
+    @cached_property
+    def _input(self) -> Codec[In]:
+        parameter = self._parameter
+        return codec_of(None) if parameter is None else annotated(self._code, parameter.name)
+
+    @cached_property
+    def _result(self) -> Codec[Out]:
+        return annotated(self._code, "return")
+
+    @property
+    def _needs_input(self) -> bool:
+        return self._parameter is not None and self._parameter.default is self._parameter.empty
+
+    def _encode_input(self, value: object) -> bytes:
+        if value is None and not self._needs_input:
+            return b"null"
+        return self._input.encode(value, f"the input of {self.name}")
+
+    def _arguments(self, data: bytes) -> tuple[object, ...]:
+        if data in (b"", b"null") and not self._needs_input:
+            return ()
+        value = self._input.decode(data, f"the input of {self.name}")
+        return () if self._parameter is None else (value,)
+
+
+def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspect.Parameter | None]:
+    """Whether the code takes a context, and the parameter of its input."""
+    if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
+        raise ValidationError(f"{name} is a generator: a function returns one result")
+    found = [
+        each
+        for each in inspect.signature(code).parameters.values()
+        if each.kind is not each.KEYWORD_ONLY or each.default is each.empty
+    ]
+    has_context = bool(found) and _is_context(found[0])
+    inputs = found[has_context:]
+    if len(inputs) > 1 or any(each.kind > each.POSITIONAL_OR_KEYWORD for each in found):
+        raise ValidationError(
+            f"{name} takes ({', '.join(each.name for each in found)}): a function takes at most"
+            " `ctx: Context` and then one input. Put several values into a dataclass"
+        )
+    return has_context, inputs[0] if inputs else None
+
+
+def _is_context(parameter: inspect.Parameter) -> bool:
+    given = parameter.annotation
+    if given is parameter.empty:
+        return parameter.name in ("ctx", "context")
+    if isinstance(given, str):
+        return parameter.name == "ctx" or given.strip("'\"").rpartition(".")[2] == "Context"
+    return getattr(given, "__module__", "") in ("flo.functions.context", "flo.functions.blocking")
+
+
+class _Decorator(Protocol):
+    """The types of `App.function`: each form of code, and the options."""
+
+    @overload
+    def __call__(self, code: "Callable[[Context, In], Awaitable[Out]]") -> Function[In, Out]: ...
+    @overload
+    def __call__(self, code: "Callable[[BlockingContext, In], Out]") -> Function[In, Out]: ...
+    @overload
+    def __call__(self, code: Callable[[In], Awaitable[Out]]) -> Function[In, Out]: ...
+    @overload
+    def __call__(self, code: Callable[[In], Out]) -> Function[In, Out]: ...
+    @overload
+    def __call__(self, code: Callable[[], Awaitable[Out]]) -> Function[None, Out]: ...
+    @overload
+    def __call__(self, code: Callable[[], Out]) -> Function[None, Out]: ...
+    @overload
+    def __call__(
+        self,
+        *,
+        name: str | None = ...,
+        attempts: int = ...,
+        backoff: Duration | tuple[Duration, Duration] = ...,
+        timeout: Duration | None = ...,
+        deadline: Duration | None = ...,
+        lease: Duration = ...,
+        keep: Duration = ...,
+        version: int = ...,
+        spread: bool = ...,
+    ) -> "_Decorator": ...
+
+
+def _typed(method: Callable[..., object]) -> _Decorator:
+    return cast(_Decorator, method)
+
+
+class App:
+    """A set of functions. A worker warns when runs wait for a function that its code lacks and that
+    an app of the same `name` has defined.
+
+    Example:
+        app = App("shop")
+
+        @app.function
+        async def greet(name: str) -> str:
+            return f"Hello, {name}"
+    """
+
+    def __init__(self, name: str = "app") -> None:
+        name_of("app name", name)
+        self.name = name
+        self._functions: dict[str, Function[Any, Any]] = {}
+
+    @property
+    def functions(self) -> Mapping[str, Function[Any, Any]]:
+        """The functions by name."""
+        return MappingProxyType(self._functions)
+
+    @_typed
+    def function(
+        self,
+        code: Callable[..., object] | None = None,
+        *,
+        name: str | None = None,
+        attempts: int = 3,
+        backoff: Duration | tuple[Duration, Duration] = 1,
+        timeout: Duration | None = None,
+        deadline: Duration | None = None,
+        lease: Duration = 10,
+        keep: Duration = "24h",
+        version: int = 1,
+        spread: bool = False,
+    ) -> object:
+        """Adds a function; a decorator, with or without options. Times as numbers are seconds.
+
+        name: by default that of the code.
+        attempts: how often the function, and each of its steps, is tried.
+        backoff: the pause after the first failure, which doubles up to a minute; or a pair of the
+            first and the longest pause.
+        timeout: how long a worker may work on a run at a stretch; more is a failed attempt.
+        deadline: how long a run may take with all its waits and attempts.
+        lease: when others get the runs of a dead worker; at least 5 s.
+        keep: how long an ended run stays, with its result and its key.
+        version: a worker takes no run of a higher version than its own.
+        spread: whether runs without a key go to all partitions.
+
+        Raises ValidationError.
+
+        Example:
+            @App().function(attempts=5, timeout="30s")
+            async def greet(name: str) -> str:
+                return f"Hello, {name}"
+        """
+        settings = Settings(
+            within("attempts", attempts, 1, U32_MAX),
+            span_ms("lease", lease, LEASE_MS_MIN),
+            *backoff_ms(backoff),
+            task_ms=0 if timeout is None else span_ms("timeout", timeout, 1),
+            run_ms=0 if deadline is None else span_ms("deadline", deadline, 1),
+            keep_ms=span_ms("keep", keep, 1000),
+        )
+        within("version", version, 1, U32_MAX)
+
+        def add(code: Callable[..., object]) -> Function[Any, Any]:
+            if not callable(code):
+                raise ValidationError(f"{code!r} is no function: give a name as name={code!r}")
+            known_as = getattr(code, "__name__", "") if name is None else name
+            function: Function[Any, Any] = Function(
+                code, known_as, settings, app=self.name, version=version, spread=bool(spread)
+            )
+            if self._functions.setdefault(known_as, function) is not function:
+                raise ValidationError(f"the app has two functions {known_as!r}: give one a name=")
+            return function
+
+        return add if code is None else add(code)

@@ -1,0 +1,299 @@
+"""The context of a durable function that is written with `def`.
+
+The function runs in a thread, and its branch in the event loop carries out what it asks for.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from concurrent.futures import Future
+from contextvars import ContextVar
+from datetime import datetime
+from inspect import iscoroutine
+from random import Random
+from threading import Lock
+from typing import Any, ParamSpec, TypeVar, cast, overload
+
+from flo.argument_types import Duration
+from flo.exceptions import ValidationError
+from flo.functions._replay import Replay
+from flo.functions._steps import NO_DEFAULT
+from flo.functions.app import Function, In, Out
+from flo.functions.context import Context as AsyncContext
+from flo.functions.outbox import Outbox
+from flo.wire.run_terms import DEFAULT_PRIORITY
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+_bridge: ContextVar["_Bridge"] = ContextVar("flo bridge")
+
+
+class _Bridge:
+    """Carries the requests of one thread to its branch."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._lock = Lock()
+        self._is_closed = False
+        self.requests: asyncio.Queue[Callable[[], object] | None] = asyncio.Queue()
+        self.answer: Future[object] = Future()
+
+    def ask(self, request: Callable[[], object]) -> object:
+        with self._lock:
+            if self._is_closed:
+                raise asyncio.CancelledError
+            self.answer = Future()
+            self._loop.call_soon_threadsafe(self.requests.put_nowait, request)
+        return self.answer.result()
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            if not self.answer.done():
+                self.answer.set_exception(asyncio.CancelledError())
+
+
+async def in_thread(replay: Replay, code: Callable[[], _T]) -> _T:
+    """Runs code that uses a blocking context."""
+    branch, bridge = replay.branch(), _Bridge()
+    _bridge.set(bridge)
+    thread = replay.host.in_thread(code)
+    thread.add_done_callback(lambda _: bridge.requests.put_nowait(None))
+    try:
+        while True:
+            branch.in_thread = True
+            request = await bridge.requests.get()
+            branch.in_thread = False
+            replay.wake()
+            if request is None:
+                return cast(_T, thread.result())
+            try:
+                result = request()
+                bridge.answer.set_result(await result if iscoroutine(result) else result)
+            except (Exception, asyncio.CancelledError) as error:  # The thread raises it.
+                replay.check_open()
+                bridge.answer.set_exception(error)
+    finally:
+        if not thread.cancel():
+            thread.exception()
+        bridge.close()
+
+
+class Context:
+    """The first parameter of a durable `def` function: `flo.Context` with methods that block.
+
+    When the run falls asleep, they raise `asyncio.CancelledError`, which the code must let pass.
+
+    Example:
+        def welcome(ctx: Context) -> None:
+            ctx.sleep("1d")
+            ctx.step(print, "How was your first day?")
+    """
+
+    def __init__(self, wrapped: AsyncContext) -> None:
+        self._wrapped = wrapped
+
+    @property
+    def run_id(self) -> str:
+        """The id of the run."""
+        return self._wrapped.run_id
+
+    @property
+    def version(self) -> int:
+        """The version that the function had when the run began."""
+        return self._wrapped.version
+
+    @property
+    def random(self) -> Random:
+        """A generator that gives the same numbers in every replay."""
+        return self._wrapped.random
+
+    @property
+    def outbox(self) -> Outbox:
+        """Writes that leave with the run's next report, exactly once."""
+        gateway = self._wrapped._replay.host.gateway
+        return Outbox(gateway, lambda letter: self._ask(lambda: self._wrapped._post(letter)))
+
+    def now(self) -> datetime:
+        """The time in UTC at which the run first came here.
+
+        Example:
+            def stamp(ctx: Context) -> str:
+                return ctx.now().isoformat()
+        """
+        return self._ask(self._wrapped.now)
+
+    def options(
+        self,
+        *,
+        attempts: int | None = None,
+        backoff: Duration | tuple[Duration, Duration] | None = None,
+        timeout: Duration | None = None,
+        name: str | None = None,
+    ) -> "Context":
+        """A context with other rules.
+
+        Example:
+            def careful(ctx: Context) -> None:
+                ctx.options(attempts=2, timeout="30s").step(print, "hello")
+        """
+        return Context(
+            self._wrapped.options(attempts=attempts, backoff=backoff, timeout=timeout, name=name)
+        )
+
+    @overload
+    def step(
+        self, code: Callable[_P, Awaitable[_T]], /, *args: _P.args, **keywords: _P.kwargs
+    ) -> _T: ...
+    @overload
+    def step(self, code: Callable[_P, _T], /, *args: _P.args, **keywords: _P.kwargs) -> _T: ...
+    def step(self, code: Callable[..., Any], /, *args: Any, **keywords: Any) -> Any:
+        """Calls `code` in another thread of this worker, and keeps its result. Raises StepError.
+
+        Example:
+            def total(ctx: Context) -> int:
+                return ctx.step(sum, [1, 2, 3])
+        """
+        return self._wait(lambda: self._wrapped.step(code, *args, **keywords))
+
+    def call(
+        self,
+        function: Function[In, Out] | str,
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Out:
+        """Starts a run, and sleeps until its result. Raises StepError.
+
+        Example:
+            def welcome(ctx: Context) -> str:
+                return ctx.call(greet, "Ada")
+        """
+        return self._wait(
+            lambda: self._wrapped.call(
+                function, value, key=key, delay=delay, priority=priority, labels=labels
+            )
+        )
+
+    def map(
+        self, function: Function[In, Out] | str, values: Iterable[In], *, limit: int = 100
+    ) -> list[Out]:
+        """Calls a function for each value, at most `limit` at once. Raises StepError.
+
+        Example:
+            def welcome(ctx: Context) -> list[str]:
+                return ctx.map(greet, ["Ada", "Alan"])
+        """
+        return self._wait(lambda: self._wrapped.map(function, values, limit=limit))
+
+    def start(
+        self,
+        function: Function[In, Any] | str,
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> str:
+        """Starts a run that lives on its own, exactly once; returns its id.
+
+        Example:
+            def welcome(ctx: Context) -> str:
+                return ctx.start(greet, "Ada", delay="1h")
+        """
+        return self.outbox.start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+
+    def send(self, run: str, name: str, value: object = None) -> None:
+        """Sends a message to the run with this id, exactly once.
+
+        Example:
+            def approve(ctx: Context) -> None:
+                ctx.send(ctx.start(greet, "Ada"), "approval", True)
+        """
+        self._wait(lambda: self._wrapped.send(run, name, value))
+
+    def sleep(self, duration: Duration) -> None:
+        """Sleeps without holding a worker or a thread.
+
+        Example:
+            def later(ctx: Context) -> None:
+                ctx.sleep("365d")
+        """
+        self._wait(lambda: self._wrapped.sleep(duration))
+
+    def sleep_until(self, when: datetime) -> None:
+        """Sleeps until a time, which must have a time zone.
+
+        Example:
+            def tonight(ctx: Context) -> None:
+                ctx.sleep_until(ctx.now().replace(hour=23, minute=59))
+        """
+        self._wait(lambda: self._wrapped.sleep_until(when))
+
+    @overload
+    def receive(self, name: str, kind: type[_T], *, timeout: Duration | None = None) -> _T: ...
+    @overload
+    def receive(
+        self, name: str, kind: type[_T], *, timeout: Duration | None = None, default: Out
+    ) -> _T | Out: ...
+    @overload
+    def receive(
+        self,
+        name: str,
+        kind: object = ...,
+        *,
+        timeout: Duration | None = None,
+        default: object = ...,
+    ) -> Any: ...
+    def receive(
+        self,
+        name: str,
+        kind: object = Any,
+        *,
+        timeout: Duration | None = None,
+        default: object = NO_DEFAULT,
+    ) -> Any:
+        """Sleeps until the run has a message of this name, and returns it as a `kind`.
+
+        Example:
+            def ask(ctx: Context) -> bool:
+                return ctx.receive("approval", bool, timeout="3d", default=False)
+        """
+        return self._wait(
+            lambda: self._wrapped.receive(name, kind, timeout=timeout, default=default)
+        )
+
+    def first(self, *rivals: Callable[[], _T]) -> _T:
+        """Calls each in its own thread, and returns or raises as the first that ends.
+
+        Example:
+            def ask(ctx: Context) -> str | None:
+                return ctx.first(lambda: ctx.receive("answer", str), lambda: ctx.sleep("1h"))
+        """
+        if not rivals or not all(map(callable, rivals)):
+            raise ValidationError("first needs functions: ctx.first(lambda: ctx.sleep(1), other)")
+        replay = self._wrapped._replay
+        return self._wait(lambda: self._wrapped.first(*(in_thread(replay, one) for one in rivals)))
+
+    def checkpoint(self) -> None:
+        """Returns when the cluster has stored all earlier steps.
+
+        Example:
+            def careful(ctx: Context) -> None:
+                ctx.step(print, "expensive")
+                ctx.checkpoint()
+        """
+        self._wait(self._wrapped.checkpoint)
+
+    def _ask(self, request: Callable[[], _T]) -> _T:
+        self._wrapped._replay.branch()
+        return cast(_T, _bridge.get().ask(request))
+
+    def _wait(self, request: Callable[[], Awaitable[_T]]) -> _T:
+        return cast(_T, self._ask(request))

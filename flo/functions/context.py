@@ -1,0 +1,307 @@
+"""The context of a durable function.
+
+The methods return coroutines, so that an operation gets its id where it is called.
+"""
+
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from datetime import UTC, datetime
+from functools import cached_property, partial
+from inspect import isawaitable, iscoroutine
+from itertools import islice
+from math import ceil
+from random import Random
+from typing import Any, ParamSpec, TypeAlias, TypeVar, overload
+
+from flo._checks import within
+from flo.argument_types import Duration
+from flo.exceptions import ValidationError
+from flo.functions import _steps as steps
+from flo.functions._arguments import backoff_ms, id_of, name_of, span_ms
+from flo.functions._gateway import name_of_target, result_codec
+from flo.functions._replay import Replay
+from flo.functions._values import annotated, codec_of
+from flo.functions.app import Function, In, Out
+from flo.functions.outbox import Letter, Outbox, letter_of
+from flo.functions.run import Run, message_of
+from flo.wire.limits import U32_MAX
+from flo.wire.run_ids import format_id
+from flo.wire.run_terms import DEFAULT_PRIORITY, STEPS_MAX, WAITS_MAX, StepKind
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+_Later: TypeAlias = Coroutine[Any, Any, _T]
+
+
+class Context:
+    """The first parameter of a durable function. The run keeps what is done through it.
+
+    After each wait the function runs again from its beginning, and gets the kept results. Times as
+    numbers are seconds.
+
+    Example:
+        async def welcome(ctx: Context) -> None:
+            await ctx.sleep("1d")
+            await ctx.step(print, "How was your first day?")
+    """
+
+    def __init__(self, replay: Replay, rules: steps.Rules) -> None:
+        self._replay = replay
+        self._rules = rules
+
+    @property
+    def run_id(self) -> str:
+        """The id of the run; also an idempotency key for other systems."""
+        return format_id(self._replay.task.run)
+
+    @property
+    def version(self) -> int:
+        """The version that the function had when the run began."""
+        return self._replay.task.version
+
+    @property
+    def random(self) -> Random:
+        """A generator that gives each branch the same numbers in every replay; not for secrets."""
+        branch, task = self._replay.branch(), self._replay.task
+        if branch.random is None:
+            branch.random = Random(b"%b%d/%b" % (task.run, task.created_ms, branch.path))
+        return branch.random
+
+    @cached_property
+    def outbox(self) -> Outbox:
+        """Writes that leave with the run's next report, exactly once."""
+        return Outbox(self._replay.host.gateway, self._post)
+
+    def now(self) -> datetime:
+        """The time in UTC at which the run first came here.
+
+        Example:
+            async def stamp(ctx: Context) -> str:
+                return ctx.now().isoformat()
+        """
+        now = b"%d" % self._replay.host.gateway.now_ms()
+        kept = steps.remember(self._replay, self._place(StepKind.VALUE, "now"), now)
+        return datetime.fromtimestamp(int(kept) / 1000, UTC)
+
+    def options(
+        self,
+        *,
+        attempts: int | None = None,
+        backoff: Duration | tuple[Duration, Duration] | None = None,
+        timeout: Duration | None = None,
+        name: str | None = None,
+    ) -> "Context":
+        """A context with other rules.
+
+        attempts, backoff: for steps, in place of the function's.
+        timeout: for each try of a step, and for the wait of a call or receive.
+        name: what a step is stored as, in place of the name of its code.
+
+        Example:
+            async def careful(ctx: Context) -> None:
+                await ctx.options(attempts=2, timeout="30s").step(print, "hello")
+        """
+        old = self._rules
+        rules = steps.Rules(
+            old.attempts if attempts is None else within("attempts", attempts, 1, U32_MAX),
+            old.backoff_ms if backoff is None else backoff_ms(backoff),
+            old.timeout_ms if timeout is None else span_ms("timeout", timeout, 1),
+            old.name if name is None else name_of("step name", name).decode(),
+        )
+        return Context(self._replay, rules)
+
+    @overload
+    def step(
+        self, code: Callable[_P, Awaitable[_T]], /, *args: _P.args, **keywords: _P.kwargs
+    ) -> _Later[_T]: ...
+    @overload
+    def step(
+        self, code: Callable[_P, _T], /, *args: _P.args, **keywords: _P.kwargs
+    ) -> _Later[_T]: ...
+    def step(self, code: Callable[..., Any], /, *args: Any, **keywords: Any) -> _Later[Any]:
+        """Calls `code` on this worker, a `def` in a thread, and keeps its result.
+
+        Raises StepError when its attempts are used up.
+
+        Example:
+            async def total(ctx: Context) -> int:
+                return await ctx.step(sum, [1, 2, 3])
+        """
+        if not callable(code):
+            if iscoroutine(code):
+                code.close()
+            raise ValidationError("a step needs a function: ctx.step(f, x), not ctx.step(f(x))")
+        work = partial(code._code if isinstance(code, Function) else code, *args, **keywords)
+        name = getattr(work.func, "__name__", None) or type(work.func).__name__
+        codec = annotated(work.func, "return")
+        return steps.step(self._replay, self._place(StepKind.STEP, name), work, codec, self._rules)
+
+    def call(
+        self,
+        function: Function[In, Out] | str,
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> _Later[Out]:
+        """Starts a run as `client.start` does, and sleeps until its result. Raises StepError.
+
+        Example:
+            async def welcome(ctx: Context) -> str:
+                return await ctx.call(greet, "Ada")
+        """
+        start = self._replay.host.gateway.new_start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        place = self._place(StepKind.CALL, start.function.decode())
+        work: _Later[Any] = steps.call(self._replay, place, function, start, self._rules.timeout_ms)
+        return work
+
+    def map(
+        self, function: Function[In, Out] | str, values: Iterable[In], *, limit: int = 100
+    ) -> _Later[list[Out]]:
+        """Calls a function for each value, at most `limit` (up to 1,000) at once; returns the
+        results in order. The first failure cancels the other calls, and raises StepError.
+
+        Example:
+            async def welcome(ctx: Context) -> list[str]:
+                return await ctx.map(greet, ["Ada", "Alan"])
+        """
+        within("limit", limit, 1, WAITS_MAX)
+        if isinstance(values, set | frozenset):
+            raise ValidationError("a set has another order on each worker: give sorted(values)")
+        found = list(islice(values, STEPS_MAX + 1))
+        if len(found) > STEPS_MAX:
+            raise ValidationError(f"a map of more than {STEPS_MAX} values: map batches of them")
+        place = self._place(StepKind.CALL, name_of_target(function).decode())
+        ms = self._rules.timeout_ms
+        return steps.call_each(self._replay, place, function, found, limit=limit, ms=ms)
+
+    async def start(
+        self,
+        function: Function[In, Out] | str,
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Out]:
+        """Starts a run that lives on its own, exactly once, with the next report.
+
+        Example:
+            async def welcome(ctx: Context) -> str:
+                return (await ctx.start(greet, "Ada", delay="1h")).id
+        """
+        self._replay.check_open()
+        run_id = self.outbox.start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        return Run(self._replay.host.gateway, id_of(run_id), result_codec(function))
+
+    async def send(self, run: Run[Any] | str, name: str, value: object = None) -> None:
+        """Sends a message to a run, exactly once. It is dropped if that run has ended.
+
+        Example:
+            async def approve(ctx: Context) -> None:
+                run = await ctx.start(greet, "Ada")
+                await ctx.send(run, "approval", True)
+        """
+        self._replay.check_open()
+        to = id_of(getattr(run, "id", run))
+        self._post(
+            letter_of(f"send {name}", message_of(self._replay.host.gateway, to, name, value))
+        )
+
+    def sleep(self, duration: Duration) -> _Later[None]:
+        """Sleeps without holding a worker.
+
+        Example:
+            async def later(ctx: Context) -> None:
+                await ctx.sleep("365d")
+        """
+        ms = span_ms("sleep", duration)
+        return steps.sleep(self._replay, self._place(StepKind.SLEEP, "sleep"), ms)
+
+    def sleep_until(self, when: datetime) -> _Later[None]:
+        """Sleeps until a time, which must have a time zone.
+
+        Example:
+            async def tonight(ctx: Context) -> None:
+                await ctx.sleep_until(ctx.now().replace(hour=23, minute=59))
+        """
+        given: object = when
+        if not isinstance(given, datetime) or when.utcoffset() is None:
+            raise ValidationError(f"sleep_until of {when!r}: give a datetime with a time zone")
+        place = self._place(StepKind.SLEEP, "sleep_until")
+        return steps.sleep_until(self._replay, place, ceil(when.timestamp() * 1000))
+
+    @overload
+    def receive(
+        self, name: str, kind: type[_T], *, timeout: Duration | None = None
+    ) -> _Later[_T]: ...
+    @overload
+    def receive(
+        self, name: str, kind: type[_T], *, timeout: Duration | None = None, default: Out
+    ) -> _Later[_T | Out]: ...
+    @overload
+    def receive(
+        self,
+        name: str,
+        kind: object = ...,
+        *,
+        timeout: Duration | None = None,
+        default: object = ...,
+    ) -> _Later[Any]: ...
+    def receive(
+        self,
+        name: str,
+        kind: object = Any,
+        *,
+        timeout: Duration | None = None,
+        default: object = steps.NO_DEFAULT,
+    ) -> _Later[Any]:
+        """Sleeps until the run has a message of this name, and returns it as a `kind`.
+
+        After `timeout` it returns `default`, or raises WaitTimeoutError without one. A message of
+        another type raises StepError.
+
+        Example:
+            async def ask(ctx: Context) -> bool:
+                return await ctx.receive("approval", bool, timeout="3d", default=False)
+        """
+        name_of("message name", name)
+        ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
+        place = steps.place_of(self._replay, StepKind.RECEIVE, name)
+        return steps.receive(self._replay, place, codec_of(kind), ms, default)
+
+    def first(self, *rivals: Awaitable[_T]) -> _Later[_T]:
+        """Runs all side by side, and returns or raises as the first that ends.
+
+        The others are cancelled. The winner is stored before the function goes on.
+
+        Example:
+            async def ask(ctx: Context) -> str | None:
+                return await ctx.first(ctx.receive("answer", str), ctx.sleep("1h"))
+        """
+        if not rivals or not all(map(isawaitable, rivals)):
+            raise ValidationError("first needs things to await: ctx.first(ctx.sleep(1), other())")
+        return steps.first(self._replay, self._place(StepKind.VALUE, "first"), rivals)
+
+    def checkpoint(self) -> _Later[None]:
+        """Returns when the cluster has stored all earlier steps, so that no crash repeats them.
+
+        Example:
+            async def careful(ctx: Context) -> None:
+                await ctx.step(print, "expensive")
+                await ctx.checkpoint()
+        """
+        return steps.checkpoint(self._replay, self._place(StepKind.VALUE, "checkpoint"))
+
+    def _place(self, kind: StepKind, name: str) -> steps.Place:
+        return steps.place_of(self._replay, kind, self._rules.name or name)
+
+    def _post(self, letter: Letter) -> str:
+        place = self._place(StepKind.POST, letter.name)
+        return steps.remember(self._replay, place, letter.receipt.encode(), letter).decode()

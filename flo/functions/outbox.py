@@ -1,0 +1,191 @@
+"""Writes that leave together with a commit or a report, and are then carried out exactly once."""
+
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple, cast
+
+from flo import _queue_items, _stream_forms
+from flo._checks import options_of
+from flo._kv_forms import delta_of, put_with
+from flo._names import encode_key, encode_namespace, encode_text
+from flo._payloads import payload_of
+from flo.argument_types import Duration, Payload
+from flo.exceptions import ValidationError, ValueTooLargeError
+from flo.functions._gateway import Gateway, Target
+from flo.functions.app import Function, In
+from flo.queue_types import EnqueueOptions, QueueItem
+from flo.stream_types import StreamAppendOptions, StreamItem
+from flo.types import KVIncrOptions, PutOptions
+from flo.wire.errors import LocalProtocolError
+from flo.wire.messages import KvDelete, KvIncr
+from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.run_ids import format_id
+from flo.wire.run_messages import Post, RunStart
+from flo.wire.run_ops import encode_post
+from flo.wire.run_terms import DATA_BYTES_MAX, DEFAULT_PRIORITY, ITEMS_MAX, REPORT_BYTES_MAX
+from flo.wire.stream_messages import StreamAppend
+
+ROOM_BYTES = REPORT_BYTES_MAX - (16 << 10)
+"""What a report or commit holds beside its fixed fields."""
+_POST_BYTES_MAX = DATA_BYTES_MAX + (64 << 10)
+_FRAMING_BYTES = 16
+
+
+class Letter(NamedTuple):
+    """A post before it leaves."""
+
+    name: str
+    post: Post
+    size: int
+    target: Target | None
+    """A function that must be defined first."""
+    receipt: str
+    """What the program is told: the id of a new run."""
+
+    async def prepare(self, gateway: Gateway) -> None:
+        if self.target is not None:
+            await gateway.ensure(self.target, cast(RunStart, self.post))
+
+
+def letter_of(name: str, post: Post, target: Target | None = None, receipt: str = "") -> Letter:
+    try:
+        size = len(encode_post(post)[1]) + _FRAMING_BYTES
+    except LocalProtocolError as error:
+        raise ValidationError(f"{name}: {error}") from None
+    if size > _POST_BYTES_MAX:
+        raise ValueTooLargeError(
+            f"{name} of {size} bytes: an outbox takes values of at most {DATA_BYTES_MAX}. Split it"
+        )
+    return Letter(name, post, size, target, receipt)
+
+
+class Letters:
+    """The posts of one commit."""
+
+    def __init__(self, gateway: Gateway, check_open: Callable[[], None]) -> None:
+        self._gateway = gateway
+        self._check_open = check_open
+        self._letters: list[Letter] = []
+        self._size = 0
+        self.outbox = Outbox(gateway, self._add)
+
+    async def posts(self) -> tuple[Post, ...]:
+        """Raises NotFoundError if one would start a function that is not defined."""
+        for letter in self._letters:
+            await letter.prepare(self._gateway)
+        return tuple(letter.post for letter in self._letters)
+
+    def _add(self, letter: Letter) -> str:
+        self._check_open()
+        count, size = len(self._letters) + 1, self._size + letter.size
+        if count > ITEMS_MAX or size > ROOM_BYTES:
+            raise ValidationError(
+                f"an outbox of {count} writes and {size} bytes: at most {ITEMS_MAX} writes and"
+                f" {ROOM_BYTES} bytes. Use several transactions"
+            )
+        self._letters.append(letter)
+        self._size = size
+        return letter.receipt
+
+
+class _Part:
+    def __init__(self, gateway: Gateway, add: Callable[[Letter], str]) -> None:
+        self._gateway = gateway
+        self._add = add
+
+    def _place(self, name: str | bytes, what: str, namespace: str | None) -> tuple[bytes, bytes]:
+        encoded = self._gateway.namespace if namespace is None else encode_namespace(namespace)
+        return encoded, encode_key(encoded, name, what)
+
+
+class KVOutbox(_Part):
+    """Changes of keys, without conditions."""
+
+    def put(self, key: str | bytes, value: Payload, options: PutOptions | None = None) -> None:
+        """Stores a value."""
+        options = options_of(options, PutOptions)
+        place = self._place(key, "key", options.namespace)
+        post = put_with(*place, payload_of(value, "value"), options)
+        if post.if_absent or post.if_present or post.cas is not None:
+            raise ValidationError("a put of an outbox has no answer, so it cannot have a condition")
+        self._add(letter_of("kv.put", post))
+
+    def delete(self, key: str | bytes, *, namespace: str | None = None) -> None:
+        """Deletes a key."""
+        self._add(letter_of("kv.delete", KvDelete(*self._place(key, "key", namespace))))
+
+    def incr(self, key: str | bytes, options: KVIncrOptions | None = None) -> None:
+        """Adds to a counter. Nothing happens if the key holds something else."""
+        options = options_of(options, KVIncrOptions)
+        post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
+        self._add(letter_of("kv.incr", post))
+
+
+class QueueOutbox(_Part):
+    """Messages for queues."""
+
+    def enqueue(self, queue: str, payload: Payload, options: EnqueueOptions | None = None) -> None:
+        """Puts a message into a queue."""
+        options = options_of(options, EnqueueOptions)
+        item = QueueItem(payload, options.priority, options.delay_ms, options.dedup_key)
+        namespace, name = self._place(queue, "queue", options.namespace)
+        post = QueueEnqueue(namespace, name, *_queue_items.item_of(item))
+        self._add(letter_of(f"queue.enqueue {queue}", post))
+
+
+class StreamOutbox(_Part):
+    """Records for streams."""
+
+    def append(
+        self, stream: str, payload: Payload, options: StreamAppendOptions | None = None
+    ) -> None:
+        """Appends a record."""
+        options = options_of(options, StreamAppendOptions)
+        key = options.partition_key
+        post = StreamAppend(
+            *self._place(stream, "stream", options.namespace),
+            (_stream_forms.item_of(StreamItem(payload, options.headers)),),
+            _stream_forms.partition_of(options.partition),
+            encode_text(key, "partition_key") if isinstance(key, str) else key,
+        )
+        self._add(letter_of(f"stream.append {stream}", post))
+
+
+class Outbox(_Part):
+    """`txn.outbox` and `ctx.outbox`: writes for any partition, with nothing to await.
+
+    Example:
+        async with client.kv.transaction("{order:7}") as txn:
+            await txn.put("{order:7}state", b"paid")
+            txn.outbox.queue.enqueue("receipts", {"order": 7})
+    """
+
+    def __init__(self, gateway: Gateway, add: Callable[[Letter], str]) -> None:
+        super().__init__(gateway, add)
+        self.kv = KVOutbox(gateway, add)
+        self.queue = QueueOutbox(gateway, add)
+        self.stream = StreamOutbox(gateway, add)
+
+    def start(
+        self,
+        function: Function[In, Any] | str,
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> str:
+        """Starts a run, with the options of `client.start`; returns its id.
+
+        Example:
+            @App().function
+            async def ship(order: int) -> None: ...
+
+            async with client.kv.transaction("{order:7}") as txn:
+                run_id = txn.outbox.start(ship, 7)
+        """
+        post = self._gateway.new_start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        name = f"start {post.function.decode()}"
+        return self._add(letter_of(name, post, function, format_id(post.run)))

@@ -1,0 +1,202 @@
+"""The handle of a run."""
+
+import asyncio
+import math
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from functools import partial
+from time import monotonic
+from typing import Generic, TypeVar
+
+from flo._checks import within_if_given
+from flo._names import encode_text
+from flo.argument_types import Duration
+from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
+from flo.functions._arguments import name_of, span_ms
+from flo.functions._forms import details_of, status_of
+from flo.functions._gateway import BLOCK_MS, Gateway
+from flo.functions._values import UNKNOWN, Codec, text_of
+from flo.functions.app import Out
+from flo.functions.run_types import STATES, RunDetails, RunInfo
+from flo.wire import run_messages as wire
+from flo.wire.run_ids import format_id, slot_of_id, time_of_id
+from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, Order, RunState
+
+_YOUNG_MS = 60_000
+_ARRIVAL_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
+"""Between the looks for a run whose start may still be on its way."""
+
+_T = TypeVar("_T")
+
+
+class Run(Generic[Out]):
+    """A run of a function, from `client.start` or `client.runs.get`.
+
+    Its methods raise NotFoundError if the run does not exist, or is not kept any more.
+
+    Example:
+        run = await client.start(greet, "Ada")
+        print(await run.result())  # Hello, Ada
+    """
+
+    def __init__(
+        self, gateway: Gateway, run: bytes, result: Codec[Out], *, existed: bool | None = None
+    ) -> None:
+        self._gateway = gateway
+        self._run = run
+        self._slot = slot_of_id(run)
+        self._result = result
+        self._existed = existed
+
+    def __repr__(self) -> str:
+        return f"<Run {self.id}>"
+
+    @property
+    def id(self) -> str:
+        """The id, with which any client of the namespace finds the run."""
+        return format_id(self._run)
+
+    @property
+    def existed(self) -> bool:
+        """Whether `client.start` found a run with its key, and so started none."""
+        return bool(self._existed)
+
+    async def result(self, timeout: Duration | None = None) -> Out:
+        """Waits for the end of the run, also through outages, and returns its result.
+
+        Raises RunFailedError if it has failed, was cancelled or missed its deadline, and
+        RequestTimeoutError after `timeout` (seconds, or text such as "1m"), while the run goes on.
+
+        Example:
+            run = await client.start(greet, "Ada")
+            print(await run.result(timeout="1m"))  # Hello, Ada
+        """
+        until = math.inf if timeout is None else monotonic() + span_ms("timeout", timeout) / 1000
+
+        def ask() -> Awaitable[wire.RunEnd]:
+            wait_ms = math.ceil(max(0, min(BLOCK_MS, (until - monotonic()) * 1000)))
+            body = wire.RunAwait(self._gateway.namespace, self._run, wait_ms)
+            return self._gateway.ask(body, self._slot, wait_ms)
+
+        while (end := await self._found(partial(self._gateway.persist, ask, until))).state is None:
+            if monotonic() >= until:
+                raise RequestTimeoutError(
+                    f"run {self.id} has not ended within the timeout of {timeout}, and goes on:"
+                    f" `flo run show {self.id}` says what it waits for"
+                )
+        if end.state != RunState.COMPLETED:
+            raise RunFailedError(self.id, STATES[end.state], text_of(end.output))
+        return self._result.decode(end.output, "the result of the run")
+
+    async def status(self) -> RunInfo:
+        """Reads the state of the run.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            print((await run.status()).state)  # delayed
+        """
+        body = wire.RunGet(self._gateway.namespace, self._run)
+        return status_of((await self._found(partial(self._gateway.ask, body, self._slot))).summary)
+
+    async def details(self) -> RunDetails:
+        """Reads the run with its input, result, steps and history.
+
+        Example:
+            run = await client.start(greet, "Ada")
+            print((await run.details()).input)  # b'"Ada"'
+        """
+        return (await self._details(None))[1]
+
+    async def follow(self) -> AsyncGenerator[RunDetails, None]:
+        """Yields the details now and after changes, until the run has ended.
+
+        Example:
+            run = await client.start(greet, "Ada")
+            async for details in run.follow():
+                print(details.status.state)
+        """
+        seen, details = await self._details(None)
+        yield details
+        while not details.status.ended:
+            seen, details = await self._gateway.persist(partial(self._details, seen))
+            yield details
+
+    async def send(self, name: str, value: object = None) -> None:
+        """Sends a message, which the run keeps until a `ctx.receive` of this name takes it.
+
+        Raises ConflictError if the run has ended.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            await run.send("approval", True)
+        """
+        body = message_of(self._gateway, self._run, name, value)
+        await self._found(partial(self._gateway.write, body, self._slot))
+
+    async def cancel(self, reason: str = "") -> bool:
+        """Ends the run, and those that only it waits for; returns False if it had ended before.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            print(await run.cancel("not needed"))  # True
+        """
+        return await self._order(Order.CANCEL, data=encode_text(reason, "reason")[:TEXT_BYTES_MAX])
+
+    async def retry(self, from_step: int | None = None) -> bool:
+        """Runs an ended run again. Steps that succeeded stay, except those from `from_step` on.
+
+        Raises ConflictError if it has not ended, or has completed and `from_step` is None.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            await run.cancel()
+            await run.retry()
+        """
+        return await self._order(Order.RETRY, within_if_given("from_step", from_step, 0, STEPS_MAX))
+
+    async def pause(self) -> bool:
+        """Lets no worker take the run; its waits go on. Returns False if it was paused before.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            print(await run.pause())  # True
+        """
+        return await self._order(Order.PAUSE)
+
+    async def resume(self) -> bool:
+        """Ends a pause; returns False if there was none.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            print(await run.resume())  # False
+        """
+        return await self._order(Order.RESUME)
+
+    async def _order(self, order: Order, step: int | None = None, data: bytes = b"") -> bool:
+        body = wire.RunOrder(self._gateway.namespace, self._run, order.value, step, data)
+        return bool((await self._found(partial(self._gateway.write, body, self._slot))).changed)
+
+    async def _details(self, seen: int | None) -> tuple[int, RunDetails]:
+        wait_ms = 0 if seen is None else BLOCK_MS
+        body = wire.RunGet(self._gateway.namespace, self._run, 0, True, seen, wait_ms)
+        while True:
+            found = await self._found(partial(self._gateway.ask, body, self._slot, wait_ms))
+            if found.summary is not None:
+                steps = await self._gateway.steps(self._run, found.steps, found.summary.step_count)
+                return found.summary.change, details_of(found, steps)
+
+    async def _found(self, request: Callable[[], Awaitable[_T]]) -> _T:
+        for pause_s in _ARRIVAL_PAUSES_S:
+            try:
+                return await request()
+            except NotFoundError:
+                # The id for a key tells no age: it nearly always seems to be from the future.
+                age_ms = self._gateway.now_ms() - time_of_id(self._run)
+                if self._existed is not None or age_ms > _YOUNG_MS:
+                    raise
+            await asyncio.sleep(pause_s)
+        return await request()
+
+
+def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSend:
+    data = UNKNOWN.encode(value, f"the message {name!r}")
+    return wire.RunSend(gateway.namespace, run, name_of("message name", name), data)

@@ -1,0 +1,107 @@
+"""What a client reads about functions and runs. Times are unix milliseconds, or None."""
+
+from dataclasses import dataclass
+from typing import Literal, TypeAlias, get_args
+
+State: TypeAlias = Literal[
+    "ready", "running", "waiting", "delayed", "completed", "failed", "cancelled", "timed_out"
+]
+STATES: tuple[State, ...] = get_args(State)
+"""By their numbers on the wire."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunInfo:
+    """Where a run is."""
+
+    id: str
+    function: str
+    state: State
+    paused: bool
+    version: int
+    priority: int
+    attempt: int
+    """How often a worker has taken it."""
+    failures: int
+    """Failed attempts since its latest step."""
+    worker: str | None
+    """The present or latest holder."""
+    created_ms: int
+    taken_ms: int | None
+    ended_ms: int | None
+    due_ms: int | None
+    """When a delayed run becomes ready."""
+    step_count: int
+    waits: int
+    """Open waits."""
+    messages: int
+    """Messages that no wait has taken."""
+
+    @property
+    def ended(self) -> bool:
+        return self.state in STATES[STATES.index("completed") :]
+
+
+@dataclass(frozen=True, slots=True)
+class RunStep:
+    """A step, wait or failed try of a run."""
+
+    number: int
+    id: str
+    name: str
+    kind: str
+    """step, sleep, receive, call, try, value or post."""
+    status: str
+    """open, done, failed, elapsed, abandoned, cut or dropped."""
+    output: bytes
+    """The result or message, or the text of the error."""
+    child: str | None
+    """The run that a call waits for."""
+    detail: str
+    """How the child has ended."""
+    began_ms: int
+    ended_ms: int | None
+    """While it is open: when its time is over."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunNote:
+    """A line of a run's history, such as a failed attempt or a lost lease."""
+
+    kind: str
+    detail: str
+    at_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class RunDetails:
+    """Everything that is kept of a run."""
+
+    status: RunInfo
+    input: bytes
+    output: bytes | None
+    """The result of a completed run."""
+    outcome: str
+    error: str | None
+    """Why it has ended without a result; else the error of its latest failed attempt."""
+    labels: tuple[str, ...]
+    """Each is `key=value`, with the value as JSON."""
+    parent: str | None
+    steps: tuple[RunStep, ...]
+    notes: tuple[RunNote, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FunctionInfo:
+    """A function that the cluster knows."""
+
+    name: str
+    app: str | None
+    """None for an action."""
+    deleted: bool
+    """It is listed only because it still has runs."""
+    attempts: int
+    counts: dict[State, int]
+    """Its runs by state."""
+    wanted_version: int
+    """The highest version among its ready runs."""

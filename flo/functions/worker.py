@@ -1,0 +1,67 @@
+"""The worker of an app."""
+
+import json
+import secrets
+import socket
+from collections.abc import Mapping
+
+from flo._checks import within
+from flo.exceptions import ValidationError
+from flo.functions._arguments import labels_of, name_of
+from flo.functions._gateway import Gateway
+from flo.functions.app import App
+from flo.wire.run_terms import WORKER_LABELS_MAX
+from flo.worker import BaseWorker, Shift
+
+CONCURRENCY_MAX = 10_000
+
+
+class FunctionWorker(BaseWorker):
+    """A worker for the functions of an app, from `client.new_worker`.
+
+    After `stop`, jobs and steps that have begun are finished; other workers do the later steps.
+
+    Example:
+        async with client.new_worker(app) as worker:
+            working = asyncio.create_task(worker.start())
+            print(await client.call(greet, "Ada"))  # Hello, Ada
+        await working
+    """
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        app: App,
+        *,
+        concurrency: int,
+        labels: Mapping[str, object] | None,
+        worker_id: str | None,
+    ) -> None:
+        super().__init__()
+        if not isinstance(app, App):
+            raise ValidationError(f"app of {app!r}: give a flo.App")
+        if not app.functions:
+            raise ValidationError("the app has no functions: add one with @app.function")
+        for function in app.functions.values():
+            _ = function._input, function._result  # Refuses their annotations before any run.
+        if worker_id is None:
+            worker_id = f"{socket.gethostname()}-{secrets.token_hex(4)}"
+        self._gateway = gateway
+        self._app = app
+        self._concurrency = within("concurrency", concurrency, 1, CONCURRENCY_MAX)
+        self._labels = labels_of(labels, WORKER_LABELS_MAX)
+        self._metadata = json.dumps(dict(labels)).encode() if labels else None
+        self._id = name_of("worker_id", worker_id)
+
+    @property
+    def id(self) -> str:
+        """Its name in listings."""
+        return self._id.decode()
+
+    def _new_crew(self) -> Shift:
+        # Imported late: most programs only start runs.
+        from flo.functions._crew import Crew
+        from flo.functions._host import Host
+
+        host = Host(self._gateway, self._id, self._concurrency)
+        return Crew(host, self._app, self._labels, self._metadata)

@@ -1,0 +1,68 @@
+"""The blocking twin of `flo.FunctionWorker`. Not generated: signals need the main thread."""
+
+import signal
+
+from flo._signals import watching
+from flo.functions.worker import FunctionWorker as AsyncFunctionWorker
+from flo.sync._runner import Runner
+
+
+class FunctionWorker:
+    """A worker for the functions of an app, from `client.new_worker`.
+
+    Example:
+        with client.new_worker(app) as worker:
+            print(worker.id)
+    """
+
+    def __init__(self, wrapped: AsyncFunctionWorker, runner: Runner) -> None:
+        self._wrapped = wrapped
+        self._runner = runner
+
+    @property
+    def id(self) -> str:
+        """Its name in listings."""
+        return self._wrapped.id
+
+    def run(self) -> None:
+        """As `start`; in the main thread, SIGTERM and Ctrl-C stop the worker.
+
+        Example:
+            worker = client.new_worker(app)
+            worker.stop()  # or a signal, later
+            worker.run()
+        """
+        with watching(signal.SIGTERM, signal.SIGINT):
+            self._runner.run(self._wrapped.run())
+
+    def start(self) -> None:
+        """Works until `stop`; then waits for the jobs and steps that have begun.
+
+        Example:
+            worker = client.new_worker(app)
+            worker.stop()  # or later, in another thread
+            worker.start()
+        """
+        self._runner.run(self._wrapped.start())
+
+    def stop(self) -> None:
+        """Takes nothing more. Any thread may call it.
+
+        Example:
+            client.new_worker(app).stop()
+        """
+        self._wrapped.stop()
+
+    def close(self) -> None:
+        """Stops, and returns when `start` has.
+
+        Example:
+            client.new_worker(app).close()
+        """
+        self._runner.run(self._wrapped.close())
+
+    def __enter__(self) -> "FunctionWorker":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
