@@ -135,6 +135,8 @@ class NodeConfig:
     v1_append: "raw" stores what a client of protocol v1 appends to a stream as it comes, as flo-go
         means it. "auto" stores the records of a batch, which flo-python 0.1.1 sends; a payload that
         looks exactly like a batch is then taken for one.
+    v1_assignment: "caller" gives tasks to workers of protocol v1 as flo-go reads them, "plain"
+        without the caller, as flo-js does.
     repair: the node's data is lost, and `data_dir` is a new, empty directory: the node learns
         from the others before it votes or acknowledges.
     """
@@ -151,6 +153,7 @@ class NodeConfig:
     request_timeout_ms: int
     level_wait_s: float
     v1_append: str
+    v1_assignment: str
     repair: bool
     limits: Limits
     wal: WalConfig
@@ -170,6 +173,7 @@ class NodeConfig:
         request_timeout_ms: int = 4_500,
         level_wait_s: float = 3_600.0,
         v1_append: str = "raw",
+        v1_assignment: str = "caller",
         repair: bool = False,
         limits: Limits | None = None,
         wal: WalConfig | None = None,
@@ -196,6 +200,7 @@ class NodeConfig:
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,
             "v1_append": v1_append,
+            "v1_assignment": v1_assignment,
             "repair": repair,
             "limits": limits or Limits(),
             "wal": wal or WalConfig(),
@@ -232,6 +237,9 @@ class NodeConfig:
             raise ConfigError(
                 f'v1_append must be "raw" or "auto", not {self.v1_append!r}', "v1_append"
             )
+        if self.v1_assignment not in ("caller", "plain"):
+            message = f'v1_assignment must be "caller" or "plain", not {self.v1_assignment!r}'
+            raise ConfigError(message, "v1_assignment")
         # Otherwise the largest allowed value or answer could never pass.
         self.limits.check_order("value_bytes_max", "partition_bytes_max")
         self.limits.check_order("value_bytes_max", "calls_bytes_max")

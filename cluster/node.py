@@ -151,7 +151,7 @@ class NodeCore:
             is_new=data.is_new,
         )
         self._reports = handler.reports
-        new_door = partial(FloDoor, v1_append=config.v1_append)
+        new_door = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
         self._gateway = Gateway(self.router, config.limits, self._loop, new_door=new_door)
 
     async def _listen(self) -> None:

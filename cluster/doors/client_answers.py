@@ -9,13 +9,13 @@ from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
 from flo.wire import messages as wire
+from flo.wire.action_messages import ActionComplete, ActionFail, ActionTouch
 from flo.wire.deliveries import TAKES, without_deliveries
 from flo.wire.group_messages import GroupAck, GroupNack, GroupTouch
 from flo.wire.messages import CancelWait
 from flo.wire.queue_messages import QueueAck, QueueNack, QueueTouch
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
-from flo.wire.worker_messages import WorkerState
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,18 +25,30 @@ if TYPE_CHECKING:
     from cluster.doors.runner import RequestRunner
     from cluster.primitives.operation import Answer
     from cluster.room import Room
-    from cluster.routing.calls import Call
+    from cluster.routing.relay import Blocked
 
 logger = logging.getLogger("flo.gateway")
 
 _PROGRESS_BYTES: Final = 64 << 10
 """A client that reads less than this within the stall time is disconnected."""
 
-_SMALL: Final = frozenset((wire.Pong, wire.Done, WorkerState))
+_SMALL: Final = frozenset((wire.Pong, wire.Done))
 """Short answers that the node gives itself; they are never refused."""
 
-_REPORTS: Final = frozenset((QueueAck, QueueNack, QueueTouch, GroupAck, GroupNack, GroupTouch))
-"""What a worker says about messages that it has, while it waits for more."""
+_REPORTS: Final = frozenset(
+    (
+        QueueAck,
+        QueueNack,
+        QueueTouch,
+        GroupAck,
+        GroupNack,
+        GroupTouch,
+        ActionComplete,
+        ActionFail,
+        ActionTouch,
+    )
+)
+"""What a worker says about messages or runs that it has, while it waits for more."""
 
 
 class AnswerOwner(Protocol):
@@ -80,7 +92,7 @@ class _Slot:
         self.received = received
         """None if the door answered itself."""
         self.frame: bytes | None = None
-        self.call: Call | None = None
+        self.call: Blocked | None = None
         """Set while the request is blocked."""
         self.is_next = False
         """Whether no earlier answer keeps this one back."""

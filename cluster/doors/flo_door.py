@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
 from flo.wire import connection as wire
+from flo.wire.action_messages import ActionAwait, ActionInvoke
+from flo.wire.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
 from flo.wire.limits import (
     V2_ANSWER_BYTES_MAX,
     V2_CURSOR_BYTES_MAX,
@@ -59,9 +61,13 @@ class _Encoder:
 class FloDoor:
     """Implements `Door`."""
 
-    __slots__ = ("_codec", "_unwraps", "_v2")
+    __slots__ = ("_codec", "_is_plain", "_unwraps", "_v2")
 
-    def __init__(self, limits: Limits, *, v1_append: str = "raw") -> None:
+    def __init__(
+        self, limits: Limits, *, v1_append: str = "raw", v1_assignment: str = "caller"
+    ) -> None:
+        self._is_plain = v1_assignment == "plain"
+        """Whether the client is flo-js, which reads assignments without a caller."""
         self._unwraps = v1_append == "auto"
         longer = max(0, limits.value_bytes_max - VALUE_BYTES_MAX_DEFAULT)
         self._v2 = V2._replace(answer_bytes_max=V2_ANSWER_BYTES_MAX + longer)
@@ -85,9 +91,14 @@ class FloDoor:
             # so one partition without a leader does not hold up its other calls.
             extended = context is not None
             detailed = context is not None and context.detailed
+            if revision == 1 and not extended:
+                if self._unwraps and type(body) is StreamAppend:
+                    body = unwrapped(body)
+                elif type(body) is ActionInvoke and body.is_plain:
+                    op, self._is_plain = PLAIN_INVOKE, True
+                elif self._is_plain and type(body) is ActionAwait:
+                    op = PLAIN_AWAIT
             encode = _Encoder(revision, request_id, op, extended, detailed)
-            if self._unwraps and type(body) is StreamAppend and revision == 1 and not extended:
-                body = unwrapped(body)
             asker = V1 if revision == 1 else self._v2
             items.append(
                 Received(body, context, asker, encode, in_order=not extended, request_id=request_id)

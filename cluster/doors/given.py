@@ -1,7 +1,7 @@
 """Takes back what was delivered to a client that is gone.
 
-A dequeue or group read leases messages before its answer is written. If the client never gets the
-answer, nobody works on them, and they would wait for the end of their leases.
+A dequeue, group read or take leases messages or runs before its answer is written. If the client
+never gets the answer, nobody works on them, and they would wait for the end of their leases.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from cluster.doors.held import Held
 from cluster.gate.ask import Ask, Asker
+from cluster.routing.relay import ignore
 from flo.wire.deliveries import report
 from flo.wire.group_messages import GroupSettle
 from flo.wire.outcomes import Outcome
@@ -47,11 +48,7 @@ def _settle(router: RequestRunner, outcomes: Settle) -> None:
         # With its name, a consumer that is gone would renew its lease on an exclusive group.
         outcomes = outcomes._replace(consumer=b"")
     # If it fails, the leases end by themselves.
-    router.run(Ask(outcomes, None, _ASKER), _ignore)
-
-
-def _ignore(_answer: Answer) -> None:
-    pass
+    router.run(Ask(outcomes, None, _ASKER), ignore)
 
 
 class Place(Protocol):

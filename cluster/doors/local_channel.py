@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from cluster.config import Limits
     from cluster.doors.runner import RequestRunner
     from cluster.primitives.operation import Answer
-    from cluster.routing.calls import Call
+    from cluster.routing.relay import Blocked
     from flo._endpoints import Endpoint
 
 _ASKER = Asker()
@@ -241,5 +241,5 @@ class LocalChannel:
         self._closed.set()
 
 
-def _stop(call: "Call", _reply: "asyncio.Future[Reply]") -> None:
+def _stop(call: "Blocked", _reply: "asyncio.Future[Reply]") -> None:
     call.stop_waiting()

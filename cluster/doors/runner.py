@@ -8,14 +8,14 @@ if TYPE_CHECKING:
     from cluster.gate.admission import Admission
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
-    from cluster.routing.calls import Call
+    from cluster.routing.relay import Blocked
 
 
 class RequestRunner(Protocol):
     @property
     def admission(self) -> Admission: ...
 
-    def run(self, ask: Ask, done: DoneCallback) -> Call | None:
+    def run(self, ask: Ask, done: DoneCallback) -> Blocked | None:
         """Runs a request, and calls `done` with its answer, possibly before it returns. Returns a
         call that may block for long, so that it can be cancelled."""
         ...

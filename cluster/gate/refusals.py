@@ -99,6 +99,26 @@ def outside_transaction(name: bytes, partition: int, pinned: int) -> Refusal:
     return Refusal(Reason.WRONG_ROUTING_KEY, Ran.NO, message)
 
 
+# --- actions and workers ---
+
+NO_SUCH_RUN = Refusal(Reason.NOT_FOUND, Ran.NO, "no such run in this namespace")
+NOT_THE_HOLDER = Refusal(
+    Reason.STALE_REPORT, Ran.NO, "this worker does not hold the run: its lease or the run has ended"
+)
+WORKER_DRAINING = Refusal(
+    Reason.WORKER_DRAINING, Ran.NO, "the worker is draining: it gets no tasks until it registers"
+)
+WORKER_UNHEALTHY = Refusal(
+    Reason.WORKER_UNHEALTHY, Ran.NO, "the worker has sent no heartbeat for 90 s: send one"
+)
+WORKER_CONTENDED = Refusal(_BUSY, Ran.NO, f"too many requests change this worker: {_AGAIN}")
+
+
+def no_such_worker(worker: bytes) -> Refusal:
+    message = f"no worker {worker[:64].decode(errors='replace')!r} is registered in this namespace"
+    return Refusal(Reason.NOT_FOUND, Ran.NO, message)
+
+
 # --- the way to the leader ---
 
 

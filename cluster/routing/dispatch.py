@@ -60,11 +60,12 @@ class Dispatcher(CallOwner):
         self._partitions = partitions
         self._forwarding = forwarding
         forwarding.wait_here = self.wait_here
-        self._clock = clock
+        self.clock = clock
         self._peer_calls_max = limits.peer_calls_max
         self._admission = admission
         self._timeout_s = request_timeout_ms / 1000
         self._request_turn = request_turn
+        self.on_tick: list[Callable[[float], None]] = []
         self._hints: list[NodeId] = [0] * len(replicas)
         self._parked: list[list[Call]] = [[] for _ in replicas]
         self._buckets: dict[int, dict[Call, None]] = {}
@@ -102,7 +103,7 @@ class Dispatcher(CallOwner):
         call.is_write = True
         # Session 0 means no session: the command would run again with each retry.
         if wait_s:
-            session = self._wait_sessions[partition].take(self._clock.monotonic())
+            session = self._wait_sessions[partition].take(self.clock.monotonic())
         elif context is not None and context.session and context.sequence is not None:
             call.session, call.sequence = context.session, context.sequence
             call.floor = context.floor or context.sequence
@@ -141,7 +142,7 @@ class Dispatcher(CallOwner):
     ) -> LeaderWait:
         """Creates a blocking call at this node's replica, for a client of this node or for another
         node. The caller must start it."""
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         return LeaderWait(partition, asked, waiter, now=now, request_turn=self._request_turn)
 
     def open_session(
@@ -174,7 +175,9 @@ class Dispatcher(CallOwner):
 
     def tick(self) -> None:
         """Ends calls whose deadline has passed, and retries parked ones."""
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
+        for listener in self.on_tick:
+            listener(now)
         current = int(now / _BUCKET_S)
         for number in [each for each in self._buckets if each < current]:
             for call in list(self._buckets.pop(number)):
@@ -195,10 +198,10 @@ class Dispatcher(CallOwner):
     # --- one call ---
 
     def now(self) -> float:
-        return self._clock.monotonic()
+        return self.clock.monotonic()
 
     def hurry(self, call: Call) -> None:
-        self._set_deadline(call, min(call.deadline, self._clock.monotonic() + self._timeout_s))
+        self._set_deadline(call, min(call.deadline, self.clock.monotonic() + self._timeout_s))
 
     def stop_elsewhere(self, call: Call) -> None:
         self._forwarding.stop(call)
@@ -269,7 +272,7 @@ class Dispatcher(CallOwner):
             return None
         call = Call(self, partition, code, args, done)
         call.size = size
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         timeout_s = self._timeout_s + wait_s
         if context is not None and context.deadline_ms is not None:
             # The client's deadline covers the whole call, including the time it blocks.
@@ -338,7 +341,7 @@ class Dispatcher(CallOwner):
 
     def _wait(self, local: "LocalPartition", call: Call) -> None:
         triple = (call.session, call.sequence, call.floor)
-        wait_s = call.wait_until - self._clock.monotonic()
+        wait_s = call.wait_until - self.clock.monotonic()
         is_new = not (call.ambiguous or call.renewed)
         asked = Asked(call.code, triple, call.args, call.is_write, wait_s, is_new)
         call.in_progress = True
@@ -367,7 +370,7 @@ class Dispatcher(CallOwner):
             if isinstance(outcome, Refusal) or outcome[0] != 0:
                 self._no_session(session, outcome)
                 return
-            calls = session.opened(cast(int, outcome[1]), self._clock.monotonic())
+            calls = session.opened(cast(int, outcome[1]), self.clock.monotonic())
             if not calls and session is not self._sessions[session.partition]:
                 self._wait_sessions[session.partition].give_back(session)
             for call in calls:

@@ -11,14 +11,17 @@ from cluster.primitives.operation import Operation, Placed, to_answer
 from cluster.primitives.table import READS, REQUESTS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.layouts import import_code
-from cluster.routing.calls import Call, Outcome, answering
+from cluster.routing.action_calls import ActionCalls
+from cluster.routing.calls import Outcome, answering
 from cluster.routing.gather import Gather
 from cluster.routing.import_calls import refuse_import
 from cluster.routing.key_calls import KeyCalls
 from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
+from cluster.routing.relay import Blocked, Relay
 from cluster.routing.scans import Scans
 from cluster.routing.transaction_calls import TransactionCalls
+from cluster.routing.worker_calls import WorkerCalls
 from flo.wire import messages as wire
 from flo.wire.export import pack_place, unpack_place
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
@@ -32,9 +35,10 @@ from flo.wire.status import Refusal
 from flo.wire.stream_messages import StreamList
 from flo.wire.worker_messages import (
     WorkerDeregister,
+    WorkerDrain,
     WorkerHeartbeat,
+    WorkerList,
     WorkerRegister,
-    WorkerState,
 )
 
 if TYPE_CHECKING:
@@ -99,11 +103,17 @@ class Router:
         listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count)
         keys = KeyCalls(dispatcher, partition_count, limits)
-        self._others: dict[type[wire.Body], Callable[[Ask, DoneCallback], Call | None]] = {
+        relay = Relay(self.run, partition_count, dispatcher.clock)
+        workers = WorkerCalls(relay, dispatcher)
+        dispatcher.on_tick.append(workers.tick)
+        self._others: dict[type[wire.Body], Callable[[Ask, DoneCallback], Blocked | None]] = {
             wire.Ping: self._ping,
-            WorkerRegister: _accept,
-            WorkerHeartbeat: _accept,
-            WorkerDeregister: _accept,
+            WorkerRegister: workers.register,
+            WorkerHeartbeat: workers.heartbeat,
+            WorkerDeregister: workers.deregister,
+            WorkerDrain: workers.drain,
+            WorkerList: workers.page,
+            **ActionCalls(relay, workers, rng).handlers(),
             wire.KvMget: self._mget,
             wire.KvScan: Scans(
                 dispatcher, partition_count, cursors, limits, admission.gathered
@@ -125,7 +135,7 @@ class Router:
             KvWatch: keys.watch,
         }
 
-    def run(self, ask: "Ask", done: "DoneCallback") -> Call | None:
+    def run(self, ask: "Ask", done: "DoneCallback") -> Blocked | None:
         """Runs the request and calls `done` with its answer.
 
         Returns a call that may block for long, so that it can be cancelled when its client
@@ -270,11 +280,6 @@ class Router:
 
     def _no_such_partition(self, partition: int) -> Refusal:
         return refusals.no_such_partition(partition, self._partition_count)
-
-
-def _accept(ask: "Ask", done: "DoneCallback") -> None:
-    """Lets the workers of official SDKs start. Nothing is stored about them."""
-    done(WorkerState() if isinstance(ask.body, WorkerHeartbeat) else wire.Done())
 
 
 def _not_served(ask: "Ask", done: "DoneCallback") -> None:

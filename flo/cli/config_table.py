@@ -186,6 +186,14 @@ _NODE = (
         "How appends of v1 clients are stored: raw, or auto to unpack batches of flo-python 0.1.1.",
         choices=("raw", "auto"),
     ),
+    Setting(
+        "node",
+        "v1_assignment",
+        Kind.TEXT,
+        "caller",
+        "How v1 workers get tasks: caller for flo-go, or plain for flo-js.",
+        choices=("caller", "plain"),
+    ),
 )
 
 

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from flo.wire.op import Op
 
 _REASON_RAN = Struct("<HB")
+_INVOKE = 0x301
+"""Of this operation, official clients show the message of "not found"."""
 
 _STATUS_OF_BYTE = {int(status): status for status in Status}
 _REASONS = frozenset(int(reason) for reason in Reason)
@@ -59,6 +61,8 @@ def encode_answer(
     Raises `LocalProtocolError` for a result that the revision cannot express.
     """
     if isinstance(answer, Refusal):
+        if op.code == _INVOKE and revision == 1 and not extended:
+            return response_frame(1, request_id, answer.v1_status, answer.message.encode())
         return encode_refusal(revision, request_id, answer, extended=extended)
     codec = op.v1 if revision == 1 else op.v2
     if codec is None:
@@ -85,7 +89,7 @@ def encode_refusal(
         return response_frame(2, request_id, refusal.status, data)
     status = refusal.v1_status
     if extended:
-        if status is Status.OVERLOADED:
+        if status is Status.OVERLOADED or refusal.reason is Reason.STALE_REPORT:
             status = refusal.status  # Our own client knows all of them.
         data = _REASON_RAN.pack(refusal.reason, refusal.ran) + message
     else:

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
+from flo.wire.action_ops import COMPLETE
+from flo.wire.action_tasks import cut_complete
 from flo.wire.answers import encode_answer, encode_refusal
 from flo.wire.client import Answer, ClientConnection, encode_request
 from flo.wire.errors import ProtocolError, refused
@@ -183,6 +185,12 @@ class ServerConnection:
         self._oversized = None
         if not oversized.is_intact:
             return self._end(items, _fatal(oversized.revision, "the checksum does not match"))
+        if oversized.code == COMPLETE.code and not oversized.is_own:
+            # The node refuses this one, as it also ends the run.
+            cut = cut_complete(oversized.start)
+            if cut is not None:
+                items.append(Request(oversized.revision, oversized.request_id, COMPLETE, cut, None))
+                return rest
         refusal = _too_long(oversized.length, self._payload_bytes_max)
         items.append(
             Rejected(oversized.revision, oversized.request_id, refusal, False, oversized.is_own)

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
+from flo.wire.action_messages import ActionAwait, Awaited
+from flo.wire.action_runs import id_of
 from flo.wire.group_messages import (
     Claimed,
     GroupClaim,
@@ -15,6 +17,7 @@ from flo.wire.group_messages import (
     SettledRecord,
 )
 from flo.wire.queue_messages import QueueDequeue, QueueMessages, QueueSettle, SettledMessage
+from flo.wire.run_ids import slot_of_id
 from flo.wire.run_messages import Lease, RunTake, RunTouch, Tasks
 from flo.wire.stream_messages import Records
 
@@ -22,7 +25,7 @@ if TYPE_CHECKING:
     from flo.wire.messages import Body, Result
     from flo.wire.outcomes import Outcome
 
-TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake))
+TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait))
 """Requests that lease messages, records or runs."""
 
 Settle: TypeAlias = QueueSettle | GroupSettle | RunTouch
@@ -34,11 +37,8 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     None if it delivers nothing, or without tokens, as a partition below level 5 does: then only the
     end of the lease brings the messages back. Runs are released, whatever the outcome.
     """
-    if isinstance(request, RunTake):
-        if not isinstance(answer, Tasks) or not answer.tasks:
-            return None
-        leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
-        return RunTouch(request.namespace, request.slot, request.worker, leases, release=True)
+    if isinstance(request, RunTake | ActionAwait):
+        return _release(request, answer)
     if isinstance(request, QueueDequeue):
         if not isinstance(answer, QueueMessages):
             return None
@@ -59,6 +59,17 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     return GroupSettle(namespace, stream, group, consumer, records)
 
 
+def _release(request: RunTake | ActionAwait, answer: object) -> RunTouch | None:
+    if isinstance(answer, Tasks) and answer.tasks:
+        leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
+    elif isinstance(answer, Awaited) and answer.assignment is not None:
+        leases = (Lease(id_of(answer.assignment.run), answer.assignment.task),)
+    else:
+        return None
+    slot = slot_of_id(leases[0].run)
+    return RunTouch(request.namespace, slot, request.worker, leases, release=True)
+
+
 def without_deliveries(answer: object) -> Result:
     """The same kind of answer, as if there had been nothing to deliver."""
     if isinstance(answer, QueueMessages):
@@ -67,4 +78,6 @@ def without_deliveries(answer: object) -> Result:
         return Claimed((), None)
     if isinstance(answer, Tasks):
         return Tasks(())
+    if isinstance(answer, Awaited):
+        return Awaited()
     return Records(())

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from flo.wire.errors import ProtocolError, refused
+from flo.wire.run_terms import NAME_BYTES_MAX, TEXT_BYTES_MAX
 from flo.wire.status import Reason
 
 NAMESPACE_BYTES_MAX: Final = 63
@@ -61,6 +62,9 @@ GROUP_STANDBYS_MAX: Final = 0xFFFF
 LEASE_MS_MAX: Final = 0xFFFF_FFFF
 RETENTION_MAX: Final = 0xFFFF_FFFF_FFFF_FFFF
 RETENTION_AGE_S_MAX: Final = TTL_MS_MAX // 1000
+WORKER_LIST_LIMIT_MAX: Final = 1024
+# Of an action.
+DESCRIPTION_BYTES_MAX: Final = 2048
 # What the integer fields of the wire hold.
 U8_MAX: Final = 0xFF
 U16_MAX: Final = 0xFFFF
@@ -118,6 +122,20 @@ def _bad_key(namespace: bytes, key: bytes, field: str = "key") -> ProtocolError:
 def check_length(field: str, value: bytes, bytes_max: int) -> None:
     if len(value) > bytes_max:
         raise refused(Reason.FIELD_TOO_LONG, f"{field} of {len(value)} bytes: at most {bytes_max}")
+
+
+def check_name(field: str, name: bytes) -> bytes:
+    """For names of actions, and ids of their runs and workers."""
+    check_length(field, name, NAME_BYTES_MAX)
+    if not name or 0 in name:
+        raise _bad_key(b"", name, field)
+    return name
+
+
+def cut_text(text: bytes, bytes_max: int = TEXT_BYTES_MAX) -> bytes:
+    """The beginning of a text as valid UTF-8: official SDKs lose an answer with anything else."""
+    valid = text[: bytes_max + 3].decode(errors="replace").encode()
+    return valid[:bytes_max].decode(errors="ignore").encode()
 
 
 def check_range(field: str, value: int, *, least: int, most: int) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
+from flo.wire.action_messages import ActionAnswer, ActionBody
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
 from flo.wire.group_messages import GroupBody, GroupResult
 from flo.wire.kv_messages import (
@@ -36,7 +37,7 @@ from flo.wire.kv_watch_messages import (
 from flo.wire.queue_messages import QueueBody, QueueResult
 from flo.wire.run_messages import RunBody, RunResult
 from flo.wire.stream_messages import StreamBody, StreamResult
-from flo.wire.worker_messages import WorkerBody, WorkerState
+from flo.wire.worker_messages import WorkerBody, WorkerPage, WorkerState
 
 
 class CallContext(NamedTuple):
@@ -308,6 +309,7 @@ Body: TypeAlias = (
     | StreamBody
     | GroupBody
     | RunBody
+    | ActionBody
     | WorkerBody
     | PartitionTableRequest
     | OpenSession
@@ -338,7 +340,9 @@ Result: TypeAlias = (
     | StreamResult
     | GroupResult
     | RunResult
+    | ActionAnswer
     | WorkerState
+    | WorkerPage
     | PartitionTable
     | SessionOpened
     | ClusterStatus

@@ -9,7 +9,18 @@ from flo.wire.messages import Body, Result
 
 Kind: TypeAlias = Literal["read", "write", "node"]
 Routing: TypeAlias = Literal[
-    "key", "keys", "stream", "routing_key", "txn", "all", "partition", "run", "slot", "none"
+    "key",
+    "keys",
+    "stream",
+    "routing_key",
+    "txn",
+    "all",
+    "partition",
+    "run",
+    "slot",
+    "action",
+    "workers",
+    "none",
 ]
 AnyCodec: TypeAlias = Codec[Body, Result]
 
@@ -20,7 +31,7 @@ class Op(NamedTuple):
     `kind`: a read or write of a partition, or answered by the node itself. `routing`: by the
     request's key or queue, each of its keys, its stream (see `stream_home`), a transaction's
     routing key, a transaction's id, all partitions, the partition that it names, the id of a
-    run, a slot, or none.
+    run, a slot, the homes of its actions, the partition with its namespace's workers, or none.
     `idempotent`: repeating it after an unknown outcome changes nothing, so it needs no session. A
     codec is None if the revision does not have the operation.
     """

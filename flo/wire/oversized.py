@@ -13,6 +13,7 @@ DISCARDED_BYTES_MAX = 16 << 20
 """A request that exceeds the limit by more closes the connection. Official SDKs send values of up
 to this size."""
 
+_START_BYTES = 2048
 _OPTIONS_BYTES_MAX = 2 + 0xFFFF
 _u16 = Struct("<H").unpack_from
 _u32 = Struct("<I").unpack_from
@@ -27,15 +28,19 @@ class Oversized:
         "_expected_crc",
         "_kept",
         "_value_left",
+        "code",
         "left",
         "length",
         "request_id",
         "revision",
+        "start",
     )
 
     def __init__(self, header: bytes) -> None:
         fields: tuple[int, ...] = REQUEST_HEADER.unpack(header)
-        _, self.length, self.request_id, self._expected_crc, _, self.revision, _, _ = fields
+        _, self.length, self.request_id, self._expected_crc, self.code, self.revision, _, _ = fields
+        self.start = b""
+        """The first bytes of the payload."""
         self.left = self.length
         """How many bytes are still to come."""
         self._crc = crc32(header[CRC_END:HEADER_BYTES], crc32(header[:CRC_AT]))
@@ -46,6 +51,7 @@ class Oversized:
     def read(self, data: bytes) -> None:
         """Takes the next bytes, at most `left`."""
         self.left -= len(data)
+        self.start += data[: _START_BYTES - len(self.start)]
         self._crc = crc32(data, self._crc)
         if self.revision != 1:
             return

@@ -1,6 +1,6 @@
 """The registry of all served operations, with everything specific to each of them in one row.
 
-The rows of queues, streams and runs are in separate modules.
+The rows of queues, streams, runs and actions are in separate modules.
 
 Codes below 0xF000 belong to the protocol, the others are ours. A code is never reused.
 """
@@ -8,6 +8,7 @@ Codes below 0xF000 belong to the protocol, the others are ours. A code is never 
 from __future__ import annotations
 
 from flo.wire import (
+    action_ops,
     export,
     kv_history,
     kv_json,
@@ -20,7 +21,6 @@ from flo.wire import (
     run_ops,
     stream_ops,
     txn,
-    worker,
 )
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
 from flo.wire.kv_messages import (
@@ -75,12 +75,6 @@ from flo.wire.messages import (
     Values,
 )
 from flo.wire.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
-from flo.wire.worker_messages import (
-    WorkerDeregister,
-    WorkerHeartbeat,
-    WorkerRegister,
-    WorkerState,
-)
 
 # Operations with two names and a body in v2. Only ping keeps the v1 payload there.
 V2_TABLE_CODES = frozenset(
@@ -156,21 +150,7 @@ _ROWS = (
     *stream_ops.GROUP_ROWS,
     *queue_ops.ROWS,
     *run_ops.ROWS,
-    row(
-        0x320,
-        "worker.register",
-        NODE,
-        messages(WorkerRegister, Done, worker.REGISTER, worker.REGISTER),
-    ),
-    row(
-        0x321,
-        "worker.heartbeat",
-        NODE,
-        messages(WorkerHeartbeat, WorkerState, worker.HEARTBEAT, worker.HEARTBEAT),
-    ),
-    row(
-        0x322, "worker.deregister", NODE, messages(WorkerDeregister, Done, worker.DEREGISTER, None)
-    ),
+    *action_ops.ROWS,
     row(
         0xF000,
         "cluster.partition_table",

@@ -11,8 +11,6 @@ _RANGES = (
     (range(0x030, 0x040), "administration of the cluster by clients is"),
     (range(0x136, 0x138), "subscriptions to streams are"),
     (range(0x1A0, 0x1C0), "time series are"),
-    (range(0x300, 0x320), "actions are"),
-    (range(0x320, 0x340), "lists and drains of workers are"),
     (range(0x340, 0x360), "workflows are"),
     (range(0x360, 0x380), "processing jobs are"),
 )

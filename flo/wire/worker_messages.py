@@ -1,11 +1,14 @@
-"""What the workers of official SDKs tell a node about themselves.
-
-Nodes accept it and store nothing, so that these workers start. Our own client sends none of it.
-"""
+"""Requests and answers about the registration of workers."""
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
+
+# The states of a worker.
+ACTIVE: Final = 0
+IDLE: Final = 1
+DRAINING: Final = 2
+UNHEALTHY: Final = 3
 
 
 class WorkerProcess(NamedTuple):
@@ -43,9 +46,49 @@ class WorkerDeregister(NamedTuple):
 
 
 class WorkerState(NamedTuple):
-    """The answer to a heartbeat. 0 lets the worker go on."""
+    """The answer to a heartbeat: `ACTIVE`, or `DRAINING` if the worker should end."""
 
     state: int = 0
 
 
-WorkerBody: TypeAlias = WorkerRegister | WorkerHeartbeat | WorkerDeregister
+class WorkerDrain(NamedTuple):
+    """Lets a worker get no more tasks, until it registers again."""
+
+    namespace: bytes
+    worker: bytes
+
+
+class WorkerList(NamedTuple):
+    """Lists workers by id; the cursor is the id after which to begin."""
+
+    namespace: bytes
+    limit: int = 100
+    cursor: bytes = b""
+
+
+class WorkerEntry(NamedTuple):
+    """A registered worker. It is also stored, so new fields go to the end. v2 sends those up to
+    `machine`."""
+
+    worker: bytes
+    kind: int
+    state: int
+    load: int
+    max_concurrency: int
+    completed: int
+    failed: int
+    registered_ms: int
+    heartbeat_ms: int
+    machine: bytes | None = None
+    processes: tuple[bytes, ...] = ()
+    metadata: bytes | None = None
+
+
+class WorkerPage(NamedTuple):
+    workers: tuple[WorkerEntry, ...]
+    cursor: bytes | None
+
+
+WorkerBody: TypeAlias = (
+    WorkerRegister | WorkerHeartbeat | WorkerDeregister | WorkerDrain | WorkerList
+)

@@ -51,6 +51,7 @@ from cluster.primitives.kv.past import (
 )
 from cluster.primitives.kv.past import Version as Version
 from cluster.primitives.kv.past import digest_of as digest_of
+from cluster.primitives.kv.system import is_system
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 
@@ -72,6 +73,8 @@ _HISTORY: Final = Table.HISTORY
 def keep(context: Context, full: bytes, record: Record) -> Kept | None:
     """Stores the version that is about to be overwritten, if it may be kept; returns which earlier
     versions the key has then."""
+    if is_system(full):
+        return NOTHING
     value, writes, kept = record.value, record.writes, record.kept
     bounds = context.bounds
     limit = bounds.limit_of(full) if bounds.named else bounds.default
@@ -98,6 +101,8 @@ def keep(context: Context, full: bytes, record: Record) -> Kept | None:
 def bury(context: Context, full: bytes, record: Record, *, expired: bool = False) -> None:
     """Moves the last record of a deleted key to the history. Where that is bounded, an expired key
     keeps no value."""
+    if is_system(full):
+        return
     digest = digest_of(full)
     value, writes, kept = record.value, record.writes, record.kept
     limit = context.bounds.limit_of(full)

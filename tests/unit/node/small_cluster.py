@@ -19,8 +19,8 @@ from cluster.partition.replica import Replica
 from cluster.primitives.operation import Answer
 from cluster.primitives.table import new_machine
 from cluster.raft.types import NodeId
-from cluster.routing.calls import Call
 from cluster.routing.peer_handler import NodePeerHandler
+from cluster.routing.relay import Blocked
 from cluster.state.checksum import seal
 from cluster.state.machine import LEVEL_KEY
 from cluster.state.memory_store import MemoryStore
@@ -53,7 +53,7 @@ class Answers:
     """What the router answered to one request."""
 
     given: list[Answer] = field(default_factory=list[Answer])
-    call: Call | None = None
+    call: Blocked | None = None
     """Set when it may wait."""
 
     @property
