@@ -252,7 +252,7 @@ def _counted(completed: int, failed: int, entry: WorkerEntry) -> WorkerEntry:
 
 
 def _is_not_stored(answer: Answer) -> bool:
-    """Workers of streams must go on below level 7, and with ids that no holder of a run can have."""
+    """Workers of streams must go on below level 7, and with ids that are too long to store."""
     return isinstance(answer, Refusal) and answer.reason is Reason.UNKNOWN_OP
 
 

@@ -1,0 +1,294 @@
+"""Registered workers and their tasks, reached as `client.worker`."""
+
+from collections.abc import Callable, Sequence
+from typing import cast
+
+from flo._action_fields import locate, name_of, names_of, namespace_of, text_of
+from flo._caller import Caller
+from flo._checks import block_ms_of, ms_within, options_of, within
+from flo._names import encode_text
+from flo._payloads import payload_of
+from flo.action_types import (
+    TaskAssignment,
+    WorkerAwaitOptions,
+    WorkerAwaitResult,
+    WorkerCompleteOptions,
+    WorkerFailOptions,
+    WorkerInfo,
+    WorkerListOptions,
+    WorkerListResult,
+    WorkerRegisterOptions,
+    WorkerStatus,
+    WorkerTouchOptions,
+    WorkerType,
+)
+from flo.argument_types import Duration, Payload
+from flo.exceptions import ValueTooLargeError
+from flo.wire.action_messages import (
+    AWAIT_MS_DEFAULT,
+    ActionAwait,
+    ActionComplete,
+    ActionFail,
+    ActionReport,
+    ActionTouch,
+    Assignment,
+    Awaited,
+)
+from flo.wire.action_runs import excess_of
+from flo.wire.limits import U32_MAX, WORKER_LIST_LIMIT_MAX, cut_text
+from flo.wire.worker_messages import (
+    WorkerDeregister,
+    WorkerDrain,
+    WorkerEntry,
+    WorkerHeartbeat,
+    WorkerList,
+    WorkerPage,
+    WorkerProcess,
+    WorkerRegister,
+    WorkerState,
+)
+
+
+class WorkerOperations:
+    """The operations that an `ActionWorker` consists of, and those to list and drain workers.
+
+    Example:
+        for each in (await client.worker.list()).workers:
+            print(each.worker_id, each.status.name)
+    """
+
+    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+        self._caller = caller
+        self._namespace = namespace
+
+    async def register(
+        self,
+        worker_id: str,
+        task_types: Sequence[str],
+        options: WorkerRegisterOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Registers a worker, or replaces its registration, which also ends a drain.
+
+        Example:
+            gpu = WorkerRegisterOptions(metadata='{"gpu": true}')
+            await client.worker.register("w1", ["resize"], gpu)
+        """
+        given = options_of(options, WorkerRegisterOptions)
+        request = WorkerRegister(
+            *self._names(given.namespace, worker_id),
+            int(WorkerType.ACTION),
+            within("concurrency", given.concurrency, 0, U32_MAX),
+            tuple(WorkerProcess(name, 0) for name in names_of(task_types, 0)),
+            encode_text(given.metadata or "", "metadata") or None,
+            encode_text(given.machine_id or "", "machine_id") or None,
+        )
+        await self._caller().call(request, timeout_ms=timeout_ms)
+
+    async def heartbeat(
+        self,
+        worker_id: str,
+        current_load: int = 0,
+        namespace: str | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> WorkerStatus:
+        """Keeps a worker healthy for 90 s, and returns ACTIVE or DRAINING. Raises NotFoundError
+        if the worker must register again.
+
+        Example:
+            await client.worker.register("w1", ["resize"])
+            await client.worker.heartbeat("w1", current_load=2)
+        """
+        load = within("current_load", current_load, 0, U32_MAX)
+        request = WorkerHeartbeat(*self._names(namespace, worker_id), load)
+        answer = await self._caller().call(request, timeout_ms=timeout_ms)
+        return WorkerStatus(cast(WorkerState, answer).state)
+
+    async def drain(
+        self, worker_id: str, namespace: str | None = None, *, timeout_ms: Duration | None = None
+    ) -> None:
+        """Lets a worker finish its tasks, and get no new ones. Raises NotFoundError.
+
+        Example:
+            await client.worker.register("w1", ["resize"])
+            await client.worker.drain("w1")
+        """
+        request = WorkerDrain(*self._names(namespace, worker_id))
+        await self._caller().call(request, timeout_ms=timeout_ms)
+
+    async def deregister(
+        self, worker_id: str, namespace: str | None = None, *, timeout_ms: Duration | None = None
+    ) -> None:
+        """Removes a registration, if there is one. The worker keeps its leases.
+
+        Example:
+            await client.worker.deregister("w1")
+        """
+        request = WorkerDeregister(*self._names(namespace, worker_id))
+        await self._caller().call(request, timeout_ms=timeout_ms)
+
+    async def await_task(
+        self,
+        worker_id: str,
+        task_types: Sequence[str],
+        options: WorkerAwaitOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> WorkerAwaitResult:
+        """Leases the next run of any of these actions. Raises BadRequestError if the worker is
+        draining or unhealthy.
+
+        Example:
+            found = await client.worker.await_task("w1", ["resize"], WorkerAwaitOptions(block_ms=0))
+            print(found.task)
+        """
+        given = options_of(options, WorkerAwaitOptions)
+        wait_ms = AWAIT_MS_DEFAULT if given.block_ms is None else block_ms_of(given.block_ms)
+        actions = names_of(task_types, 1)
+        request = ActionAwait(*self._names(given.namespace, worker_id), actions, wait_ms)
+        caller = self._caller()
+        # Always the same node, which remembers whose turn it is among the partitions.
+        partition = caller.partition_of(request.namespace, actions[0])
+        answer = await caller.call(
+            request, partition=partition, wait_ms=wait_ms, timeout_ms=timeout_ms
+        )
+        task = cast(Awaited, answer).assignment
+        return WorkerAwaitResult(None if task is None else _task_of(task))
+
+    async def touch(
+        self,
+        worker_id: str,
+        action_name: str,
+        task_id: str,
+        options: WorkerTouchOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Renews a lease. Raises ConflictError if the worker no longer holds the run.
+
+        Example:
+            await client.action.register("resize")
+            await client.action.invoke("resize", b"photo-7")
+            if task := (await client.worker.await_task("w1", ["resize"])).task:
+                await client.worker.touch("w1", "resize", task.task_id)
+        """
+        given = options_of(options, WorkerTouchOptions)
+        extend_ms = ms_within("extend_ms", given.extend_ms, 0, U32_MAX)
+        task = self._task(given.namespace, worker_id, action_name, task_id)
+        await self._report(ActionTouch(*task, extend_ms), timeout_ms)
+
+    async def complete(
+        self,
+        worker_id: str,
+        action_name: str,
+        task_id: str,
+        result: Payload,
+        options: WorkerCompleteOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Ends a run with its result. Raises ConflictError if the worker no longer holds it.
+
+        A result of more than 1 MiB fails the run, and raises ValueTooLargeError.
+
+        Example:
+            await client.action.register("resize")
+            await client.action.invoke("resize", b"photo-7")
+            if task := (await client.worker.await_task("w1", ["resize"])).task:
+                await client.worker.complete("w1", "resize", task.task_id, b"small-7")
+        """
+        given = options_of(options, WorkerCompleteOptions)
+        task = self._task(given.namespace, worker_id, action_name, task_id)
+        data = result if isinstance(result, bytes) else payload_of(result, "result")
+        request = ActionComplete(*task, data, encode_text(given.outcome, "outcome"))
+        excess = excess_of(request)
+        if excess is not None:
+            await self._report(ActionFail(*task, excess.encode(), retry=False), timeout_ms)
+            raise ValueTooLargeError(f"{excess}. The run has failed")
+        await self._report(request, timeout_ms)
+
+    async def fail(
+        self,
+        worker_id: str,
+        action_name: str,
+        task_id: str,
+        error_message: str,
+        options: WorkerFailOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Ends an attempt with an error. Raises ConflictError if the worker no longer holds the
+        run.
+
+        Example:
+            await client.action.register("resize")
+            await client.action.invoke("resize", b"photo-7")
+            if task := (await client.worker.await_task("w1", ["resize"])).task:
+                await client.worker.fail("w1", "resize", task.task_id, "no such photo")
+        """
+        given = options_of(options, WorkerFailOptions)
+        task = self._task(given.namespace, worker_id, action_name, task_id)
+        error = cut_text(str(error_message).encode(errors="backslashreplace"))
+        await self._report(ActionFail(*task, error, bool(given.retry)), timeout_ms)
+
+    async def list(
+        self, options: WorkerListOptions | None = None, *, timeout_ms: Duration | None = None
+    ) -> WorkerListResult:
+        """Returns one page of the registered workers, by id.
+
+        Example:
+            for each in (await client.worker.list()).workers:
+                print(each.worker_id, each.current_load)
+        """
+        given = options_of(options, WorkerListOptions)
+        request = WorkerList(
+            namespace_of(given.namespace, self._namespace),
+            within("limit", given.limit, 1, WORKER_LIST_LIMIT_MAX),
+            bytes(given.cursor or b""),
+        )
+        page = cast(WorkerPage, await self._caller().call(request, timeout_ms=timeout_ms))
+        return WorkerListResult([_info_of(each) for each in page.workers], page.cursor)
+
+    def _names(self, namespace: str | None, worker_id: str) -> tuple[bytes, bytes]:
+        return namespace_of(namespace, self._namespace), name_of(worker_id, "worker id")
+
+    def _task(
+        self, namespace: str | None, worker_id: str, action: str, run_id: str
+    ) -> tuple[bytes, bytes, bytes, bytes]:
+        return *self._names(namespace, worker_id), name_of(action), name_of(run_id, "task id")
+
+    async def _report(self, request: ActionReport, timeout_ms: Duration | None) -> None:
+        caller = self._caller()
+        _, partition = locate(request.run, caller.partition_count)
+        await caller.call(request, partition=partition, is_write=True, timeout_ms=timeout_ms)
+
+
+def _task_of(task: Assignment) -> TaskAssignment:
+    return TaskAssignment(
+        task.run.decode(),
+        task.action.decode(),
+        task.input,
+        task.created_ms,
+        task.attempt,
+        task.caller.decode(),
+        task.caller_function.decode(errors="replace"),
+    )
+
+
+def _info_of(entry: WorkerEntry) -> WorkerInfo:
+    return WorkerInfo(
+        entry.worker.decode(),
+        WorkerType(entry.kind),
+        WorkerStatus(entry.state),
+        entry.load,
+        entry.max_concurrency,
+        entry.completed,
+        entry.failed,
+        entry.registered_ms,
+        entry.heartbeat_ms,
+        text_of(entry.machine),
+        tuple(name.decode() for name in entry.processes),
+        text_of(entry.metadata),
+    )
