@@ -60,7 +60,7 @@ class ActionContext:
         """The input as it was given."""
         return self.payload
 
-    def json(self) -> Any:
+    def json(self) -> Any:  # noqa: ANN401  # JSON has no static type
         """The input as JSON. Raises ValueError."""
         return json.loads(self.payload)
 

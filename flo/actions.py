@@ -184,6 +184,7 @@ class ActionOperations:
         timeout_ms: Duration | None = None,
     ) -> None:
         """Deletes an action, so that it cannot be invoked. Workers still get its pending runs.
+        Raises NotFoundError.
 
         Example:
             await client.action.register("resize")

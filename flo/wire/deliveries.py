@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias
 
 from flo.wire.action_messages import ActionAwait, Awaited
-from flo.wire.action_runs import id_of
 from flo.wire.group_messages import (
     Claimed,
     GroupClaim,
@@ -17,7 +16,7 @@ from flo.wire.group_messages import (
     SettledRecord,
 )
 from flo.wire.queue_messages import QueueDequeue, QueueMessages, QueueSettle, SettledMessage
-from flo.wire.run_ids import slot_of_id
+from flo.wire.run_ids import parse_id, slot_of_id
 from flo.wire.run_messages import Lease, RunTake, RunTouch, Tasks
 from flo.wire.stream_messages import Records
 
@@ -60,11 +59,13 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
 
 
 def _release(request: RunTake | ActionAwait, answer: object) -> RunTouch | None:
-    if isinstance(answer, Tasks) and answer.tasks:
+    leases: tuple[Lease, ...] = ()
+    if isinstance(answer, Tasks):
         leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
     elif isinstance(answer, Awaited) and answer.assignment is not None:
-        leases = (Lease(id_of(answer.assignment.run), answer.assignment.task),)
-    else:
+        run = parse_id(answer.assignment.run.decode(errors="replace"))
+        leases = () if run is None else (Lease(run, answer.assignment.task),)
+    if not leases:
         return None
     slot = slot_of_id(leases[0].run)
     return RunTouch(request.namespace, slot, request.worker, leases, release=True)

@@ -33,7 +33,7 @@ from flo.wire.queue_messages import (
     QueuePurge,
     QueueStats,
 )
-from tests.property import wire_streams
+from tests.property import wire_runs, wire_streams
 from tests.unit.wire.vectors import OWN, REQUESTS, RESPONSES
 
 FRAME_BYTES_MAX = 4096
@@ -107,8 +107,12 @@ CALLS: tuple[tuple[Body, int, CallContext | None], ...] = (
     (QueueList(b"default"), 1, OWN_CALL),
     (QueueStats(b"default", b"q"), 1, OWN_CALL),
     (QueuePurge(b"default", b"q"), 1, OWN_CALL),
-    *((body, revision, None) for body in wire_streams.CALLS for revision in (1, 2)),
-    *((body, 1, OWN_CALL) for body in wire_streams.CALLS_V1),
+    *(
+        (body, revision, None)
+        for body in (*wire_streams.CALLS, *wire_runs.CALLS)
+        for revision in (1, 2)
+    ),
+    *((body, 1, OWN_CALL) for body in (*wire_streams.CALLS_V1, *wire_runs.CALLS_V1)),
 )
 IDS = range(1, len(CALLS) + 1)
 

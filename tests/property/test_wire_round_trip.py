@@ -68,7 +68,7 @@ from flo.wire.worker_messages import (
     WorkerProcess,
     WorkerRegister,
 )
-from tests.property import wire_keys, wire_queues, wire_streams
+from tests.property import wire_keys, wire_queues, wire_runs, wire_streams
 
 NO_NUL = st.integers(1, 255)
 
@@ -210,7 +210,9 @@ def sent(body: Body, context: CallContext | None, revision: int) -> Request:
     | wire_queues.COMMON
     | wire_queues.V1_ONLY
     | wire_streams.COMMON
-    | wire_streams.V1_ONLY,
+    | wire_streams.V1_ONLY
+    | wire_runs.COMMON
+    | wire_runs.V1_ONLY,
     CONTEXTS,
 )
 def test_v1_requests(body: Body, context: CallContext | None) -> None:
@@ -220,7 +222,7 @@ def test_v1_requests(body: Body, context: CallContext | None) -> None:
     assert item.context == context or (context is None and item.context == CallContext())
 
 
-@given(COMMON | wire_queues.COMMON | wire_streams.COMMON)
+@given(COMMON | wire_queues.COMMON | wire_streams.COMMON | wire_runs.COMMON)
 def test_v2_requests(body: Body) -> None:
     item = sent(body, None, 2)
     assert item.body == body
@@ -328,7 +330,9 @@ def answered(
     | wire_queues.EXCHANGES
     | wire_queues.V1_EXCHANGES
     | wire_streams.EXCHANGES
-    | wire_streams.V1_EXCHANGES,
+    | wire_streams.V1_EXCHANGES
+    | wire_runs.EXCHANGES
+    | wire_runs.V1_EXCHANGES,
     st.sampled_from([None, CallContext()]),
 )
 def test_v1_results(exchange: tuple[Body, Result], context: CallContext | None) -> None:
@@ -336,7 +340,7 @@ def test_v1_results(exchange: tuple[Body, Result], context: CallContext | None) 
     assert answered(body, result, 1, context) == result
 
 
-@given(EXCHANGES | wire_queues.EXCHANGES | wire_streams.EXCHANGES)
+@given(EXCHANGES | wire_queues.EXCHANGES | wire_streams.EXCHANGES | wire_runs.EXCHANGES)
 def test_v2_results(exchange: tuple[Body, Result]) -> None:
     body, result = exchange
     assert answered(body, result, 2, None) == result
@@ -381,8 +385,8 @@ def test_every_operation_is_tried(code: int) -> None:
     tried |= {KvHistory, KvJsonGet, KvJsonSet, KvJsonDelete, TxnBegin, TxnCommit, TxnRollback}
     tried_v1 = {PartitionTableRequest, OpenSession, CancelWait, ClusterStatusRequest}
     tried |= {WorkerRegister, WorkerHeartbeat}
-    tried_v1 |= {ExportRead, ImportRows, WorkerDeregister}
-    tried |= wire_queues.TRIED | wire_streams.TRIED
+    tried_v1 |= {ExportRead, ImportRows} | wire_runs.TRIED_V1
+    tried |= wire_queues.TRIED | wire_streams.TRIED | wire_runs.TRIED
     tried_v1 |= wire_keys.TRIED_V1 | wire_queues.TRIED_V1 | wire_streams.TRIED_V1
     assert OPS[code].request in tried | tried_v1
     assert OPS[code].v2 is None or OPS[code].request in tried

@@ -41,9 +41,11 @@ from flo.wire.queue_messages import (
     SettledMessage,
 )
 from flo.wire.rules import checked
+from flo.wire.run_messages import Expected, Lease, Post, Served, Settings
 from flo.wire.worker_messages import WorkerProcess
 from tests.builds import interpreted_only
-from tests.property import test_wire_round_trip, wire_queues, wire_streams
+from tests.property import test_wire_round_trip, wire_queues, wire_runs, wire_streams
+from tests.unit.wire.vectors_runs import NEW_STEP, NOTE, PUT, RUN, RUNS, SETTINGS, START
 
 VALUE_MAX = 250
 NO_ANNOTATIONS = "it makes values by the annotations of fields, and True is no 1 to it"
@@ -93,12 +95,24 @@ def some(values: tuple[object, ...], *counts: int) -> tuple[object, ...]:
     return (*alone, *second, *((values[0],) * count for count in (0, *counts)))
 
 
+def varied(good):
+    """A named tuple, and those with one other field."""
+    others = (*NUMBERS, b"", b"x" * 256)
+    return (good, *(good._replace(**{name: other}) for name in good._fields for other in others))
+
+
 # Good and bad values for the fields of a type, a good one first.
 VALUES: dict[object, tuple[object, ...]] = {
     bytes: TEXTS,
     int: (*NUMBERS, *SIGNED),
     bool: (False, True, 0, 1, None),
     StreamId: IDS,
+    Settings: varied(SETTINGS),
+    tuple[Post, ...]: some((PUT, *varied(START), KvGet(b"default", b"k"), None), 257, 1001),
+    **{
+        tuple[type(each), ...]: some(varied(each), 257, 1001)
+        for each in (Served(b"f"), Lease(RUN, 1), Expected(b"k", 1), NEW_STEP, NOTE)
+    },
     GroupMode: (*GroupMode, 3, None),
     Retention: tuple(Retention(*([None] * at), number) for at in range(3) for number in NUMBERS),
     GroupSettings: tuple(
@@ -147,6 +161,8 @@ def outcome(check, body):
 
 
 def good(request):
+    if OP_OF_REQUEST[request].name in RUNS:
+        return RUNS[OP_OF_REQUEST[request].name][0]
     hints = get_type_hints(request)
     needed = [field for field in request._fields if field not in request._field_defaults]
     return request(*(VALUES[hints[field]][0] for field in needed))
@@ -173,7 +189,7 @@ def requests(draw):
     """Requests that the wire can carry, with up to three fields changed."""
     valid = [
         strategy
-        for module in (test_wire_round_trip, wire_queues, wire_streams)
+        for module in (test_wire_round_trip, wire_queues, wire_runs, wire_streams)
         for strategy in (module.COMMON, module.V1_ONLY)
     ]
     body = draw(st.one_of(valid))

@@ -6,7 +6,7 @@ it. They keep no history. Only commits write them, so there are none below level
 
 from typing import Final
 
-_HEAD: Final = b"\x00k"
+_HEAD: Final = b"\x00y"
 
 
 def system_namespace(namespace: bytes) -> bytes:

@@ -14,20 +14,20 @@ from typing import Protocol, cast
 from flo import FloClient, ServerError
 
 
-class Actions(Protocol):
+class Workflows(Protocol):
     """Operations that our package does not have."""
 
     def status(self, run_id: str) -> Awaitable[object]: ...
 
 
 class OfficialClient(Protocol):
-    action: Actions
+    workflow: Workflows
 
 
 async def main(endpoint: str) -> None:
     async with FloClient(endpoint) as client:
-        action = cast("OfficialClient", client).action
-        calls = {"action.status": action.status("run")}
+        workflow = cast("OfficialClient", client).workflow
+        calls = {"workflow.status": workflow.status("run")}
         seen: dict[str, object] = {}
         for name, call in calls.items():
             try:

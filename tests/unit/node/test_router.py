@@ -9,6 +9,8 @@ import pytest
 from cluster.config import Limits
 from cluster.primitives.operation import Answer, to_answer
 from cluster.primitives.table import REQUESTS
+from flo.wire import action_messages as action
+from flo.wire import run_messages as run
 from flo.wire.answers import encode_answer
 from flo.wire.export_messages import ExportRead, ImportRows
 from flo.wire.group_messages import (
@@ -94,7 +96,8 @@ from flo.wire.queue_messages import (
     QueueTouch,
 )
 from flo.wire.registry import OP_OF_REQUEST, OPS
-from flo.wire.routing import partition_of
+from flo.wire.routing import partition_of, slot_of
+from flo.wire.run_ids import derived_id, format_id, slot_of_id
 from flo.wire.status import Ran, Reason, Refusal
 from flo.wire.stream_messages import (
     StreamAlter,
@@ -108,12 +111,20 @@ from flo.wire.stream_messages import (
     StreamRead,
     StreamTrim,
 )
-from flo.wire.worker_messages import WorkerDeregister, WorkerHeartbeat, WorkerRegister
+from flo.wire.worker_messages import (
+    WorkerDeregister,
+    WorkerDrain,
+    WorkerHeartbeat,
+    WorkerList,
+    WorkerRegister,
+)
 from tests.cases import for_each
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.wire.vectors import OWN_REQUESTS, SERVED_REQUESTS, request_of
 
 NS = b"default"
+RUN = derived_id(slot_of(NS, b"f", 4), NS, b"f", b"held")
+SLOT, TASK = slot_of_id(RUN), (NS, b"w", b"f", format_id(RUN).encode())
 BODIES: dict[int, Body] = {
     0x000: Ping(),
     0x100: KvPut(NS, b"k", b"v"),
@@ -189,6 +200,31 @@ BODIES: dict[int, Body] = {
     0x320: WorkerRegister(NS, b"w", 0, 1),
     0x321: WorkerHeartbeat(NS, b"w", 1),
     0x322: WorkerDeregister(NS, b"w"),
+    0x323: WorkerList(NS),
+    0x325: WorkerDrain(NS, b"w"),
+    0x300: action.ActionRegister(NS, b"f"),
+    0x301: action.ActionInvoke(NS, b"f", b""),
+    0x302: action.ActionStatus(NS, TASK[3]),
+    0x303: action.ActionList(NS),
+    0x304: action.ActionListRuns(NS, b"f"),
+    0x305: action.ActionDelete(NS, b"f"),
+    0x306: action.ActionAwait(NS, b"w", (b"f",), 0),
+    0x307: action.ActionComplete(*TASK, b""),
+    0x308: action.ActionFail(*TASK, b""),
+    0x309: action.ActionTouch(*TASK),
+    0xF040: run.FunctionDefine(NS, SLOT, b"f"),
+    0xF041: run.FunctionList(NS, SLOT),
+    0xF042: run.RunStart(NS, RUN, b"f", b""),
+    0xF043: run.RunTake(NS, SLOT, (run.Served(b"f"),), b"w"),
+    0xF044: run.RunReport(NS, RUN, 0, 0, b"w", 4),
+    0xF045: run.RunTouch(NS, SLOT, b"w", (run.Lease(RUN, 0),)),
+    0xF046: run.RunSend(NS, RUN, b"m", b""),
+    0xF047: run.RunOrder(NS, RUN, 0),
+    0xF048: run.RunGet(NS, RUN),
+    0xF049: run.RunAwait(NS, RUN),
+    0xF04A: run.RunList(NS, SLOT, b"f"),
+    0xF04B: run.Commit(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
+    0xF04C: run.TxnCommitPosts(NS, 0, ()),
 }
 
 
@@ -221,13 +257,15 @@ def test_operations_of_the_registry_are_served(cluster: SmallCluster, code: int)
     assert type(body) is op.request
     cluster.run(KvPut(NS, b"k", b"7"))
     cluster.run(GroupJoin(NS, b"s", b"g", b"c"))
-    if isinstance(body, TxnCommit | TxnRollback):
+    for before in (0x320, 0xF040, 0xF042, 0xF043):  # A registered worker holds a run.
+        cluster.run(BODIES[before])
+    if isinstance(body, TxnCommit | TxnRollback | run.TxnCommitPosts):
         begun = cluster.run(TxnBegin(NS, b"k"))
         assert isinstance(begun, TxnBegun)
         body = body._replace(txn=begun.txn)
     answer = cluster.run(body)
     assert type(answer) is op.result
-    if op.routing in ("key", "stream"):
+    if op.routing in ("key", "stream") or op.request in REQUESTS:
         assert REQUESTS[op.request].is_write == (op.kind == "write")
     for revision, codec in ((1, op.v1), (2, op.v2)):
         if codec is not None:
@@ -236,7 +274,7 @@ def test_operations_of_the_registry_are_served(cluster: SmallCluster, code: int)
 
 def test_all_served_operations_are_in_the_registry(cluster: SmallCluster) -> None:
     """There are no rows and methods that no request can reach."""
-    assert all(OP_OF_REQUEST[each].routing in ("key", "stream") for each in REQUESTS)
+    assert all(OP_OF_REQUEST[each].routing in ("key", "stream", "run", "slot") for each in REQUESTS)
     others = set(cluster.nodes[1].router._others)
     served = {op.request for op in OPS.values() if op.code in BODIES}
     assert others == served - set(REQUESTS)

@@ -48,11 +48,13 @@ from flo.wire import (
     Values,
 )
 from tests.unit.wire import (
+    vectors_action,
     vectors_export,
     vectors_group,
     vectors_kv,
     vectors_namespaces,
     vectors_queue,
+    vectors_runs,
     vectors_stream,
     vectors_watch,
     vectors_worker,
@@ -83,6 +85,7 @@ MORE_REQUESTS: dict[str, RequestOf] = {
     **vectors_queue.REQUESTS,
     **vectors_stream.REQUESTS,
     **vectors_group.REQUESTS,
+    **vectors_action.REQUESTS,
     **vectors_worker.REQUESTS,
 }
 MORE_RESULTS: dict[str, ResultOf] = {
@@ -93,6 +96,7 @@ MORE_RESULTS: dict[str, ResultOf] = {
     **vectors_queue.RESULTS,
     **vectors_stream.RESULTS,
     **vectors_group.RESULTS,
+    **vectors_action.RESULTS,
     **vectors_worker.RESULTS,
 }
 
@@ -108,6 +112,7 @@ OWN = [
     *load("own_keys.jsonl", CODES),
     *load("own_queues.jsonl", CODES),
     *load("own_streams.jsonl", CODES),
+    *load("own_runs.jsonl", CODES),
 ]
 OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]
@@ -140,6 +145,8 @@ def context_of(vector: Vector) -> CallContext | None:
 def request_of(vector: Vector) -> Body:
     """The request that the arguments of a call stand for, as its sender builds it."""
     args = vector.args
+    if "example" in args:
+        return vectors_runs.EXAMPLES[vector.op_name][0]
     namespace = as_bytes(args.get("namespace", "default"))
     key = as_bytes(args.get("key", "k"))
     routing = args.get("routing_key")
@@ -215,6 +222,8 @@ def decoded_request_of(vector: Vector) -> Body:
 
 def answer_of(vector: Vector) -> Result | Refusal:
     """The result or refusal that an SDK shall see in a response vector."""
+    if "example" in vector.args:
+        return vectors_runs.EXAMPLES[vector.op_name][1]
     if "raises" in vector.row:
         return _raised(vector, as_dict(vector.row["raises"]))
     if "refused" in vector.row:

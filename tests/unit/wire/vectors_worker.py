@@ -7,12 +7,15 @@ from typing import TYPE_CHECKING
 from flo.wire.messages import Done
 from flo.wire.worker_messages import (
     WorkerDeregister,
+    WorkerEntry,
     WorkerHeartbeat,
+    WorkerList,
+    WorkerPage,
     WorkerProcess,
     WorkerRegister,
     WorkerState,
 )
-from tests.unit.wire.vector_files import as_bytes, as_integer, as_list
+from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -62,6 +65,22 @@ def _deregister(vector: Vector) -> Body:
     return WorkerDeregister(NS, as_bytes(vector.args["worker_id"]))
 
 
+def _list(vector: Vector) -> Body:
+    args = vector.args
+    return WorkerList(NS, as_integer(args, "limit") or 100, as_bytes(args.get("cursor")))
+
+
+def _page(_vector: Vector, ok: Json) -> Result | Refusal:
+    page = as_dict(ok)
+    # The SDK has the same fields in the same order.
+    rows = [
+        [each.encode() if isinstance(each, str) else each for each in as_dict(row).values()]
+        for row in as_list(page["workers"])
+    ]
+    workers = tuple(WorkerEntry._make((*row, (), None)) for row in rows)
+    return WorkerPage(workers, as_bytes(page["cursor"]) or None)
+
+
 def _state(_vector: Vector, ok: Json) -> Result | Refusal:
     return WorkerState(2 if ok == "draining" else 0)
 
@@ -74,9 +93,11 @@ REQUESTS: dict[str, Callable[[Vector], Body]] = {
     "worker.register": _register,
     "worker.heartbeat": _heartbeat,
     "worker.deregister": _deregister,
+    "worker.list": _list,
 }
 RESULTS: dict[str, Callable[[Vector, Json], Result | Refusal]] = {
     "worker.register": _done,
     "worker.heartbeat": _state,
+    "worker.list": _page,
     "worker.deregister": _done,
 }

@@ -1,0 +1,147 @@
+"""Requests and results of runs, actions and workers that the wire can carry."""
+
+from typing import TypeVar
+
+from hypothesis import strategies as st
+
+from flo.wire import Body, KvDelete, KvExpire, KvIncr, KvPut, Result
+from flo.wire import action_messages as action
+from flo.wire import run_messages as run
+from flo.wire.limits import TTL_MS_MAX
+from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.stream_messages import StreamAppend, StreamItem
+from flo.wire.worker_messages import (
+    WorkerDeregister,
+    WorkerDrain,
+    WorkerEntry,
+    WorkerList,
+    WorkerPage,
+)
+from tests.unit.wire.vectors_runs import EXAMPLES, RUNS
+
+T = TypeVar("T")
+
+
+def few(each: st.SearchStrategy[T], least: int = 0) -> st.SearchStrategy[tuple[T, ...]]:
+    return st.lists(each, min_size=least, max_size=3).map(tuple)
+
+
+def maybe(each: st.SearchStrategy[T]) -> st.SearchStrategy[T | None]:
+    return st.none() | each
+
+
+def upto(most: int) -> st.SearchStrategy[int]:
+    return st.integers(0, most)
+
+
+NS = st.sampled_from([b"default", b"n" * 63])
+NAME = st.binary(min_size=1, max_size=255).map(lambda name: name.replace(b"\x00", b"0"))
+DATA = st.binary(max_size=100)
+RUN = st.binary(min_size=16, max_size=16)
+FLAG = st.booleans()
+U8, U16, U32, U64 = (upto((1 << bits) - 1) for bits in (8, 16, 32, 64))
+MS, WAIT, STEP = upto(TTL_MS_MAX), upto(300_000), upto(10_000)
+LIMIT = st.integers(1, 1000)
+
+_START = st.builds(run.RunStart, NS, RUN, NAME, DATA, MS, U8, few(NAME), U32)
+_SEND = st.builds(run.RunSend, NS, RUN, NAME, DATA)
+_ORDER = st.builds(run.RunOrder, NS, RUN, upto(4), maybe(STEP), DATA)
+_KEYS = st.tuples(NS, NAME)
+_CHANGE = st.one_of(
+    _KEYS.map(lambda key: KvPut(*key, b"v", 1500, cas=3)),
+    _KEYS.map(lambda key: KvDelete(*key)),
+    _KEYS.map(lambda key: KvIncr(*key, -2)),
+    _KEYS.map(lambda key: KvExpire(*key, 10)),
+)
+_POSTS = few(
+    st.one_of(
+        _START,
+        _SEND,
+        _ORDER,
+        _CHANGE,
+        _KEYS.map(lambda key: QueueEnqueue(*key, b"m", dedup_key=b"d")),
+        _KEYS.map(lambda key: StreamAppend(*key, (StreamItem(b"r", ((b"h", b"1"),)),))),
+    )
+)
+_SETTINGS = st.builds(run.Settings, LIMIT, MS, MS, MS, MS, MS, MS, FLAG)
+_STEPS = few(st.builds(run.NewStep, DATA, NAME, upto(6), upto(2), DATA, maybe(MS), RUN, FLAG))
+_NOTES = few(st.builds(run.Note, NAME, DATA, U64))
+_SERVED = few(st.builds(run.Served, NAME, maybe(U32)), 1)
+_REPORT = (NS, RUN, U64, U64, NAME, upto(5), DATA, NAME, maybe(MS), _STEPS, few(STEP))
+
+RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
+    run.FunctionDefine: st.builds(run.FunctionDefine, NS, U16, NAME, upto(2), _SETTINGS, DATA),
+    run.FunctionList: st.builds(run.FunctionList, NS, U16, DATA, DATA, LIMIT),
+    run.RunStart: _START,
+    run.RunTake: st.builds(
+        run.RunTake, NS, U16, _SERVED, NAME, st.integers(1, 256), few(NAME), upto(2), WAIT
+    ),
+    run.RunReport: st.builds(run.RunReport, *_REPORT, maybe(DATA), _NOTES, _POSTS),
+    run.RunTouch: st.builds(
+        run.RunTouch, NS, U16, NAME, few(st.builds(run.Lease, RUN, U64)), MS, FLAG
+    ),
+    run.RunSend: _SEND,
+    run.RunOrder: _ORDER,
+    run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
+    run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),
+    run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT),
+    run.Commit: st.builds(
+        run.Commit, NS, U16, few(st.builds(run.Expected, NAME, U64)), few(_CHANGE), _POSTS
+    ),
+    run.TxnCommitPosts: st.builds(run.TxnCommitPosts, NS, U64, _POSTS),
+}
+_INVOKE, _TASK = (NS, NAME, DATA, maybe(DATA)), (NS, NAME, NAME, NAME)
+_FIELDS: dict[type, tuple[st.SearchStrategy[object], ...]] = {
+    action.ActionRegister: (NS, NAME, U32, U32, DATA),
+    action.ActionInvoke: (*_INVOKE, st.just(10), st.just(0), st.none(), st.just(False)),
+    action.ActionStatus: (NS, NAME),
+    action.ActionList: (NS, DATA, LIMIT, DATA),
+    action.ActionListRuns: (NS, NAME, LIMIT),
+    action.ActionDelete: (NS, NAME),
+    action.ActionAwait: (NS, NAME, few(NAME, 1), WAIT),
+    action.ActionComplete: (*_TASK, DATA | st.just(bytes(65_537)), DATA, st.just(0)),
+    action.ActionFail: (*_TASK, DATA, FLAG),
+    action.ActionTouch: (*_TASK, U32),
+    WorkerDeregister: (NS, NAME),
+    WorkerDrain: (NS, NAME),
+    WorkerList: (NS, LIMIT, DATA),
+}
+COMMON: st.SearchStrategy[Body] = st.one_of(
+    [st.builds(kind, *fields) for kind, fields in _FIELDS.items()]
+)
+V1_ONLY: st.SearchStrategy[Body] = st.one_of(
+    *RUN_REQUESTS.values(),
+    st.builds(action.ActionInvoke, *_INVOKE, U8, MS, maybe(NAME), st.just(False)),
+)
+TRIED, TRIED_V1 = set(_FIELDS), set(RUN_REQUESTS)
+
+_AWAIT = action.ActionAwait(b"default", b"w", (b"a",))
+_STATUS = action.ActionStatus(b"default", b"r")
+_INVOCATION = action.ActionInvoke(b"default", b"a", b"")
+_ASSIGNMENT = st.builds(action.Assignment, NAME, NAME, MS, U32, DATA, NAME, DATA, st.just(0))
+_ACTIONS = few(st.builds(action.ActionEntry, NAME, U32, MS, U32, DATA))
+_RUN = (st.just(b"r"), upto(5), MS, MS, maybe(MS), LIMIT, maybe(DATA), maybe(DATA), st.none())
+_WORKER = (NAME, U8, U8, U32, U32, U64, U64, MS, MS, maybe(NAME), few(NAME), maybe(DATA))
+
+EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
+    st.tuples(st.just(_AWAIT), st.builds(action.Awaited, maybe(_ASSIGNMENT))),
+    st.tuples(st.just(_STATUS), st.builds(action.ActionRun, *_RUN)),
+    st.tuples(st.just(_INVOCATION), st.builds(action.Invoked, NAME)),
+    st.tuples(
+        st.just(action.ActionList(b"n")), st.builds(action.ActionPage, _ACTIONS, maybe(NAME))
+    ),
+)
+V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
+    st.sampled_from(list(RUNS.values())),
+    st.tuples(
+        st.just(WorkerList(b"n")),
+        st.builds(WorkerPage, few(st.builds(WorkerEntry, *_WORKER)), maybe(NAME)),
+    ),
+)
+CALLS: tuple[Body, ...] = (
+    _AWAIT,
+    _STATUS,
+    _INVOCATION,
+    *(EXAMPLES[name][0] for name in EXAMPLES if name not in RUNS),
+)
+CALLS_V1 = tuple(body for body, _ in RUNS.values())

@@ -1,0 +1,78 @@
+"""What `own_runs.jsonl` says in our own types: a request and a result for each operation on runs,
+and for those on actions and workers that the SDKs' vectors lack in a revision."""
+
+from flo.wire import Body, Done, KvPut, Result, TxnCommitted
+from flo.wire import action_messages as action
+from flo.wire import run_messages as run
+from flo.wire.worker_messages import (
+    WorkerDeregister,
+    WorkerDrain,
+    WorkerEntry,
+    WorkerList,
+    WorkerPage,
+)
+
+NS = b"default"
+RUN, CHILD = bytes(range(16)), bytes(range(16, 32))
+SETTINGS = run.Settings(5, 6000, 100, 900, 7, 8, 9, True)
+PUT = KvPut(NS, b"k", b"v")
+START = run.RunStart(NS, CHILD, b"f", b"{}", 250, 11, (b"gpu=true",), 2)
+NEW_STEP = run.NewStep(b"0/f/1", b"f", 3, 0, b"", 5000, CHILD, True)
+NOTE = run.Note(b"failed", b"boom", 17)
+_STEP = run.Step(b"0/f/1", b"f", 3, 1, b"7", CHILD, b"success", 2, 100, 200)
+_TASK = run.Task(RUN, 4, b"f", b"{}", 2, 3, 1, 6000, 99, CHILD, b"g", b"memo", 5, 6, (_STEP,))
+_SUMMARY = run.RunSummary(RUN, b"f", 4, False, 9, 2, 11, 3, 1, b"w", 99, 100, 200, 0, 5, 6, 7, 8)
+_FUNCTIONS = run.Functions(
+    (run.FunctionInfo(b"f", 3, False, SETTINGS, b"{}", tuple(range(8)), 2),), True
+)
+
+RUNS: dict[str, tuple[Body, Result]] = {
+    "function.define": (run.FunctionDefine(NS, 300, b"f", 1, SETTINGS, b"{}"), _FUNCTIONS),
+    "function.list": (run.FunctionList(NS, 3, b"f", b"e", 10), _FUNCTIONS),
+    "run.start": (START, run.RunStarted(True)),
+    "run.take": (
+        run.RunTake(NS, 3, (run.Served(b"f", 2), run.Served(b"g")), b"w", 8, (b"a=1",), 1, 50),
+        run.Tasks((_TASK,)),
+    ),
+    "run.report": (
+        run.RunReport(
+            NS, RUN, 4, 2, b"w", 1, b"o", b"ok", 3, (NEW_STEP,), (5,), b"m", (NOTE,), (START, PUT)
+        ),
+        run.Reported(2),
+    ),
+    "run.touch": (run.RunTouch(NS, 1, b"w", (run.Lease(RUN, 4),), 500, True), run.Touched((26,))),
+    "run.send": (run.RunSend(NS, RUN, b"approval", b"true"), run.Reported(0)),
+    "run.order": (run.RunOrder(NS, RUN, 4, 2, b"7"), run.Ordered(True, 2)),
+    "run.get": (
+        run.RunGet(NS, RUN, 0, True, 8, 50),
+        run.RunDetails(_SUMMARY, (_STEP,), b"7", b"ok", b"boom", b"{}", (b"a=1",), CHILD, (NOTE,)),
+    ),
+    "run.result": (run.RunAwait(NS, RUN, 50), run.RunEnd(4, b"7", b"ok")),
+    "run.list": (run.RunList(NS, 3, b"f", 48, 77, 10), run.RunPage((_SUMMARY,), 66)),
+    "kv.commit": (
+        run.Commit(NS, 3, (run.Expected(b"k", 7),), (PUT,), (START,)),
+        TxnCommitted(8, 1),
+    ),
+    "kv.txn_commit_posts": (run.TxnCommitPosts(NS, 7, (START,)), TxnCommitted(8, 2)),
+}
+EXAMPLES: dict[str, tuple[Body, Result]] = {
+    **RUNS,
+    "action.list": (
+        action.ActionList(NS, b"a", 10, b"aa"),
+        action.ActionPage((action.ActionEntry(b"ab", 2, 500, 3, b"media"),), b"ab"),
+    ),
+    "action.list_runs": (
+        action.ActionListRuns(NS, b"a", 10),
+        action.ActionRuns(b"a", (action.ActionRun(b"r1", 1, 99, 100),)),
+    ),
+    "action.delete": (action.ActionDelete(NS, b"a"), Done()),
+    "action.complete": (action.ActionComplete(NS, b"w", b"a", b"r1", b"7"), Done()),
+    "action.fail": (action.ActionFail(NS, b"w", b"a", b"r1", b"boom"), Done()),
+    "action.touch": (action.ActionTouch(NS, b"w", b"a", b"r1", 500), Done()),
+    "worker.deregister": (WorkerDeregister(NS, b"w"), Done()),
+    "worker.drain": (WorkerDrain(NS, b"w"), Done()),
+    "worker.list": (
+        WorkerList(NS, 10, b"v"),
+        WorkerPage((WorkerEntry(b"w", 0, 2, 1, 10, 5, 3, 99, 100, b"box", (b"a",), b"{}"),), b"w"),
+    ),
+}
