@@ -15,6 +15,8 @@ Example:
 `flo.sync` has the same client for programs without an event loop.
 """
 
+# tidy: long as it only lists the public names.
+
 __distribution__ = "flo-cluster"
 
 from flo._health import ClientHealth, NodeHealth
@@ -30,6 +32,35 @@ from flo._observe import (
     RecordHandled,
 )
 from flo._version import __version__
+from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
+from flo.action_types import (
+    ActionDeleteOptions,
+    ActionInfo,
+    ActionInvokeOptions,
+    ActionInvokeResult,
+    ActionListOptions,
+    ActionListResult,
+    ActionListRunsOptions,
+    ActionListRunsResult,
+    ActionRegisterOptions,
+    ActionRunStatus,
+    ActionStatusOptions,
+    ActionType,
+    RunStatus,
+    TaskAssignment,
+    WorkerAwaitOptions,
+    WorkerAwaitResult,
+    WorkerCompleteOptions,
+    WorkerFailOptions,
+    WorkerInfo,
+    WorkerListOptions,
+    WorkerListResult,
+    WorkerRegisterOptions,
+    WorkerStatus,
+    WorkerTouchOptions,
+    WorkerType,
+)
+from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration, Payload
 from flo.client import FloClient
 from flo.election import Election, Leader
@@ -168,7 +199,7 @@ from flo.types import (
     VersionEntry,
     WaitFor,
 )
-from flo.worker import QueueWorker, StreamWorker
+from flo.worker import ActionWorker, QueueWorker, StreamWorker
 from flo.worker_types import (
     QueueContext,
     QueueMessageHandler,
@@ -181,6 +212,24 @@ from flo.worker_types import (
 __all__ = [
     "DEFAULT_RETRY_POLICY",
     "AckOptions",
+    "ActionContext",
+    "ActionDeleteOptions",
+    "ActionHandler",
+    "ActionInfo",
+    "ActionInvokeOptions",
+    "ActionInvokeResult",
+    "ActionListOptions",
+    "ActionListResult",
+    "ActionListRunsOptions",
+    "ActionListRunsResult",
+    "ActionOperations",
+    "ActionRegisterOptions",
+    "ActionResult",
+    "ActionRunStatus",
+    "ActionStatusOptions",
+    "ActionType",
+    "ActionWorker",
+    "ActionWorkerOptions",
     "App",
     "BadRequestError",
     "BlockTooLongError",
@@ -288,6 +337,7 @@ __all__ = [
     "RunInfo",
     "RunNote",
     "RunOperations",
+    "RunStatus",
     "RunStep",
     "ScanOptions",
     "ScanResult",
@@ -324,6 +374,7 @@ __all__ = [
     "StreamWorker",
     "StreamWorkerOptions",
     "TableMismatchError",
+    "TaskAssignment",
     "Transaction",
     "TransactionTooLargeError",
     "TxnFinishedError",
@@ -336,6 +387,18 @@ __all__ = [
     "VersionEntry",
     "WaitFor",
     "WaitTimeoutError",
+    "WorkerAwaitOptions",
+    "WorkerAwaitResult",
+    "WorkerCompleteOptions",
+    "WorkerFailOptions",
+    "WorkerInfo",
+    "WorkerListOptions",
+    "WorkerListResult",
+    "WorkerOperations",
+    "WorkerRegisterOptions",
+    "WorkerStatus",
+    "WorkerTouchOptions",
+    "WorkerType",
     "WrongLoopError",
     "__version__",
     "is_connection_error",

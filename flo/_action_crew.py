@@ -7,11 +7,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from flo._checks import ms_of, number_of
 from flo._payloads import payload_of
-from flo._persistence import PAUSES, persist
+from flo._persistence import PAUSES, insist
 from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
 from flo.action_types import (
     ActionRegisterOptions,
@@ -41,8 +41,6 @@ HEARTBEAT_S = 10.0
 _TOUCHES_PER_LEASE = 5
 
 _logger = logging.getLogger("flo.worker")
-
-_T = TypeVar("_T")
 
 
 class Action(NamedTuple):
@@ -82,17 +80,14 @@ class ActionCrew:
     def is_handler(self, task: "asyncio.Task[object] | None") -> bool:
         return task in self._running
 
-    async def _persist(self, call: Callable[[], Awaitable[_T]]) -> _T:
-        return await persist(self._client._open_caller, call)
-
     async def _poll(self, tasks: asyncio.TaskGroup) -> None:
         try:
             for name, (_, options) in self._actions.items():
-                await self._persist(partial(self._client.action.register, name, options=options))
-            await self._persist(self._register)
+                await insist(partial(self._client.action.register, name, options=options))
+            await insist(self._register)
             while not self._is_stopping:
                 await self._room.acquire()
-                task = await self._persist(self._take)
+                task = await insist(self._take)
                 if task is None:
                     self._room.release()
                 else:
@@ -144,16 +139,10 @@ class ActionCrew:
     async def _handle(self, task: TaskAssignment) -> None:
         attempt = _Attempt(self._client, self._config, task)
         report = await attempt.run(self._actions[task.task_type])
-        tries = 0
-        while True:
-            try:
-                return await report()
-            except FloError as error:
-                if not error.retryable or self._is_stopping:
-                    _logger.warning("%s: the report was not accepted: %s", attempt, error)
-                    return None
-            tries += 1
-            await asyncio.sleep(PAUSES.pause_s(tries))
+        try:
+            await insist(report, gives_up=lambda: self._is_stopping)
+        except FloError as error:
+            _logger.warning("%s: the report was not accepted: %s", attempt, error)
 
 
 class _Attempt:

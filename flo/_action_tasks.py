@@ -109,7 +109,7 @@ class WorkerOperations:
     async def drain(
         self, worker_id: str, namespace: str | None = None, *, timeout_ms: Duration | None = None
     ) -> None:
-        """Lets a worker finish its tasks, and get no new ones. Raises NotFoundError.
+        """Lets a worker finish its runs, and get no new ones. Raises NotFoundError.
 
         Example:
             await client.worker.register("w1", ["resize"])
@@ -142,7 +142,7 @@ class WorkerOperations:
 
         Example:
             found = await client.worker.await_task("w1", ["resize"], WorkerAwaitOptions(block_ms=0))
-            print(found.task)
+            print(found)
         """
         given = options_of(options, WorkerAwaitOptions)
         wait_ms = AWAIT_MS_DEFAULT if given.block_ms is None else block_ms_of(given.block_ms)
@@ -170,9 +170,9 @@ class WorkerOperations:
 
         Example:
             await client.action.register("resize")
-            await client.action.invoke("resize", b"photo-7")
-            if task := (await client.worker.await_task("w1", ["resize"])).task:
-                await client.worker.touch("w1", "resize", task.task_id)
+            run = await client.action.invoke("resize", b"photo-7")
+            await client.worker.await_task("w1", ["resize"])
+            await client.worker.touch("w1", "resize", run.run_id)
         """
         given = options_of(options, WorkerTouchOptions)
         extend_ms = ms_within("extend_ms", given.extend_ms, 0, U32_MAX)
@@ -195,9 +195,9 @@ class WorkerOperations:
 
         Example:
             await client.action.register("resize")
-            await client.action.invoke("resize", b"photo-7")
-            if task := (await client.worker.await_task("w1", ["resize"])).task:
-                await client.worker.complete("w1", "resize", task.task_id, b"small-7")
+            run = await client.action.invoke("resize", b"photo-7")
+            await client.worker.await_task("w1", ["resize"])
+            await client.worker.complete("w1", "resize", run.run_id, b"small-7")
         """
         given = options_of(options, WorkerCompleteOptions)
         task = self._task(given.namespace, worker_id, action_name, task_id)
@@ -224,9 +224,9 @@ class WorkerOperations:
 
         Example:
             await client.action.register("resize")
-            await client.action.invoke("resize", b"photo-7")
-            if task := (await client.worker.await_task("w1", ["resize"])).task:
-                await client.worker.fail("w1", "resize", task.task_id, "no such photo")
+            run = await client.action.invoke("resize", b"photo-7")
+            await client.worker.await_task("w1", ["resize"])
+            await client.worker.fail("w1", "resize", run.run_id, "no such photo")
         """
         given = options_of(options, WorkerFailOptions)
         task = self._task(given.namespace, worker_id, action_name, task_id)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 # The server should time out a little earlier than the client, as its refusal explains more.
 _ANSWER_MARGIN_MAX_MS = 200
 _KEY_SHOWN_MAX: Final = 80
-_NAMES: Final = ("key", "queue", "stream", "prefix")
+_NAMES: Final = ("key", "queue", "stream", "action", "prefix")
 """Fields of requests that name their subject."""
 
 _DETAILED: Final = frozenset(

@@ -1,10 +1,10 @@
 """Makes the workers of a client."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from flo.argument_types import Duration
-from flo.worker import QueueWorker, StreamWorker
+from flo.worker import ActionWorker, QueueWorker, StreamWorker
 from flo.worker_types import (
     WORKER_BLOCK_MS_DEFAULT,
     QueueMessageHandler,
@@ -17,6 +17,42 @@ if TYPE_CHECKING:
 
 class WorkerFactory:
     """The part of a client that makes workers."""
+
+    def new_action_worker(
+        self,
+        *,
+        worker_id: str | None = None,
+        concurrency: int = 10,
+        action_timeout: Duration = 300.0,
+        block_ms: Duration = WORKER_BLOCK_MS_DEFAULT,
+        auto_touch: bool = False,
+        labels: dict[str, Any] | None = None,
+    ) -> ActionWorker:
+        """A worker that runs actions; add their handlers with `@worker.action(name)`.
+
+        worker_id: must differ from that of every other worker; by default the host's name with a
+            random end.
+        concurrency: how many handlers run at once, 1 to 10,000.
+        action_timeout: seconds after which a handler is cancelled, and its run fails.
+        block_ms: how long one request waits for a task; the worker asks again.
+        auto_touch: whether the worker renews the leases of running handlers.
+        labels: the worker also gets runs that ask for some of these.
+
+        Raises ValidationError.
+
+        Example:
+            worker = client.new_action_worker(concurrency=4, labels={"gpu": True})
+            await worker.close()  # instead of: await worker.run()
+        """
+        return ActionWorker(
+            cast("FloClient", self),
+            worker_id=worker_id,
+            concurrency=concurrency,
+            action_timeout=action_timeout,
+            block_ms=block_ms,
+            auto_touch=auto_touch,
+            labels=labels,
+        )
 
     def new_queue_worker(
         self,

@@ -21,6 +21,7 @@ from flo._new_locks import LockFactory
 from flo._new_workers import WorkerFactory
 from flo._observe import ClientObserver
 from flo._transport import Connector
+from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration
 from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
 from flo.export_types import ImportResult
@@ -340,6 +341,8 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.queue: QueueOperations = QueueOperations(self._open_caller, namespace)
         self.stream: StreamOperations = StreamOperations(self._open_caller, namespace)
         self.runs: RunOperations = RunOperations(self._open_caller, namespace)
+        self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
+        self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)
 
 

@@ -16,6 +16,32 @@ from enum import IntEnum
 from typing import Generic, TypeVar
 
 from flo._counters import MayCount
+from flo._op_codes import OpCode as OpCode
+from flo.action_types import ActionDeleteOptions as ActionDeleteOptions
+from flo.action_types import ActionInfo as ActionInfo
+from flo.action_types import ActionInvokeOptions as ActionInvokeOptions
+from flo.action_types import ActionInvokeResult as ActionInvokeResult
+from flo.action_types import ActionListOptions as ActionListOptions
+from flo.action_types import ActionListResult as ActionListResult
+from flo.action_types import ActionListRunsOptions as ActionListRunsOptions
+from flo.action_types import ActionListRunsResult as ActionListRunsResult
+from flo.action_types import ActionRegisterOptions as ActionRegisterOptions
+from flo.action_types import ActionRunStatus as ActionRunStatus
+from flo.action_types import ActionStatusOptions as ActionStatusOptions
+from flo.action_types import ActionType as ActionType
+from flo.action_types import RunStatus as RunStatus
+from flo.action_types import TaskAssignment as TaskAssignment
+from flo.action_types import WorkerAwaitOptions as WorkerAwaitOptions
+from flo.action_types import WorkerAwaitResult as WorkerAwaitResult
+from flo.action_types import WorkerCompleteOptions as WorkerCompleteOptions
+from flo.action_types import WorkerFailOptions as WorkerFailOptions
+from flo.action_types import WorkerInfo as WorkerInfo
+from flo.action_types import WorkerListOptions as WorkerListOptions
+from flo.action_types import WorkerListResult as WorkerListResult
+from flo.action_types import WorkerRegisterOptions as WorkerRegisterOptions
+from flo.action_types import WorkerStatus as WorkerStatus
+from flo.action_types import WorkerTouchOptions as WorkerTouchOptions
+from flo.action_types import WorkerType as WorkerType
 from flo.argument_types import Duration as Duration
 from flo.argument_types import Payload as Payload
 from flo.kv_types import KVChange as KVChange
@@ -92,47 +118,6 @@ MAX_VALUE_SIZE = 16 << 20
 MAX_KV_VALUE_SIZE = V2_VALUE_BYTES_MAX
 MAX_WAIT_MS = WAIT_MS_MAX
 MAX_BLOCK_MS = WAIT_MS_MAX
-
-
-class OpCode(IntEnum):
-    """Codes of the operations in the protocol."""
-
-    PING = 0x000
-    KV_PUT = 0x100
-    KV_GET = 0x101
-    KV_MGET = 0x102
-    KV_DELETE = 0x103
-    KV_SCAN = 0x104
-    KV_HISTORY = 0x105
-    KV_INCR = 0x10B
-    KV_JSON_GET = 0x10C
-    KV_JSON_SET = 0x10D
-    KV_JSON_DEL = 0x10E
-    KV_BEGIN_TXN = 0x110
-    KV_COMMIT_TXN = 0x111
-    KV_ROLLBACK_TXN = 0x112
-    KV_EXPIRE = 0x113
-    KV_EXISTS = 0x115
-    STREAM_APPEND = 0x130
-    STREAM_READ = 0x131
-    STREAM_TRIM = 0x132
-    STREAM_INFO = 0x133
-    STREAM_GROUP_JOIN = 0x151
-    STREAM_GROUP_LEAVE = 0x152
-    STREAM_GROUP_READ = 0x153
-    STREAM_GROUP_ACK = 0x154
-    STREAM_GROUP_CLAIM = 0x155
-    STREAM_GROUP_PENDING = 0x156
-    STREAM_GROUP_NACK = 0x159
-    QUEUE_ENQUEUE = 0x170
-    QUEUE_DEQUEUE = 0x171
-    QUEUE_COMPLETE = 0x172
-    QUEUE_FAIL = 0x174
-    QUEUE_DLQ_LIST = 0x176
-    QUEUE_DLQ_REQUEUE = 0x178
-    QUEUE_PEEK = 0x17C
-    WORKER_REGISTER = 0x320
-    WORKER_HEARTBEAT = 0x321
 
 
 class StatusCode(IntEnum):

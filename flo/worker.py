@@ -6,20 +6,23 @@ in the end becomes a dead letter. If a worker dies, others get its work when its
 30 seconds: everything is handled at least once.
 """
 
-import asyncio
 import secrets
-import signal
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, TypeAlias, cast
 
+from flo._action_worker import ActionWorker as ActionWorker
+from flo._base_worker import BaseWorker as BaseWorker
+from flo._base_worker import Shift as Shift
 from flo._crew import Crew, Measures
 from flo._line import Source
 from flo._observe import Reporter
-from flo._signals import listening, watching
 from flo._sources import QueueSource, StreamSource
+from flo.action_context import ActionContext as ActionContext
+from flo.action_context import ActionHandler as ActionHandler
+from flo.action_context import ActionResult as ActionResult
+from flo.action_context import ActionWorkerOptions as ActionWorkerOptions
 from flo.argument_types import Duration
-from flo.exceptions import FloError
 from flo.stream_types import StreamID as StreamID
 from flo.stream_types import StreamRecord as StreamRecord
 from flo.worker_types import WORKER_BLOCK_MS_DEFAULT as WORKER_BLOCK_MS_DEFAULT
@@ -36,131 +39,9 @@ from flo.worker_types import StreamRecordHandler as StreamRecordHandler
 from flo.worker_types import StreamWorkerOptions as StreamWorkerOptions
 
 if TYPE_CHECKING:
-    from typing import Self
-
     from flo.client import FloClient
 
 _Handler: TypeAlias = Callable[[DeliveryContext], Awaitable[None]]
-
-
-class Shift(Protocol):
-    """One run of a worker, from its start to its stop."""
-
-    async def run(self) -> FloError | None: ...
-
-    def stop(self) -> None: ...
-
-    def is_handler(self, task: "asyncio.Task[object] | None") -> bool: ...
-
-
-class BaseWorker:
-    """How all workers start and stop."""
-
-    def __init__(self) -> None:
-        self._crew: Shift | None = None
-        self._stopping = False
-        self._ended = asyncio.Event()
-        self._ended.set()
-
-    async def run(self) -> None:
-        """As `start`, and SIGTERM and Ctrl-C stop the worker: the main program of a worker process.
-
-        After the first signal it takes nothing more, gives back at once what no handler has begun,
-        and returns when the running handlers have ended. A second signal ends the process at once.
-        Signals for which the program has its own handler are left to that; so are all of them
-        outside of the main thread.
-
-        Example:
-            async def handle(ctx: QueueContext) -> None:
-                print(ctx.text())  # to Ada
-                worker.stop()
-
-            await client.queue.enqueue("mail", b"to Ada")
-            worker = client.new_queue_worker(queue="mail", handler=handle)
-            await worker.run()
-        """
-        loop = asyncio.get_running_loop()
-
-        def stop_soon() -> None:
-            loop.call_soon_threadsafe(self.stop)
-
-        with (
-            listening(stop_soon),
-            watching(signal.SIGTERM, signal.SIGINT),
-        ):
-            await self.start()
-
-    async def start(self) -> None:
-        """Works until `stop`; then waits for the running handlers.
-
-        It goes on after outages, however long. Raises permanent refusals, and NotConnectedError
-        once the client is closed.
-
-        Example:
-            async def handle(ctx: QueueContext) -> None:
-                print(ctx.id, ctx.payload)
-
-            worker = client.new_queue_worker(queue="mail", handler=handle)
-            working = asyncio.create_task(worker.start())
-            worker.stop()
-            await working
-        """
-        if not self._ended.is_set():
-            raise RuntimeError("the worker runs already")
-        self._ended.clear()
-        try:
-            if not self._stopping:
-                await self._work()
-        finally:
-            self._crew = None
-            self._stopping = False
-            self._ended.set()
-
-    def stop(self) -> None:
-        """Takes nothing more, and gives back what no handler has begun, which does not count as a
-        delivery. `start` returns after the running handlers.
-
-        Example:
-            async def handle(ctx: QueueContext) -> None:
-                print(ctx.payload)
-
-            worker = client.new_queue_worker(queue="mail", handler=handle)
-            worker.stop()
-        """
-        self._stopping = True
-        if self._crew is not None:
-            self._crew.stop()
-
-    async def close(self) -> None:
-        """Stops, and returns when `start` has; at once in a handler, which that waits for.
-
-        Example:
-            async def handle(ctx: QueueContext) -> None:
-                print(ctx.payload)
-
-            worker = client.new_queue_worker(queue="mail", handler=handle)
-            await worker.close()
-        """
-        if self._ended.is_set():
-            return
-        self.stop()
-        if self._crew is None or not self._crew.is_handler(asyncio.current_task()):
-            await self._ended.wait()
-
-    async def __aenter__(self) -> "Self":
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
-    def _new_crew(self) -> Shift:
-        raise NotImplementedError
-
-    async def _work(self) -> None:
-        self._crew = self._new_crew()
-        failure = await self._crew.run()
-        if failure is not None:
-            raise failure
 
 
 class Worker(BaseWorker):

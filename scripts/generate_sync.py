@@ -33,6 +33,8 @@ CLASSES = (
     Row("flo.lock", "Lock", "flo.sync._lock"),
     Row("flo.election", "Election", "flo.sync._election"),
     Row("flo.namespaces", "NamespaceOperations", "flo.sync._namespaces"),
+    Row("flo.actions", "ActionOperations", "flo.sync._actions"),
+    Row("flo._action_tasks", "WorkerOperations", "flo.sync._action_tasks"),
     Row("flo.queue", "QueueOperations", "flo.sync._queue"),
     Row("flo.streams", "StreamOperations", "flo.sync._streams"),
     Row("flo.functions.run", "Run", "flo.sync._run"),
@@ -59,7 +61,7 @@ ANY_THREAD = {
 }
 """Plain methods that any thread may call; others are called in the loop's thread."""
 
-NO_TWIN = {"new_queue_worker", "new_stream_worker"}
+NO_TWIN = {"new_action_worker", "new_queue_worker", "new_stream_worker"}
 """Methods that give something which only works in an event loop."""
 
 REWRITES = (

@@ -13,6 +13,8 @@ from `flo`. Any number of threads may share one client: their calls are pipeline
 
 from flo.functions.app import App
 from flo.functions.blocking import Context
+from flo.sync._action_tasks import WorkerOperations
+from flo.sync._actions import ActionOperations
 from flo.sync._client import FloClient
 from flo.sync._election import Election
 from flo.sync._kv import KVOperations
@@ -26,6 +28,7 @@ from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
 
 __all__ = [
+    "ActionOperations",
     "App",
     "Context",
     "Election",
@@ -39,4 +42,5 @@ __all__ = [
     "RunOperations",
     "StreamOperations",
     "Transaction",
+    "WorkerOperations",
 ]

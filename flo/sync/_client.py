@@ -17,6 +17,8 @@ from flo.client import FloClient as AsyncFloClient
 from flo.export_types import ImportResult
 from flo.functions.app import App, Function, In, Out
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
+from flo.sync._action_tasks import WorkerOperations
+from flo.sync._actions import ActionOperations
 from flo.sync._election import Election
 from flo.sync._kv import KVOperations
 from flo.sync._lock import Lock
@@ -437,6 +439,8 @@ class FloClient:
         self.queue: QueueOperations = QueueOperations(self._wrapped.queue, runner)
         self.stream: StreamOperations = StreamOperations(self._wrapped.stream, runner)
         self.runs: RunOperations = RunOperations(self._wrapped.runs, runner)
+        self.action: ActionOperations = ActionOperations(self._wrapped.action, runner)
+        self.worker: WorkerOperations = WorkerOperations(self._wrapped.worker, runner)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._wrapped.namespaces, runner)
 
     def _view(self, wrapped: AsyncFloClient) -> "FloClient":

@@ -5,6 +5,7 @@ import json
 import subprocess
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from importlib import import_module
 from pathlib import Path
 from typing import Literal, TypeAlias, cast
 
@@ -33,35 +34,51 @@ class Runs:
     shared: Path
     """A directory of all of them."""
 
-    def of(self, name: str, scenarios: Iterable[str]) -> BySeen:
-        """What the scenarios saw; they are run the first time that somebody asks for `name`."""
+    def of(self, name: str, scenarios: Iterable[str], *, needs: Iterable[str] = ()) -> BySeen:
+        """What the scenarios saw; they are run the first time that somebody asks for `name`.
+
+        `needs` are further packages that they may import.
+        """
         with (self.shared / f"{name}.lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             kept = self.shared / f"{name}.json"
             if not kept.exists():
-                kept.write_text(json.dumps(self._run(self.own / name, scenarios)))
+                kept.write_text(json.dumps(self._run(self.own / name, scenarios, needs)))
             return cast(BySeen, json.loads(kept.read_text()))
 
-    def _run(self, directory: Path, scenarios: Iterable[str]) -> BySeen:
-        directory.mkdir()
+    def _run(self, directory: Path, scenarios: Iterable[str], needs: Iterable[str]) -> BySeen:
+        extra = directory / "packages"
+        extra.mkdir(parents=True)
+        for name in needs:
+            (extra / name).symlink_to(import_module(name).__path__[0])
         with LocalCluster(nodes=3, partitions=8, parent_dir=directory, keep=True) as running:
             return {
-                package: run_driver(package, self.official_sdk, running.endpoints, *scenarios)
+                package: finish(
+                    start_driver(
+                        package, self.official_sdk, running.endpoints, *scenarios, extra=[extra]
+                    )
+                )
                 for package in PACKAGES
             }
 
 
 def start_driver(
-    package: Package, official_sdk: Path, endpoints: str, *scenarios: str
+    package: Package,
+    official_sdk: Path,
+    endpoints: str,
+    *scenarios: str,
+    extra: Iterable[Path] = (),
 ) -> "subprocess.Popen[str]":
     """Starts the driver with a package on its path."""
     where = official_sdk if package == "official" else ROOT
-    return start_program("driver", where, endpoints, *scenarios)
+    return start_program("driver", where, endpoints, *scenarios, extra=extra)
 
 
-def start_program(name: str, package: Path, *arguments: str) -> "subprocess.Popen[str]":
+def start_program(
+    name: str, package: Path, *arguments: str, extra: Iterable[Path] = ()
+) -> "subprocess.Popen[str]":
     """Starts one of the programs with a package on its path."""
-    return run_apart([package, PROGRAMS.parent], "-m", f"programs.{name}", *arguments)
+    return run_apart([package, PROGRAMS.parent, *extra], "-m", f"programs.{name}", *arguments)
 
 
 def run_driver(

@@ -12,6 +12,7 @@ import pytest
 
 from bench.apart import OFFICIAL_SDK
 from bench.local_cluster import LocalCluster
+from tests.compat import test_actions as actions
 from tests.compat import test_data_plane as data_plane
 from tests.compat.kit import (
     PACKAGES,
@@ -230,5 +231,6 @@ def test_every_scenario_runs() -> None:
     text = "".join(path.read_text() for path in PROGRAMS.glob("*.py"))
     names = re.findall(r"^async def (\w+)\((?:cluster|_): Cluster\)", text, re.MULTILINE)
     others = [*data_plane.EXPECTED, *data_plane.MIXED, data_plane.LEASE]
+    others += [*actions.EXPECTED, actions.NAMES]
     assert sorted(names) == sorted([*EXPECTED, *others, *FAULTS, *MIXED, SCRIPTED])
     assert set(EXPECTED) >= set(OURS_DIFFERS)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, cast
 import flo
 
 from . import (
+    actions,
     both,
     clients,
     faults,
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
 _KV = (kv_values, kv_more, kv_documents, transactions)
-_PROGRAMS = (*_KV, queues, streams, groups, stream_workers, both, clients, faults)
+_PROGRAMS = (*_KV, queues, streams, groups, stream_workers, actions, both, clients, faults)
 _ALL = {name: value for program in _PROGRAMS for name, value in vars(program).items()}
 
 

@@ -20,6 +20,12 @@ Call: TypeAlias = Callable[[FloClient, Any], Awaitable[object]]
 
 CALLS: dict[str, Call] = {
     "AckOptions": lambda client, given: client.queue.ack("q", [1], given),
+    "ActionDeleteOptions": lambda client, given: client.action.delete("a", given),
+    "ActionInvokeOptions": lambda client, given: client.action.invoke("a", b"", given),
+    "ActionListOptions": lambda client, given: client.action.list(given),
+    "ActionListRunsOptions": lambda client, given: client.action.list_runs("a", given),
+    "ActionRegisterOptions": lambda client, given: client.action.register("a", options=given),
+    "ActionStatusOptions": lambda client, given: client.action.status("r", given),
     "DeleteOptions": lambda client, given: client.kv.delete("k", given),
     "DequeueOptions": lambda client, given: client.queue.dequeue("q", 1, given),
     "DlqListOptions": lambda client, given: client.queue.dlq_list("q", given),
@@ -57,8 +63,14 @@ CALLS: dict[str, Call] = {
     "StreamListOptions": lambda client, given: client.stream.list(given),
     "StreamReadOptions": lambda client, given: client.stream.read("s", given),
     "StreamTrimOptions": lambda client, given: client.stream.trim("s", given),
+    "WorkerAwaitOptions": lambda client, given: client.worker.await_task("w", ["a"], given),
+    "WorkerCompleteOptions": lambda client, given: client.worker.complete("w", "a", "r", "", given),
+    "WorkerFailOptions": lambda client, given: client.worker.fail("w", "a", "r", "", given),
+    "WorkerListOptions": lambda client, given: client.worker.list(given),
+    "WorkerRegisterOptions": lambda client, given: client.worker.register("w", [], given),
+    "WorkerTouchOptions": lambda client, given: client.worker.touch("w", "a", "r", given),
 }
-WORKERS = {"QueueWorkerOptions", "StreamWorkerOptions"}
+WORKERS = {"ActionWorkerOptions", "QueueWorkerOptions", "StreamWorkerOptions"}
 
 
 def test_all_options_are_tried() -> None:

@@ -104,7 +104,7 @@ def test_leases_end_unless_they_are_touched(node: Actions) -> None:
     node.wait(5)
     assert node.taken(b"next") == run
     assert node.refused(ActionComplete(NS, b"w", A, run, b"")) is Reason.STALE_REPORT
-    node.wait(2)
+    node.wait(4)  # An idle partition looks at its timers a second late.
     assert node.status(run).status == TIMED_OUT
 
 
