@@ -81,7 +81,7 @@ def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) 
 _RUN_READ, _RUN_WRITE = Traits("read", "run", True), Traits("write", "run", False)
 _SLOT_READ, _SLOT_WRITE = Traits("read", "slot", True), Traits("write", "slot", False)
 
-ROWS: Final = (
+ROWS: Final[tuple[Op, ...]] = (
     _row(DEFINE, "function.define", _SLOT_WRITE, shapes.DEFINE, shapes.FUNCTIONS),
     _row(FUNCTION_LIST, "function.list", _SLOT_READ, shapes.FUNCTION_LIST, shapes.FUNCTIONS),
     _row(START, "run.start", _RUN_WRITE, shapes.START, shapes.STARTED),
