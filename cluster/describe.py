@@ -4,6 +4,7 @@ import json
 from typing import TYPE_CHECKING, cast
 
 from cluster import findings, knowledge
+from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
 
@@ -244,6 +245,7 @@ class NodeDescription:
             "applied_index": group.applied_index,
             "last_index": group.last_index,
             "waiting": partition.unanswered,
+            "posts": partition.look(read_count),
             "commands": partition.commands_applied,
             "reads": partition.reads_served,
             "disk_full": partition.disk_full or partition.log_full,

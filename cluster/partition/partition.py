@@ -280,6 +280,8 @@ class Partition:
 
     def _propose(self) -> None:
         commands, reads = self._commands, self._reads
+        if len(self.waiting):
+            self.waiting.wake_early(commands.announced())
         while commands.are_queued or reads.need_entry or self._time_due:
             self._time_due = False
             batch = commands.next_batch()

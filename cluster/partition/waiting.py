@@ -68,6 +68,8 @@ class Waiting:
         self._most = most
         self.watchers: dict[bytes, Callable[[], None]] = {}
         """Called whenever their topic is touched. They do not count as blocked calls."""
+        self.is_early = False
+        """True while calls are woken for data that is not applied yet."""
         self._tickets = count(1)
         self._pushes = count()
         self._parked: dict[bytes, list[Patient]] = {}
@@ -131,6 +133,12 @@ class Waiting:
                     lines.setdefault(line_of(call), []).append(call)
             for line, calls in lines.items():
                 self._wake_first(sorted(calls, key=_ticket_of), served, line)
+
+    def wake_early(self, announced: Mapping[bytes, int]) -> None:
+        """Wakes calls for what commands will bring that are about to be proposed."""
+        self.is_early = True
+        self.wake(announced)
+        self.is_early = False
 
     def has_any(self, topic: bytes) -> bool:
         """Whether a call is parked under this topic. Held calls and those being tried do not count:

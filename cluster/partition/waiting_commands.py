@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.pace import Pace
-from cluster.primitives.table import work_of
+from cluster.primitives.table import announced_by, work_of
 from cluster.raft.pending import PendingTable
 
 if TYPE_CHECKING:
@@ -81,6 +81,10 @@ class WaitingCommands:
     def are_queued(self) -> bool:
         """Whether commands wait to be proposed."""
         return bool(self._queue)
+
+    def announced(self) -> dict[bytes, int]:
+        """The topics that the queued commands will most likely touch."""
+        return announced_by(self._queue)
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
         """Queues a command; false when the limits do not allow it."""

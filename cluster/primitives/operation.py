@@ -96,6 +96,9 @@ class Operation(NamedTuple):
     finds: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether a command with these arguments would find something. If not, a blocking call is
     parked without a log entry."""
+    announces: Callable[..., bytes] | None = None
+    """The topic that a command will most likely touch, or nothing. A call that is blocked on it is
+    proposed behind the command, in the same entry, which saves it a commit."""
 
     txn: Callable[..., int | None] | None = None
     """The id of the transaction in the request."""

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence, Sized
 
     from cluster.primitives.operation import Topics
-    from cluster.state.commands import OpenSessionCommand, Result
+    from cluster.state.commands import Command, OpenSessionCommand, Result
     from cluster.state.fields import Layout
 
 
@@ -76,6 +76,7 @@ _COSTS: dict[object, int] = {
     code: each.cost_bytes for code, each in COMMANDS.items() if each.cost_bytes
 }
 _TOPICS: Final = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
+_ANNOUNCING: Final = {code: each.announces for code, each in COMMANDS.items() if each.announces}
 
 _ROW_BYTES: Final = 128
 """Cost of a row that a command touches, as the bytes of a value that cost as much: 5 to 10 us."""
@@ -101,6 +102,16 @@ def topics_of(code: int, args: Sequence[object]) -> Topics | None:
     blocks."""
     topics = _TOPICS.get(code)
     return None if topics is None else topics(args)
+
+
+def announced_by(commands: list[Command]) -> dict[bytes, int]:
+    """How often commands announce each topic; see `Operation.announces`."""
+    topics: dict[bytes, int] = {}
+    for command in commands:
+        announces = _ANNOUNCING.get(cast(int, command[0]))
+        if announces is not None and (topic := announces(command)):
+            topics[topic] = topics.get(topic, 0) + 1
+    return topics
 
 
 def takes_turns(code: int) -> bool:

@@ -136,7 +136,7 @@ class LeaderWait:
         self._woken_for = line if self.is_write else b""
         if self._is_over:
             self._pass_on()
-        elif self._is_in_vain():
+        elif not self._partition.waiting.is_early and self._is_in_vain():
             self._woken_for = b""
             self._park()
         else:

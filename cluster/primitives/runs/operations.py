@@ -118,6 +118,11 @@ def _take_topics(args: Sequence[Any]) -> Topics:
     return b"t" + want, *functions[:-1], b"l" + want, functions[-1]
 
 
+def _started_topic(command: Fields) -> bytes:
+    namespace, _, function, _, delay_ms, _, labels, _ = command[4:]
+    return b"" if delay_ms or labels else function_key(namespace, function)
+
+
 def _change_topics(args: Sequence[Any]) -> Topics:
     return (CHANGED + args[1],)
 
@@ -144,7 +149,9 @@ _ORDER_COST = 4096
 
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
-    _operation(ops.START, shapes.START, shapes.STARTED, starting.start),
+    _operation(ops.START, shapes.START, shapes.STARTED, starting.start)._replace(
+        announces=_started_topic
+    ),
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
         empty=wire.Tasks(()),
         waits_for=_take_topics,

@@ -58,9 +58,7 @@ class Posts:
         return self.rows >= ROWS_MAX or self.nbytes >= BYTES_MAX
 
     def load(self, txn: ReadTransaction) -> None:
-        row = txn.get(Table.META, _SIZE_KEY)
-        size = bytes(_SIZE.size) if row is None else unseal(Table.META, _SIZE_KEY, row)
-        self.rows, self.nbytes = _SIZE.unpack(size)
+        self.rows, self.nbytes = _read_size(txn)
         self.here.clear()
         self._changed = False
 
@@ -110,6 +108,16 @@ class Posts:
         self.rows += rows
         self.nbytes += nbytes
         self._changed = True
+
+
+def _read_size(txn: ReadTransaction) -> tuple[int, int]:
+    row = txn.get(Table.META, _SIZE_KEY)
+    return _SIZE.unpack(bytes(_SIZE.size) if row is None else unseal(Table.META, _SIZE_KEY, row))
+
+
+def read_count(txn: ReadTransaction) -> int:
+    """The number of rows. Raises `CorruptState`."""
+    return _read_size(txn)[0]
 
 
 def read_targets(txn: ReadTransaction) -> list[int]:

@@ -48,7 +48,9 @@ def test_an_idle_take_writes_no_entry_and_any_of_its_functions_wakes_it(runs):
         runs.start(labels=(b"gpu=true",))
         opened_session = name == b"f"
         assert runs.partition(1).commands_applied == before + 1 + opened_session
+        index = runs.partition(1).replica.applied_index
         assert runs.start(name) == waiting.answer.tasks[0].run
+        assert runs.partition(1).replica.applied_index == index + 1
 
 
 def test_a_lease_ends_in_two_steps(runs):
