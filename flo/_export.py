@@ -7,20 +7,24 @@ one is used. The pages of all partitions are merged, and nothing else is kept.
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
 from typing import TypeAlias, cast
 
 from flo._caller import Caller
-from flo._export_documents import place_of, to_document, to_row
+from flo._export_documents import place_of, to_document, to_rows
 from flo._export_fields import Document, Malformed
+from flo._export_posts import await_posts
+from flo._export_runs import run_document
 from flo._names import encode_namespace, encode_prefix
 from flo.exceptions import ValidationError
 from flo.wire.export import unpack_rows
-from flo.wire.export_messages import SECTIONS, ExportPage, ExportRead, Place, Row
+from flo.wire.export_messages import RUNS, SECTIONS, ExportPage, ExportRead, Kind, Place, Row
+from flo.wire.export_runs import BEFORE_FUNCTIONS
 
 _PAGES_BYTES = 16 << 20
 """Budget for the pages of all partitions. A page with a single large value may exceed it."""
 
-_Order: TypeAlias = tuple[int, bytes, bytes]
+_Order: TypeAlias = tuple[int, Row]
 
 
 async def export_objects(
@@ -30,11 +34,39 @@ async def export_objects(
     wanted = None if namespace is None else encode_namespace(namespace)
     begins = encode_prefix(wanted or b"", prefix, "prefix")
     try:
-        place = () if after is None else place_of(to_row(dict(after)))
+        place = () if after is None else place_of(to_rows(dict(after))[-1])
     except Malformed as error:
         raise ValidationError(f"'after' is no exported object: {error}") from error
-    async for row in read_rows(caller, wanted, begins, place):
-        yield to_document(row)
+    has_runs = await await_posts(caller)
+    if not place or cast(int, place[0]) < Kind.FUNCTION:
+        async for row in read_rows(caller, wanted, begins, place):
+            yield to_document(row)
+        place = BEFORE_FUNCTIONS
+    if has_runs:
+        async with aclosing(read_rows(caller, wanted, begins, place)) as rows:
+            async for document in _functions_and_runs(rows):
+                yield document
+
+
+async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator[Document, None]:
+    """A document for each function, in however many partitions it is, and one for each run. A run
+    that was removed before its last part was read is left out."""
+    function: Row = ()
+    parts: list[Row] = []
+    async for row in rows:
+        if function and row[:3] != function[:3]:
+            yield to_document(function)
+            function = ()
+        if row[0] == Kind.FUNCTION:
+            function = max(function, row)  # Prefers one that is marked as spread.
+        elif row[0] == Kind.RUN:
+            parts = [row]
+        else:
+            parts.append(row)
+            if row[0] == Kind.RUN_INPUT:
+                yield run_document(parts)
+    if function:
+        yield to_document(function)
 
 
 async def read_rows(
@@ -108,6 +140,6 @@ class _Source:
 
 
 def _order_of(row: Place) -> _Order:
-    """Sorts keys before queues before streams, then by namespace and name."""
-    kind, namespace, name = cast(_Order, row[:3])
-    return SECTIONS[kind], namespace, name
+    """Sorts by section, namespace and name. The runs of a function may be in several partitions."""
+    section = SECTIONS[cast(int, row[0])]
+    return section, row[1 : 5 if section == RUNS else 3]

@@ -17,7 +17,9 @@ from flo._export_fields import (
     Number,
     Text,
 )
+from flo._export_runs import FUNCTION_FIELDS, run_parts
 from flo.wire.export_messages import IMPORT_DELIVERIES_MAX, PLACE_FIELDS, Kind, Place, Row
+from flo.wire.export_runs import LAST_PART
 from flo.wire.limits import (
     GROUP_DELIVERIES_MAX,
     GROUP_NAME_BYTES_MAX,
@@ -30,6 +32,7 @@ from flo.wire.limits import (
     TTL_MS_MAX,
 )
 from flo.wire.outcomes import Retries
+from flo.wire.run_ids import format_id
 
 _VALUE_BYTES_MAX = 1 << 31
 _U32_MAX = (1 << 32) - 1
@@ -53,6 +56,7 @@ _NAMES: dict[Kind, str] = {
     Kind.GROUP: "group",
     Kind.CONSUMER: "consumer",
     Kind.PENDING: "pending",
+    Kind.FUNCTION: "function",
 }
 
 _FIELDS: dict[Kind, tuple[Field, ...]] = {
@@ -109,6 +113,7 @@ _FIELDS: dict[Kind, tuple[Field, ...]] = {
         Number("delivered_ms", without=0),
         Text("consumer", GROUP_NAME_BYTES_MAX, optional=True),
     ),
+    Kind.FUNCTION: FUNCTION_FIELDS,
 }
 
 _PAUSES = (
@@ -150,12 +155,17 @@ def to_document(row: Row) -> Document:
     return document
 
 
+def to_rows(document: Document) -> list[Row]:
+    """The parts of a run, or the one row of another document. Raises Malformed."""
+    return run_parts(document) if document.get("type") == "run" else [to_row(document)]
+
+
 def to_row(document: Document) -> Row:
     """Converts a document to a row. Raises Malformed."""
     name = document.get("type")
     kind = _KINDS.get(name) if isinstance(name, str) else None
     if kind is None:
-        raise Malformed(f"'type' is {name!r}: one of {', '.join(_KINDS)} expected")
+        raise Malformed(f"'type' is {name!r}: one of {', '.join(_KINDS)}, run expected")
     unknown = document.keys() - _KNOWN[kind]
     if unknown:
         known = ", ".join(sorted(_KNOWN[kind]))
@@ -172,11 +182,15 @@ def to_row(document: Document) -> Row:
 
 def place_of(row: Row) -> Place:
     """The place of a row, after which a read continues."""
+    if row[0] == Kind.RUN_INPUT:
+        return int(Kind.RUN), *row[1:5], LAST_PART
     return row[: PLACE_FIELDS[cast(int, row[0])]]
 
 
 def describe(row: Row) -> str:
     """Describes a row in words: message seq 7 of queue 'mail'."""
+    if row[0] == Kind.RUN_INPUT:
+        return f"run {format_id(cast(bytes, row[4]))} of {describe((Kind.FUNCTION, *row[1:3]))}"
     document = to_document(row)
     kind, fields = _BY_NUMBER[cast(int, row[0])]
     names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]

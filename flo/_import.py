@@ -9,29 +9,38 @@ from hashlib import blake2b
 from typing import TypeAlias, cast
 
 from flo._caller import Caller
-from flo._export_documents import describe, to_row
+from flo._export_documents import describe, to_rows
 from flo._export_fields import Malformed
 from flo.exceptions import ValidationError
 from flo.export_types import PROBLEMS_MAX, ImportResult
 from flo.wire.export_messages import (
     EXISTS,
+    FUNCTIONS,
     IMPORT_FINISH,
     IMPORT_REPLACE,
     KEYS,
     REFUSED,
+    RUNS,
     SECTIONS,
     STREAMS,
     Imported,
     ImportRows,
+    Kind,
     Numbered,
     Row,
 )
-from flo.wire.routing import stream_home
+from flo.wire.routing import partition_of_slot, stream_home
+from flo.wire.run_ids import slot_of_id
 
 _BATCH_ROWS, _BATCH_BYTES = 500, 256 << 10
 
 _BATCHES_MAX = 2
 """Limit on concurrent batches, which leaves the nodes time for other clients."""
+
+_RUN_REFUSED = (
+    "does not fit: its function is not defined or has too many sets of labels, a run of another"
+    " function has its id, or it is too large"
+)
 
 _Name: TypeAlias = tuple[int, bytes, bytes]
 
@@ -44,10 +53,10 @@ async def import_objects(
     try:
         for each in objects:
             try:
-                row = to_row(dict(each))
+                rows = to_rows(dict(each))
             except Malformed as error:
                 raise ValidationError(str(error)) from error
-            await work.add(row)
+            await work.add(rows)
         await work.flush()
     finally:
         await work.close()
@@ -64,11 +73,53 @@ class _Import:
         self._lanes = [_Lane(self) for _ in range(caller.partition_count)]
         self._name: _Name = (KEYS, b"", b"")
         self._number = 0
+        self._phase = STREAMS
+        self._spread: set[Row] = set()
         self._counts = [0] * (REFUSED + 1)
         self._problems: list[str] = []
 
-    async def add(self, row: Row) -> None:
-        """Adds the next row. Raises FloError, also for earlier rows."""
+    async def add(self, rows: list[Row]) -> None:
+        """Adds the rows of the next object. Raises FloError, also for earlier rows."""
+        row = rows[0]
+        phase = max(STREAMS, SECTIONS[cast(int, row[0])])
+        if phase != self._phase:
+            # A run may be taken at once, and must find the data and functions of all partitions.
+            await self.flush()
+            self._phase = phase
+        if phase == RUNS:
+            await self._add_run(rows)
+        elif phase == FUNCTIONS:
+            await self._add_function(row)
+        else:
+            await self._add_data(row)
+
+    async def _add_function(self, row: Row) -> None:
+        lanes = [self._lanes[self._home_of(row)]]
+        if row[3]:
+            self._spread.add(row[1:3])
+            lanes = self._lanes
+        for lane in lanes:
+            await lane.add((0, row))
+
+    async def _add_run(self, parts: list[Row]) -> None:
+        last, count = parts[-1], len(self._lanes)
+        partition = partition_of_slot(slot_of_id(cast(bytes, last[4])), count)
+        home = self._home_of(last)
+        if partition == home or last[1:3] in self._spread:
+            for numbered in enumerate(parts):
+                await self._lanes[partition].add(numbered)
+        else:
+            why = (
+                f"has an id of partition {partition} of {count}, but its function is in {home}:"
+                " import it under the same names, into as many partitions as the exported cluster"
+                " had"
+            )
+            self._count(last, REFUSED, why)
+
+    def _home_of(self, row: Row) -> int:
+        return self._caller.partition_of(*cast("tuple[bytes, bytes]", row[1:3]))
+
+    async def _add_data(self, row: Row) -> None:
         kind, namespace, name = cast(_Name, row[:3])
         section = SECTIONS[kind]
         of = (section, namespace, name)
@@ -105,13 +156,21 @@ class _Import:
 
     async def write(self, lane: "_Lane", rows: list[Numbered]) -> None:
         """Sends rows and counts the outcomes."""
+        partition = self._lanes.index(lane)
         async with self._sending:
-            imported = await self.send(self._lanes.index(lane), tuple(rows), self._flags)
+            imported = await self.send(partition, tuple(rows), self._flags)
         for (_, row), outcome in zip(rows, imported.outcomes, strict=True):
-            self._counts[outcome] += 1
-            if outcome in (EXISTS, REFUSED) and len(self._problems) < PROBLEMS_MAX:
+            section = SECTIONS[cast(int, row[0])]
+            if row[0] == Kind.RUN_INPUT:
+                self._count(row, outcome, _RUN_REFUSED)
+            elif section < FUNCTIONS or (section == FUNCTIONS and self._home_of(row) == partition):
                 why = "exists already" if outcome == EXISTS else "contradicts what is there"
-                self._problems.append(f"{describe(row)} {why}")
+                self._count(row, outcome, why)
+
+    def _count(self, row: Row, outcome: int, why: str) -> None:
+        self._counts[outcome] += 1
+        if outcome in (EXISTS, REFUSED) and len(self._problems) < PROBLEMS_MAX:
+            self._problems.append(f"{describe(row)} {why}")
 
     async def send(self, partition: int, rows: tuple[Numbered, ...], flags: int) -> Imported:
         request = ImportRows(partition, self._source, flags, rows)
@@ -124,6 +183,16 @@ class _Import:
         )
 
 
+def _bytes_of(fields: tuple[object, ...]) -> int:
+    size = 0
+    for field in fields:
+        if isinstance(field, bytes):
+            size += len(field)
+        elif isinstance(field, tuple):
+            size += _bytes_of(field)
+    return size
+
+
 class _Lane:
     """Rows for one partition: a batch that is being sent, and the next one."""
 
@@ -134,8 +203,7 @@ class _Lane:
         self._sending: asyncio.Task[None] | None = None
 
     async def add(self, numbered: Numbered) -> None:
-        last = numbered[1][-1]
-        size = len(last) if isinstance(last, bytes) else 0
+        size = _bytes_of(numbered[1])
         if self._rows and self._bytes + size > _BATCH_BYTES:
             await self.flush()
         self._rows.append(numbered)

@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.gate import refusals
 from cluster.primitives.table import is_command
-from cluster.primitives.transfer.layouts import IMPORT_COUNTERS, first_fields
+from cluster.primitives.transfer.layouts import IMPORT_COUNTERS, first_fields, import_code
+from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from flo.wire.errors import ProtocolError
 from flo.wire.export_messages import SECTIONS, STREAMS, Kind
 from flo.wire.limits import check_key, check_length, check_namespace
-from flo.wire.routing import partition_of, stream_home
+from flo.wire.routing import partition_of, partition_of_slot, stream_home
+from flo.wire.run_ids import format_id, slot_of_id
 from flo.wire.stream_fields import check_name
 
 if TYPE_CHECKING:
@@ -24,6 +26,8 @@ _GROUP_KINDS = (Kind.GROUP, Kind.CONSUMER, Kind.PENDING)
 def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> Refusal | None:
     """Refuses names and values that no client could have stored, and rows of another partition."""
     partition, source, flags, rows = request
+    if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
+        return _refuse_runs(request, partition_count)
     if not is_command((IMPORT_COUNTERS, 0, 0, 0, source, flags, rows)):
         return refusals.malformed("a row is malformed, or a number too large")
     for _, row in rows:
@@ -36,6 +40,25 @@ def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> 
         except ProtocolError as error:
             text = f"{name.decode(errors='replace')!r}: {error.refusal.message}"
             return error.refusal._replace(message=text)
+    return None
+
+
+def code_of_import(request: ImportRows) -> int:
+    """The command for a request that was not refused."""
+    rows = request.rows
+    return IMPORT_RUNS if rows and cast(int, rows[0][1][0]) >= Kind.FUNCTION else import_code(rows)
+
+
+def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
+    for _, row in request.rows:
+        try:
+            check_namespace(cast(bytes, row[1]))
+        except ProtocolError as error:
+            return error.refusal
+        if row[0] != Kind.FUNCTION:
+            run = cast(bytes, row[4])
+            if partition_of_slot(slot_of_id(run), partition_count) != request.partition:
+                return refusals.lives_elsewhere(format_id(run).encode(), request.partition)
     return None
 
 

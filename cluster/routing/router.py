@@ -10,11 +10,11 @@ from cluster.primitives.kv.queries import MGET
 from cluster.primitives.operation import Operation, Placed, to_answer
 from cluster.primitives.table import READS, REQUESTS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
-from cluster.primitives.transfer.layouts import import_code
+from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.routing.action_calls import ActionCalls
 from cluster.routing.calls import Outcome, answering
 from cluster.routing.gather import Gather
-from cluster.routing.import_calls import refuse_import
+from cluster.routing.import_calls import code_of_import, refuse_import
 from cluster.routing.key_calls import KeyCalls
 from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
@@ -24,7 +24,7 @@ from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from flo.wire import messages as wire
 from flo.wire.export import pack_place, unpack_place
-from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows, Kind
 from flo.wire.kv_messages import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.kv_watch_messages import KvDeletePrefix, KvWatch
 from flo.wire.queue_messages import QueueList
@@ -256,8 +256,11 @@ class Router:
 
         most = self._limits.scan_page_bytes_max
         max_bytes = min(max_bytes or most, most)
-        args = (namespace or b"", prefix, pack_place(after), max_bytes)
-        self._dispatcher.read(partition, EXPORT, args, ask.context, answering(exported, done))
+        args: Arguments = (namespace or b"", prefix, pack_place(after), max_bytes)
+        code = EXPORT
+        if after and cast(int, after[0]) >= Kind.FUNCTION:
+            code, args = EXPORT_RUNS, (*args, partition, self._partition_count)
+        self._dispatcher.read(partition, code, args, ask.context, answering(exported, done))
 
     def _import(self, ask: "Ask", done: "DoneCallback") -> None:
         body = cast(ImportRows, ask.body)
@@ -275,7 +278,7 @@ class Router:
 
         args = (body.source, body.flags, body.rows)
         done_import = answering(imported, done)
-        code = import_code(body.rows)
+        code = code_of_import(body)
         self._dispatcher.write(body.partition, code, args, ask.context, done_import)
 
     def _no_such_partition(self, partition: int) -> Refusal:

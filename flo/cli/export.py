@@ -33,7 +33,7 @@ _BLOCK_BYTES = 256 << 10
 def export_command(
     settings: Settings, file: Path, *, prefix: str, resume: bool, force: bool
 ) -> None:
-    """Write all keys, queues and streams to FILE or stdout, as JSON lines.
+    """Write all keys, queues, streams, functions and runs to FILE or stdout, as JSON lines.
 
     Exports all namespaces, unless --namespace names one. The cluster may be in use; data that is
     written meanwhile may or may not be included.

@@ -24,7 +24,7 @@ _STEP = 1_000
 @click.command("import")
 @click.argument("file", type=click.Path(path_type=Path), default=STDIN)
 @click.option("--prefix", default="", metavar="TEXT", help="Only names that begin with this text.")
-@click.option("--overwrite", is_flag=True, help="Replace keys, queues and streams that exist.")
+@click.option("--overwrite", is_flag=True, help="Replace existing objects, except runs.")
 @click.option("--partial", is_flag=True, help="Accept an incomplete file.")
 @global_options
 @pass_settings

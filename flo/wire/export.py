@@ -20,6 +20,7 @@ from flo.wire.export_messages import (
     ExportRead,
     Imported,
     ImportRows,
+    Kind,
     Numbered,
     Place,
     Row,
@@ -27,6 +28,7 @@ from flo.wire.export_messages import (
 from flo.wire.fields import Reader, b16, b32, flag, optional_b16, u8, u16, u32, u64
 from flo.wire.limits import check_namespace, check_prefix
 from flo.wire.payload import DEFAULT_NAMESPACE, EMPTY_PAYLOAD, Payload
+from flo.wire.run_terms import NAME_BYTES_MAX
 from flo.wire.status import Reason
 
 
@@ -85,7 +87,17 @@ def is_place(place: object) -> bool:
     kind = fields[0]
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
+    if kind >= Kind.FUNCTION and not _is_among_runs(fields):
+        return False
     return all(map(_is_part, fields[1:]))
+
+
+def _is_among_runs(place: Place) -> bool:
+    kinds = (int, bytes, bytes, int, bytes, bytes)
+    return all(
+        type(field) is kind and not (isinstance(field, bytes) and len(field) > NAME_BYTES_MAX)
+        for field, kind in zip(place, kinds, strict=False)
+    )
 
 
 def _is_part(field: object) -> bool:

@@ -26,7 +26,7 @@ which is unique, and after which a read can continue on any node.
 
 Fields in brackets are left out if they all have their defaults. An id is a pair of integers,
 headers are pairs of texts. The rows of one key, queue or stream come in this order, and are all in
-one partition.
+one partition. `export_runs` has the rows of functions and runs.
 """
 
 from __future__ import annotations
@@ -48,9 +48,18 @@ class Kind(IntEnum):
     GROUP = 8
     CONSUMER = 9
     PENDING = 10
+    FUNCTION = 11
+    RUN = 12
+    RUN_MESSAGE = 13
+    RUN_NOTE = 14
+    RUN_STEP = 15
+    RUN_INPUT = 16
+    POSTS = 17
 
 
-Field: TypeAlias = "int | bytes | tuple[int, int] | tuple[tuple[bytes, bytes], ...] | None"
+Field: TypeAlias = (
+    "int | bytes | tuple[int, int] | tuple[bytes, ...] | tuple[tuple[bytes, bytes], ...] | None"
+)
 Row: TypeAlias = "tuple[Field, ...]"
 Place: TypeAlias = "tuple[Field, ...]"
 """The first fields of a row; empty for the start."""
@@ -66,16 +75,21 @@ PLACE_FIELDS: dict[int, int] = {
     Kind.GROUP: 4,
     Kind.CONSUMER: 5,
     Kind.PENDING: 5,
+    Kind.FUNCTION: 3,
+    Kind.RUN: 6,
+    Kind.POSTS: 1,
 }
 """Number of fields in the place of each kind."""
 
-KEYS, QUEUES, STREAMS = 0, 1, 2
+KEYS, QUEUES, STREAMS, FUNCTIONS, RUNS = 0, 1, 2, 3, 4
 SECTIONS: dict[int, int] = {
     **dict.fromkeys((Kind.VERSION, Kind.KEY), KEYS),
     **dict.fromkeys((Kind.QUEUE, Kind.MESSAGE, Kind.DEDUP), QUEUES),
     **dict.fromkeys((Kind.STREAM, Kind.RECORD, Kind.GROUP, Kind.CONSUMER, Kind.PENDING), STREAMS),
+    Kind.FUNCTION: FUNCTIONS,
+    **dict.fromkeys(range(Kind.RUN, Kind.RUN_INPUT + 1), RUNS),
 }
-"""Keys come first, then queues, then streams; of each, names in byte order."""
+"""The sections come in this order; in each, names in byte order."""
 
 MESSAGE_READY, MESSAGE_DELAYED, MESSAGE_LEASED, MESSAGE_DEAD = 0, 1, 2, 3
 """States of a message."""

@@ -22,6 +22,10 @@ async def seen(
     found: dict[str, object] = {}
     for space in namespaces:
         found |= await _namespace(space, client.with_namespace(space))
+    if "runs" in namespaces:  # Since 0.5.0.
+        async for each in client.export("runs"):
+            if "function" in each:
+                found[f"runs {each['type']} {each.get('run', each['function'])}"] = each
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)

@@ -9,11 +9,13 @@ from __future__ import annotations
 from itertools import groupby
 from typing import TYPE_CHECKING, cast
 
+from cluster.levels import RUNS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.history import Version
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.transfer.import_queues import import_queue
+from cluster.primitives.transfer.import_runs import finish_runs
 from cluster.primitives.transfer.import_streams import import_stream
 from cluster.primitives.transfer.marks import forget_marks
 from flo.wire.counters import COUNTER_BYTES
@@ -55,6 +57,8 @@ def restore(context: Context, command: ImportCommand) -> Result:
             work = import_queue if section == QUEUES else import_stream
             outcomes += bytes(work(context, source, list(numbered), replace=replace))
     more = bool(flags & IMPORT_FINISH) and forget_marks(context.txn, source)
+    if flags & IMPORT_FINISH and context.level >= RUNS:
+        more = more or finish_runs(context, source)
     return 0, bytes(outcomes), int(more)
 
 

@@ -98,23 +98,23 @@ def _scan(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) -> It
         yield from _scan_keys(txn, stamp_ms, scope, after)
         after = ()
     if section <= QUEUES:
-        for namespace, name, queue in _scan_names(txn, QUEUE_KIND, scope, after, decode_queue):
+        for namespace, name, queue in scan_names(txn, QUEUE_KIND, scope, after, decode_queue):
             inside = after if after[1:3] == (namespace, name) else ()
             yield from _scan_queue(txn, stamp_ms, (namespace, name, queue), inside)
         after = ()
-    for namespace, name, stream in _scan_names(txn, STREAM_KIND, scope, after, decode_stream):
+    for namespace, name, stream in scan_names(txn, STREAM_KIND, scope, after, decode_stream):
         inside = after if after[1:3] == (namespace, name) else ()
         yield from scan_stream(txn, (namespace, name, stream), inside)
 
 
-def _scan_names(
+def scan_names(
     txn: ReadTransaction,
     kind: bytes,
     scope: Scope,
     after: Place,
     decode: Callable[[bytes], T],
 ) -> Iterator[tuple[bytes, bytes, T]]:
-    """Queues or streams, beginning with the one that `after` is in, as it may have more rows."""
+    """Named objects, beginning with the one that `after` is in, as it may have more rows."""
     start = b""
     if after:
         namespace, name = cast("tuple[bytes, bytes]", after[1:3])

@@ -54,7 +54,7 @@ class _Tuple(NamedTuple):
         return is_row(value, self.fields)
 
 
-class _Row(NamedTuple):
+class AnyRow(NamedTuple):
     """A row of any kind, validated by its layout. `more` has the layouts of the fields that may
     follow."""
 
@@ -65,6 +65,8 @@ class _Row(NamedTuple):
         if not isinstance(value, (list, tuple)) or not value:
             return False
         fields = cast("list[object] | tuple[object, ...]", value)
+        if type(fields[0]) is not int:
+            return False
         layout = self.layouts.get(fields[0], ())
         if len(fields) > len(layout):
             layout = (*layout, *self.more.get(fields[0], ()))
@@ -140,7 +142,7 @@ def _import_layout(more: dict[object, Layout]) -> Layout:
     return (
         U64,
         Number(0, IMPORT_REPLACE | IMPORT_FINISH),
-        ListOf((_NUMBER, _Row(_ROWS, more)), IMPORT_ROWS_MAX),
+        ListOf((_NUMBER, AnyRow(_ROWS, more)), IMPORT_ROWS_MAX),
     )
 
 

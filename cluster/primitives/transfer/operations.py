@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from cluster.levels import RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.transfer import commands, export_queries
+from cluster.primitives.transfer.export_runs import EXPORT_RUNS, export_runs
+from cluster.primitives.transfer.import_runs import restore_runs
 from cluster.primitives.transfer.layouts import (
     IMPORT,
     IMPORT_COUNTERS,
@@ -12,7 +15,8 @@ from cluster.primitives.transfer.layouts import (
     IMPORT_MORE,
     IMPORT_MORE_LAYOUT,
 )
-from cluster.state.fields import ANY_BYTES, ANY_INT
+from cluster.primitives.transfer.run_layouts import IMPORT_RUNS, IMPORT_RUNS_LAYOUT
+from cluster.state.fields import ANY_BYTES, ANY_INT, U16, Number
 
 TRANSFER_OPERATIONS = (
     Operation(
@@ -41,5 +45,16 @@ TRANSFER_OPERATIONS = (
         requests=(),
         level=6,
         rows_at=6,
+    ),
+    Operation(
+        EXPORT_RUNS,
+        "read",
+        # the same as for an export; the partition, and the number of partitions
+        (ANY_BYTES, ANY_BYTES, ANY_BYTES, ANY_INT, U16, Number(1, 2**16)),
+        export_runs,
+        requests=(),
+    ),
+    Operation(
+        IMPORT_RUNS, "write", IMPORT_RUNS_LAYOUT, restore_runs, requests=(), level=RUNS, rows_at=6
     ),
 )

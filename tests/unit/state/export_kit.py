@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.transfer.export import Scope, export_rows
 from cluster.primitives.transfer.layouts import import_code
+from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from flo.wire.export_messages import SECTIONS, Kind
 from tests.unit.state.helpers import NO_SESSION
 
@@ -91,3 +92,5 @@ EVERY_COMMAND = [
     bring_back(numbered(rows), source=2**64 - 1, flags=3)
     for rows in (EVERY_ROW, EVERY_LONG_ROW, EVERY_COUNTER)
 ]
+_FUNCTION = (int(Kind.FUNCTION), *NAMES, 1, 1, 2**31, 2**32 - 1, 1, 2, 3, 4, 5, 6, 1, b"{}")
+EVERY_COMMAND.append((IMPORT_RUNS, *NO_SESSION, 2**64 - 1, 1, ((0, _FUNCTION),)))

@@ -1,0 +1,187 @@
+"""Exports the functions of a partition, then their runs, oldest first.
+
+A page ends between two runs, so each is read at one moment, unless it is large itself.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.levels import RUNS
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.functions import Function, decode_function
+from cluster.primitives.runs.posts import read_targets
+from cluster.primitives.runs.record import HELD, WAITING, Run, read_run
+from cluster.primitives.runs.steps import OPEN, Step
+from cluster.primitives.sizes import bytes_of
+from cluster.primitives.transfer.export import Scope, scan_names
+from cluster.state.checksum import corrupt, unseal
+from cluster.state.machine import read_level
+from cluster.state.store import Table
+from flo.wire.export import pack_place, pack_rows, unpack_place
+from flo.wire.export_messages import Kind
+from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
+from flo.wire.routing import partition_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.primitives.view import Result, View
+    from cluster.state.store import ReadTransaction
+
+EXPORT_RUNS: Final = 0x1F050
+
+_WHOLE_BYTES: Final = 256 << 10
+"""A page may exceed its size by so much to complete a run."""
+_ROW_BYTES: Final = 128
+_NUMBER_MAX: Final = 2**64 - 1
+_ACTION: Final = b"a"
+_LISTS: Final = (
+    (int(Kind.RUN_MESSAGE), rows.MESSAGE),
+    (int(Kind.RUN_NOTE), rows.NOTE),
+    (int(Kind.RUN_STEP), rows.STEP),
+)
+
+
+def export_runs(view: View, args: Sequence[Any]) -> Result:
+    """`(0, rows, place)`, both packed; the place is None at the end."""
+    namespace, prefix, packed, room, partition, count = args
+    after = unpack_place(packed) or BEFORE_FUNCTIONS
+    if after == OF_POSTS:
+        return 0, pack_rows([_posts_row(view.txn)]), None
+    view.check_timers()
+    page: list[Any] = []
+    scope = Scope(namespace or None, _ACTION + prefix)
+    for place, row in _scan(view.txn, scope, after, (partition, count)):
+        if row:
+            page.append(row)
+        room -= _ROW_BYTES + bytes_of(row)
+        is_inside = place[0] == Kind.RUN and place[5] != LAST_PART
+        if room < (-_WHOLE_BYTES if is_inside else 0):
+            return 0, pack_rows(page), pack_place(place)
+    return 0, pack_rows(page), None
+
+
+def _scan(
+    txn: ReadTransaction, scope: Scope, after: Fields, here: tuple[int, int]
+) -> Iterator[tuple[Fields, Fields]]:
+    """Places with their rows. An empty row only counts towards the size of the page."""
+    if after[0] == Kind.FUNCTION:
+        for namespace, name, function in _scan_functions(txn, scope, after):
+            place: Fields = (int(Kind.FUNCTION), namespace, name)
+            if place != after:
+                spread = partition_of(namespace, name, here[1]) != here[0]
+                numbers = (spread, function.deleted, function.revision, *function.settings)
+                yield place, (*place, *map(int, numbers), function.about)
+        after = ()
+    for namespace, name, function in _scan_functions(txn, scope, after):
+        names: Fields = (namespace, name)
+        seq, run_id, part = after[3:] if after[1:3] == names else (0, b"", b"")
+        for run in _scan_runs(txn, function, seq):
+            number = int.from_bytes(run.number, "big")
+            if number > seq or run.id >= run_id:
+                begun = part if number == seq and run.id == run_id else b""
+                of: Fields = (namespace, name, number, run.id)
+                for at, kind, fields in _scan_parts(txn, run, begun):
+                    yield (int(Kind.RUN), *of, at), (kind, *of, *fields)
+        if seq < _NUMBER_MAX:
+            yield (int(Kind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
+
+
+def _scan_functions(
+    txn: ReadTransaction, scope: Scope, after: Fields
+) -> Iterator[tuple[bytes, bytes, Function]]:
+    start: Fields = (after[0], after[1], _ACTION + after[2]) if after else ()
+    for namespace, name, function in scan_names(txn, b"f", scope, start, decode_function):
+        yield namespace, name[1:], function
+
+
+def _scan_runs(txn: ReadTransaction, function: Function, first: int) -> Iterator[Run]:
+    """The runs from a number on. LISTED has the newest first, and tables are only read forwards:
+    so this reads ranges of numbers that hold a few runs each, and reverses them."""
+    width = few = 64
+    while first < _NUMBER_MAX:
+        last = min(first + width, _NUMBER_MAX)
+        end = function.listed_key(first.to_bytes(8, "big"))
+        found: list[tuple[bytes, bytes]] = []
+        for key, row in txn.scan(Table.LISTED, function.listed_key(last.to_bytes(8, "big"))):
+            if key > end or len(found) > few:
+                break
+            found.append((key, row))
+        if len(found) > few:
+            width //= 8
+            continue
+        for key, row in reversed(found):
+            run = read_run(txn, unseal(Table.LISTED, key, row))
+            if run is None:
+                raise corrupt(Table.LISTED, key, "a listed run is missing")
+            yield run
+        first, width = last + 1, width * (2 if found else 8)
+
+
+def _scan_parts(
+    txn: ReadTransaction, run: Run, after: bytes
+) -> Iterator[tuple[bytes, int, Fields]]:
+    """Name, kind and fields of each part after the named one. Names rise."""
+    if after >= LAST_PART:
+        return
+    birth = rows.need(txn, run, rows.BIRTH)
+    if not after:
+        yield b"\x00", int(Kind.RUN), _head(txn, run, birth)
+    for kind, prefix in _LISTS:
+        rank = bytes((kind,))
+        if rank < after[:1]:
+            continue
+        start = after[1:] + b"\x00" if rank == after[:1] else b""
+        for place, row in rows.scan(txn, run, prefix, start):
+            more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
+            yield rank + place, kind, row + more
+    yield LAST_PART, int(Kind.RUN_INPUT), birth[:1]
+
+
+def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:
+    step = Step(rows.step_of(place), row)
+    if step.status != OPEN:
+        return 0
+    return 1 if rows.need(txn, run, rows.wait_place(step.ended_ms, step.number))[0] else 0
+
+
+def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
+    """The fields of `flo.wire.export_runs.Head`."""
+    _, labels, asked_version, parent, parent_function = birth
+    return (
+        *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
+        *(labels, asked_version, run.version, parent, parent_function),
+        *(run.attempt, run.failures, run.holder, run.created_ms, run.taken_ms, run.ended_ms),
+        0 if run.state == HELD else run.due_ms,
+        run.run_end_ms,
+        run.least - run.unseen if run.state == WAITING else 0,
+        rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b"",
+        *(rows.get(txn, run, rows.END) or rows.NO_END),
+        *(run.steps, run.order),
+    )
+
+
+def _posts_row(txn: ReadTransaction) -> Fields:
+    """See `flo.wire.export_runs.OF_POSTS`."""
+    targets = read_targets(txn)
+    oldest = min([_next_post(txn, target, 0) for target in targets], default=0)
+    newest = max([_last_post(txn, target) for target in targets], default=0)
+    return int(read_level(txn)[0] >= RUNS), oldest, newest
+
+
+def _next_post(txn: ReadTransaction, target: int, first: int) -> int:
+    head = target.to_bytes(2, "big")
+    for key, _ in txn.scan(Table.POSTS, head + first.to_bytes(8, "big")):
+        return int.from_bytes(key[2:], "big") if key.startswith(head) else 0
+    return 0
+
+
+def _last_post(txn: ReadTransaction, target: int) -> int:
+    """Finds the number bit by bit, as there may be very many rows."""
+    last = 0
+    for bit in range(63, -1, -1):
+        if _next_post(txn, target, last | 1 << bit):
+            last |= 1 << bit
+    return last

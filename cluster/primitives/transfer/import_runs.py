@@ -1,0 +1,168 @@
+"""Imports functions and runs. A run appears at once, when its last part has come.
+
+Until an import is finished, META has rows whose keys begin with `runs` and its source:
+
+    p + run + number    a part of a run that is not complete yet
+    r + run             the run was imported; it joins its children when all of them are there
+    f + function's id   key and revision of a function that is deleted when its runs are there
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.primitives.runs import rows
+from cluster.primitives.runs.delivery import carry_out
+from cluster.primitives.runs.functions import Function, function_key
+from cluster.primitives.runs.layouts import JOIN
+from cluster.primitives.runs.record import read_run
+from cluster.primitives.runs.starting import forget_if_unused
+from cluster.primitives.runs.steps import CALL, read_step
+from cluster.primitives.sizes import bytes_of
+from cluster.primitives.transfer.marks import FORGOTTEN_MAX
+from cluster.primitives.transfer.rebuild_run import rebuild
+from cluster.state.checksum import seal, unseal
+from cluster.state.packing import pack, unpack
+from cluster.state.store import Table
+from flo.wire.export_messages import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, Kind
+from flo.wire.export_runs import BYTES_MAX, WholeRun
+from flo.wire.run_messages import Settings
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.layouts import Fields
+    from cluster.state.commands import Result
+
+_PART: Final = b"p"
+_RUN: Final = b"r"
+_FUNCTION: Final = b"f"
+
+
+def restore_runs(context: Context, command: Fields) -> Result:
+    source, replace, numbered = command[4:]
+    marks = _marks_of(source)
+    outcomes: list[int] = []
+    for number, row in numbered:
+        if row[0] == Kind.FUNCTION:
+            outcomes.append(_import_function(context, marks, row, replace=bool(replace)))
+        elif row[0] == Kind.RUN_INPUT:
+            whole = _collect(context, marks, number, row)
+            outcomes.append(REFUSED if whole is None else _import_run(context, marks, whole))
+        else:
+            _mark(context, _part_key(marks, row[4], number), row)
+            outcomes.append(WRITTEN)
+    return 0, bytes(outcomes), 0
+
+
+def finish_runs(context: Context, source: int) -> bool:
+    """Does what had to wait for all partitions; true if another command must continue."""
+    marks, room = _marks_of(source), FORGOTTEN_MAX
+    key = marks
+    while room > 0 and context.posts.room > 0:
+        key, stored = next(context.txn.scan(Table.META, key), (b"", b""))
+        if not key.startswith(marks):
+            return False
+        context.txn.delete(Table.META, key)
+        room -= 1
+        if key.startswith(marks + _RUN):
+            room -= _join_children(context, key[len(marks) + 1 :])
+        elif key.startswith(marks + _FUNCTION):
+            _delete_function(context, _decode(key, stored))
+    return True
+
+
+def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bool) -> int:
+    _, namespace, name, _, deleted, revision = row[:6]
+    settings, about = Settings(*row[6:-2], bool(row[-2])), row[-1]
+    full = function_key(namespace, name)
+    function = context.functions.get(context.txn, full)
+    if function is None:
+        function = Function(context.new_id().to_bytes(8, "big"), settings, about)
+        function.revision = revision
+        context.functions.create(context.txn, full, function)
+    elif function.settings == settings and function.about == about and function.deleted <= deleted:
+        return THERE
+    elif replace or function.deleted:
+        function.settings, function.about, function.deleted = settings, about, False
+        function.revision = max(function.revision + 1, revision)
+        context.functions.changed(full, function)
+    else:
+        return EXISTS
+    if deleted:
+        _mark(context, marks + _FUNCTION + function.number, (full, function.revision))
+    return WRITTEN
+
+
+def _delete_function(context: Context, mark: Fields) -> None:
+    """Deletes a function, unless it was defined anew since its import."""
+    full, revision = mark
+    function = context.functions.get(context.txn, full)
+    if function is not None and function.revision == revision:
+        function.deleted = True
+        context.functions.changed(full, function)
+        forget_if_unused(context, full, function)
+
+
+def _collect(context: Context, marks: bytes, count: int, last: Fields) -> WholeRun | None:
+    """Takes the earlier parts of a run out of META; None if they are not those of a valid run."""
+    parts: list[Fields] = []
+    room = BYTES_MAX
+    for number in range(count):
+        key = _part_key(marks, last[4], number)
+        stored = context.txn.get(Table.META, key)
+        if stored is None or room < 0:
+            return None
+        context.txn.delete(Table.META, key)
+        parts.append(_decode(key, stored))
+        room -= bytes_of(parts[-1][5:])
+    if not parts or parts[0][0] != Kind.RUN:
+        return None
+    whole = WholeRun([*parts, last])
+    return None if whole.flaw() else whole
+
+
+def _import_run(context: Context, marks: bytes, whole: WholeRun) -> int:
+    key, present = marks + _RUN + whole.id, read_run(context.txn, whole.id)
+    outcome = THERE
+    if present is not None:
+        if present.namespace != whole.namespace or present.function != whole.function:
+            return REFUSED
+    elif context.txn.get(Table.META, key) is None:
+        if whole.head.ended_ms and 0 < whole.head.until_ms <= context.stamp_ms:
+            return EXPIRED
+        if not rebuild(context, whole):
+            return REFUSED
+        outcome = WRITTEN
+    # Also for a run that is there: it may come from an import that was never finished.
+    _mark(context, key, ())
+    return outcome
+
+
+def _join_children(context: Context, run_id: bytes) -> int:
+    """Makes a run the caller of all that it waits for; returns the number of its waits."""
+    run = read_run(context.txn, run_id)
+    if run is None or not run.waits:
+        return 0
+    for place, _ in list(rows.scan(context.txn, run, rows.WAIT)):
+        step = read_step(context.txn, run, rows.step_of(place))
+        if step.kind == CALL and step.child:
+            context.posts.add(context, (JOIN, run.namespace, step.child, run.id, step.number))
+    carry_out(context)
+    return run.waits
+
+
+def _marks_of(source: int) -> bytes:
+    return b"runs" + source.to_bytes(8, "big")
+
+
+def _part_key(marks: bytes, run_id: bytes, number: int) -> bytes:
+    return marks + _PART + run_id + number.to_bytes(2, "big")
+
+
+def _mark(context: Context, key: bytes, row: Fields) -> None:
+    context.txn.put(Table.META, key, seal(key, pack(row)))
+
+
+def _decode(key: bytes, stored: bytes) -> Fields:
+    row: Any = unpack(unseal(Table.META, key, stored))
+    return tuple(row)

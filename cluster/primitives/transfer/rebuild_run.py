@@ -1,0 +1,95 @@
+"""Writes an imported run. Counts, lines and its timer are derived, never taken from the file."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.runs import rows, steps
+from cluster.primitives.runs.functions import Function, function_key
+from cluster.primitives.runs.moves import enlist, fence, save
+from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
+from cluster.state.checksum import seal
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from flo.wire.export_runs import WholeRun
+
+_TASKS_APART: Final = 1_000_000_000
+"""New tasks get numbers far from those that workers of the exported cluster may still hold."""
+
+
+def rebuild(context: Context, whole: WholeRun) -> bool:
+    """Writes a run without a flaw whose id is free; false if its function cannot have it."""
+    txn, head, run = context.txn, whole.head, _record_of(whole)
+    full = function_key(run.namespace, run.function)
+    function = context.functions.get(txn, full)
+    if function is None:
+        return False
+    labels = tuple(sorted(set(head.labels)))
+    # The demand of an ended run is not counted, but a retry needs it.
+    counting = Function(b"", function.settings, b"") if run.has_ended else function
+    run.demand = counting.add_demand(labels, head.asked_version)
+    if not run.demand:
+        return False
+    context.functions.changed(full, function)
+    context.last_id = max(context.last_id, whole.seq + _TASKS_APART)
+    run.number = context.new_id().to_bytes(8, "big")
+    fence(context, run)
+    key = function.listed_key(run.number)
+    txn.insert(Table.LISTED, key, seal(key, run.id))
+    enlist(context, function, run)
+    birth = (whole.input, labels, head.asked_version, head.parent, head.parent_function)
+    rows.put(txn, run, rows.BIRTH, birth)
+    if head.memo:
+        rows.put(txn, run, rows.MEMO, (head.memo,))
+    if run.has_ended or head.error:
+        error = head.error.decode(errors="ignore").encode()
+        rows.put(txn, run, rows.END, (head.output, head.outcome, error))
+    for number, note in enumerate(whole.notes):
+        rows.put(txn, run, rows.NOTE + number.to_bytes(8, "big"), note)
+    _write_steps(context, run, whole)
+    _write_messages(context, run, whole)
+    steps.wake(context, run)
+    save(context, run)
+    return True
+
+
+def _record_of(whole: WholeRun) -> Run:
+    head, run = whole.head, Run(whole.id)
+    run.namespace, run.function, run.holder = whole.namespace, whole.function, head.worker
+    run.state = READY if head.state == HELD else head.state
+    run.paused, run.suspect = bool(head.paused), bool(head.suspect)
+    run.only_called, run.priority, run.version = bool(head.only_called), head.priority, head.version
+    run.attempt, run.failures, run.least = head.attempt, head.failures, head.wakes_after
+    run.created_ms, run.taken_ms, run.ended_ms = head.created_ms, head.taken_ms, head.ended_ms
+    run.due_ms = head.until_ms if run.has_ended or run.state == DELAYED else 0
+    run.run_end_ms = head.deadline_ms
+    run.steps, run.notes = len(whole.steps), len(whole.notes)
+    run.nbytes, run.memo_bytes = len(whole.input), len(head.memo)
+    return run
+
+
+def _write_steps(context: Context, run: Run, whole: WholeRun) -> None:
+    """The ended steps keep their order, which is numbered anew, without gaps."""
+    for _, number in sorted([(each.order, at) for at, each in enumerate(whole.steps)]):
+        stored = whole.steps[number]
+        step = steps.Step(number, stored)
+        run.nbytes += steps.bytes_of_step(stored)
+        if step.status == steps.OPEN:
+            step.order, step.detail = 0, b""
+            steps.open_wait(context.txn, run, step, pooled=bool(stored.pooled))
+        else:
+            run.order += 1
+            step.order = run.order
+            step.write(context.txn, run)
+
+
+def _write_messages(context: Context, run: Run, whole: WholeRun) -> None:
+    for name, data in whole.messages:
+        receiver = steps.find_receiver(context.txn, run, name)
+        if receiver is None:
+            steps.keep_message(context, run, name, data)
+        else:
+            receiver.set_output(run, data)
+            steps.end_wait(context, run, receiver, steps.DONE)

@@ -1,0 +1,46 @@
+"""The command that imports functions and runs; `flo.wire.export_runs` has its rows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cluster.primitives.transfer.layouts import AnyRow
+from cluster.state.fields import U8, U32, U64, Bytes, Each, Layout, ListOf, Number
+from flo.wire import run_terms as terms
+from flo.wire.export_messages import IMPORT_REPLACE, Kind
+from flo.wire.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
+from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX
+from flo.wire.run_shapes import ANY_NAME, ANY_RUN, DATA, RUN, SETTINGS, STEP_NUMBER
+from flo.wire.shapes import Blob
+
+IMPORT_RUNS: Final = 0x1F051
+
+_BIT, _TIME, _COUNT = Number(0, 1), Number(0, TIME_MS_MAX), Number(0, COUNT_MAX)
+_NAME, _TEXT = Blob(1, terms.NAME_BYTES_MAX), Bytes(terms.TEXT_BYTES_MAX)
+_NAMES: Layout = (U8, Blob(1, NAMESPACE_BYTES_MAX), _NAME)
+_PART: Layout = (*_NAMES, Number(0, SEQ_MAX), RUN)
+
+_ROWS: dict[object, Layout] = {
+    int(Kind.FUNCTION): (*_NAMES, _BIT, _BIT, _COUNT, *SETTINGS.shapes[:-1], _BIT, _TEXT),
+    int(Kind.RUN): (
+        *(*_PART, Number(0, int(terms.RunState.TIMED_OUT)), _BIT, _BIT, _BIT, U8),
+        *(Each(_NAME, terms.LABELS_MAX), U32, U32, ANY_RUN, ANY_NAME, _COUNT, _COUNT, ANY_NAME),
+        *(_TIME, _TIME, _TIME, _TIME, _TIME, STEP_NUMBER),
+        *(Bytes(terms.MEMO_BYTES_MAX), DATA, ANY_NAME, _TEXT),
+    ),
+    int(Kind.RUN_MESSAGE): (*_PART, _NAME, DATA),
+    int(Kind.RUN_NOTE): (*_PART, _NAME, _TEXT, _TIME),
+    int(Kind.RUN_STEP): (
+        *(*_PART, Bytes(terms.STEP_ID_BYTES_MAX), ANY_NAME, Number(0, int(terms.StepKind.POST))),
+        *(Number(0, int(terms.StepStatus.DROPPED)), DATA, ANY_RUN, ANY_NAME, STEP_NUMBER),
+        *(_TIME, _TIME, _BIT),
+    ),
+    int(Kind.RUN_INPUT): (*_PART, DATA),
+}
+
+IMPORT_RUNS_LAYOUT: Layout = (
+    U64,
+    Number(0, IMPORT_REPLACE),
+    ListOf((Number(0, PARTS_MAX), AnyRow(_ROWS, {})), IMPORT_ROWS_MAX),
+)
+"""Fields and result are those of the other imports. The last part of a run has its outcome."""

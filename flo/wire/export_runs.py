@@ -1,0 +1,128 @@
+"""The rows of functions and runs in exports and imports.
+
+    FUNCTION      namespace, function | 1: spread, 1: deleted, revision, the `Settings`, about
+
+A run may be larger than a frame, so it travels in parts. Each begins with its kind, the namespace,
+the function, a number that orders the function's runs, and the run's id. They come in this order:
+
+    RUN           the fields of `Head`
+    RUN_MESSAGE   name, data
+    RUN_NOTE      kind, detail, at_ms
+    RUN_STEP      the fields of `StoredStep`
+    RUN_INPUT     input; it completes the run
+
+A read returns these rows only after a place among them, so earlier clients never get one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from flo.wire import run_terms as terms
+from flo.wire.export_messages import Kind
+from flo.wire.run_terms import RunState, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from flo.wire.export_messages import Place
+
+BEFORE_FUNCTIONS: Final[Place] = (int(Kind.FUNCTION), b"", b"")
+OF_POSTS: Final[Place] = (int(Kind.POSTS),)
+"""Asks for one row: 1 if the partition's level allows runs, and the numbers of its oldest and its
+newest undelivered post, or 0."""
+LAST_PART: Final = b"\xff"
+"""A place in a run is `RUN`, the four fields that begin each part, and bytes that name a part."""
+
+TIME_MS_MAX: Final = 2**46
+SEQ_MAX: Final = 2**52
+COUNT_MAX: Final = 2**31
+KEPT_MESSAGES_MAX: Final = terms.MESSAGES_MAX + terms.STEPS_MAX
+"""Abandoned waits give their messages back, whatever the limit."""
+PARTS_MAX: Final = 2 + KEPT_MESSAGES_MAX + terms.NOTES_MAX + terms.STEPS_MAX
+BYTES_MAX: Final = 2 * terms.RUN_BYTES_MAX
+"""For all parts of a run, which may have been read at different times."""
+
+
+class Head(NamedTuple):
+    """What a run has once, except its input. Flags are 0 or 1."""
+
+    state: int
+    paused: int
+    suspect: int
+    only_called: int
+    priority: int
+    labels: tuple[bytes, ...]
+    asked_version: int
+    version: int
+    parent: bytes
+    parent_function: bytes
+    attempt: int
+    failures: int
+    worker: bytes
+    created_ms: int
+    taken_ms: int
+    ended_ms: int
+    until_ms: int
+    """The end of its delay, or of the time that it is kept."""
+    deadline_ms: int
+    wakes_after: int
+    """How many more pooled waits must end."""
+    memo: bytes
+    output: bytes
+    outcome: bytes
+    error: bytes
+    steps: int = 0
+    order: int = 0
+    """These two tell which steps were added or have ended since this was read; imports omit
+    them."""
+
+
+class StoredStep(NamedTuple):
+    """The fields of `flo.wire.run_messages.Step`, and whether an open wait is pooled."""
+
+    id: bytes
+    name: bytes
+    kind: int
+    status: int
+    output: bytes
+    child: bytes
+    detail: bytes
+    order: int
+    began_ms: int
+    ended_ms: int
+    pooled: int
+
+
+class WholeRun:
+    """The parts of one run, put together."""
+
+    def __init__(self, parts: list[tuple[Any, ...]]) -> None:
+        """The first part must be a `RUN`, the last a `RUN_INPUT`."""
+        first = parts[0]
+        self.namespace: bytes = first[1]
+        self.function: bytes = first[2]
+        self.seq: int = first[3]
+        self.id: bytes = first[4]
+        self.head = Head(*first[5:])
+        self.messages = [part[5:] for part in parts if part[0] == Kind.RUN_MESSAGE]
+        self.notes = [part[5:] for part in parts if part[0] == Kind.RUN_NOTE][-terms.NOTES_MAX :]
+        self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == Kind.RUN_STEP]
+        self.input: bytes = parts[-1][5]
+
+    def flaw(self) -> str:
+        """Why no run can be like this; empty if one can. The state machine relies on it, so another
+        rule needs a new level."""
+        head = self.head
+        has_ended = head.state >= RunState.COMPLETED
+        waits = [step for step in self.steps if step.status == StepStatus.OPEN]
+        if has_ended != bool(head.ended_ms):
+            return "a run has 'ended_ms' if it has ended, and only then"
+        if has_ended and (waits or head.paused):
+            return "a run that has ended cannot be paused or have an open step"
+        if head.state == RunState.DELAYED and not head.until_ms:
+            return "a delayed run needs 'until_ms'"
+        if len(self.steps) > terms.STEPS_MAX or len(waits) > terms.WAITS_MAX:
+            found = f"the run has {len(self.steps)} steps, {len(waits)} of them open"
+            return f"{found}: at most {terms.STEPS_MAX} and {terms.WAITS_MAX}"
+        if any(step.kind == StepKind.CALL and not step.child for step in waits):
+            return "an open call needs 'child'"
+        return ""

@@ -1,0 +1,70 @@
+"""Functions and runs go through a file into another cluster, and past earlier releases."""
+
+import json
+
+from bench.cluster_view import ask
+from bench.local_cluster import LocalCluster
+from flo import FloClient
+from flo.wire import run_messages as wire
+from flo.wire.export_messages import ExportRead
+from flo.wire.export_runs import OF_POSTS
+from flo.wire.run_terms import Next, RunState
+from flo.wire.status import Reason
+from tests.old_release import PRESENT, MixedCluster
+from tests.releases.every_run import NS, Driver, write_runs
+
+
+def flo(release, cluster, *arguments, given=""):
+    return release.flo(*arguments, "--endpoint", cluster.endpoints, given=given)
+
+
+def objects_of(ran):
+    """Without what an import changes."""
+    assert ran.returncode == 0, ran.stderr
+    found = [json.loads(line) for line in ran.stdout.splitlines()[1:-1]]
+    for each in found:
+        each.pop("version" if each["type"] == "key" else "seq", None)
+    return found
+
+
+async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_path):
+    with LocalCluster(1, 4, tmp_path) as first:
+        async with FloClient(first.endpoints, timeout_ms=30_000) as client:
+            await write_runs(client)
+            driver = Driver(client)
+            large = bytes(1 << 20)
+            await driver.start(b"large", input=large)
+            await driver.work(b"large", Next.COMPLETE, output=large, memo=large[: 64 << 10])
+        backup = flo(PRESENT, first, "export")
+        objects = objects_of(backup)
+        assert {each.get("state") for each in objects} > {each.name.lower() for each in RunState}
+        assert objects_of(flo(before_runs, first, "export")) == objects[:8]
+    with LocalCluster(1, 8, tmp_path) as second:
+        imported = flo(PRESENT, second, "import", given=backup.stdout)
+        assert imported.stdout == f"imported {len(objects)} objects\n", imported.stderr
+        (held,) = [each for each in objects if each.get("state") == "held"]
+        held["state"] = "ready"
+        assert objects_of(flo(PRESENT, second, "export")) == objects
+        async with FloClient(second.endpoints, timeout_ms=30_000) as client:
+            driver = Driver(client)
+            again = wire.RunStart(NS, driver.id_of(b"completed"), b"completed", b"")
+            assert (await driver.ask(again)).existed
+            await driver.work(b"child", Next.COMPLETE, output=b"42")
+            task = await driver.take(b"waiting")
+            assert (task.memo, task.steps[3].output) == (b"memo", b"42")
+    with LocalCluster(1, 3, tmp_path) as third:
+        refused = flo(PRESENT, third, "import", given=backup.stdout)
+        assert refused.returncode == 1
+        assert "into as many partitions as the exported cluster had" in refused.stderr
+
+
+async def test_a_cluster_with_nodes_before_runs_is_exported(before_runs, tmp_path):
+    with MixedCluster(dict.fromkeys((1, 2), before_runs), tmp_path, partitions=6) as cluster:
+        async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
+            await client.kv.put("key", b"value")
+            assert [each["key"] async for each in client.export()] == ["key"]
+        reasons = set()
+        for partition in range(6):
+            read = ExportRead(partition, after=OF_POSTS)
+            reasons.add(getattr(ask(cluster.client_ports[3], read), "reason", None))
+        assert reasons <= {None, Reason.UNKNOWN_OP}, "a new node asks old leaders"
