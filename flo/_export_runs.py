@@ -162,7 +162,8 @@ def run_document(parts: list[Row]) -> Document:
     if head.state == RunState.WAITING and any(step.order > head.order for step in steps):
         head = head._replace(state=int(RunState.READY), wakes_after=0)
     document = {"type": "run", **_write(_RUN, (*parts[0][1:5], *head[:-2], whole.input))}
-    for kind, items in zip(_LISTS.values(), (whole.messages, whole.notes, steps), strict=True):
+    lists: list[Sequence[Sequence[Any]]] = [whole.messages, whole.notes, steps]
+    for kind, items in zip(_LISTS.values(), lists, strict=True):
         kind.write(document, items)
     return document
 

@@ -211,7 +211,7 @@ class FloClient:
         prefix: str | bytes = "",
         after: Mapping[str, object] | None = None,
     ) -> Iterator[dict[str, object]]:
-        """Yields all keys, queues and streams with their content, one object after the other.
+        """Yields all keys, queues, streams, functions and runs, one object after the other.
 
         Covers one namespace, or all with None; `prefix` filters by name. docs/export.md lists the
         objects, which are those of `flo export`. Their order is fixed, so an interrupted export

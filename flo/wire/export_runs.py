@@ -32,13 +32,13 @@ newest undelivered post, or 0."""
 LAST_PART: Final = b"\xff"
 """A place in a run is `RUN`, the four fields that begin each part, and bytes that name a part."""
 
-TIME_MS_MAX: Final = 2**46
-SEQ_MAX: Final = 2**52
-COUNT_MAX: Final = 2**31
-KEPT_MESSAGES_MAX: Final = terms.MESSAGES_MAX + terms.STEPS_MAX
+TIME_MS_MAX: Final[int] = 2**46
+SEQ_MAX: Final[int] = 2**52
+COUNT_MAX: Final[int] = 2**31
+KEPT_MESSAGES_MAX: Final[int] = terms.MESSAGES_MAX + terms.STEPS_MAX
 """Abandoned waits give their messages back, whatever the limit."""
-PARTS_MAX: Final = 2 + KEPT_MESSAGES_MAX + terms.NOTES_MAX + terms.STEPS_MAX
-BYTES_MAX: Final = 2 * terms.RUN_BYTES_MAX
+PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.NOTES_MAX + terms.STEPS_MAX
+BYTES_MAX: Final[int] = 2 * terms.RUN_BYTES_MAX
 """For all parts of a run, which may have been read at different times."""
 
 

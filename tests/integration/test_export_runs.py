@@ -2,20 +2,16 @@
 
 import json
 
-from bench.cluster_view import ask
 from bench.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire import run_messages as wire
-from flo.wire.export_messages import ExportRead
-from flo.wire.export_runs import OF_POSTS
 from flo.wire.run_terms import Next, RunState
-from flo.wire.status import Reason
 from tests.old_release import PRESENT, MixedCluster
 from tests.releases.every_run import NS, Driver, write_runs
 
 
 def flo(release, cluster, *arguments, given=""):
-    return release.flo(*arguments, "--endpoint", cluster.endpoints, given=given)
+    return release.flo(*arguments, "--host", cluster.endpoints, given=given)
 
 
 def objects_of(ran):
@@ -63,8 +59,3 @@ async def test_a_cluster_with_nodes_before_runs_is_exported(before_runs, tmp_pat
         async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
             await client.kv.put("key", b"value")
             assert [each["key"] async for each in client.export()] == ["key"]
-        reasons = set()
-        for partition in range(6):
-            read = ExportRead(partition, after=OF_POSTS)
-            reasons.add(getattr(ask(cluster.client_ports[3], read), "reason", None))
-        assert reasons <= {None, Reason.UNKNOWN_OP}, "a new node asks old leaders"

@@ -17,7 +17,7 @@ from cluster.state.store import Table
 from flo.wire import run_ops
 from flo.wire import run_shapes as shapes
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.run_terms import ITEMS_MAX, StepStatus
 from flo.wire.shapes import Maybe
 
 if TYPE_CHECKING:
@@ -45,15 +45,17 @@ _OF_CLIENTS: Final[dict[object, Layout]] = {
 }
 _TO: Final = shapes.START.shapes[:2]
 _STEP: Final = shapes.STEP_NUMBER
+_ENDED: Final[Number] = Number(int(StepStatus.DONE), int(StepStatus.DROPPED))
 _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.START_CHILD: (*shapes.START.shapes, shapes.RUN, shapes.ANY_NAME, Maybe(_STEP)),
     layouts.JOIN: (*_TO, shapes.RUN, _STEP),
+    layouts.REJOIN: (*_TO, shapes.RUN, _STEP),
     layouts.LEAVE: (*_TO, shapes.RUN, _STEP),
-    layouts.ANSWER: (*_TO, _STEP, shapes.RUN, Number(1, 2), shapes.DATA, shapes.ANY_NAME),
+    layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.DATA, shapes.ANY_NAME),
 }
-POSTS: Final = Commands(_OF_CLIENTS, ITEMS_MAX)
+POSTS: Final[Commands] = Commands(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
-ALL_POSTS: Final = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
+ALL_POSTS: Final[Commands] = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
 
 _HANDLERS: Final[dict[int, Callable[[Context, Fields], object]]] = {
     **{code: each.run for code, each in _WRITES.items()},
@@ -62,6 +64,7 @@ _HANDLERS: Final[dict[int, Callable[[Context, Fields], object]]] = {
     run_ops.ORDER: orders.order,
     layouts.START_CHILD: starting.start_child,
     layouts.JOIN: messages.join,
+    layouts.REJOIN: messages.rejoin,
     layouts.LEAVE: messages.leave,
     layouts.ANSWER: messages.answer,
 }

@@ -19,6 +19,8 @@ LEAVE: Final = 0x1F044
 """caller, its step"""
 ANSWER: Final = 0x1F045
 """step, child, status, output, detail"""
+REJOIN: Final = 0x1F046
+"""an imported caller, its step"""
 
 Fields: TypeAlias = tuple[Any, ...]
 """A command; or a post, which is a command without session, sequence number and floor."""

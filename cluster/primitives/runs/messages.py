@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING
 
 from cluster.primitives.runs import refusals, rows, steps
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
+from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import save
 from cluster.primitives.runs.record import CANCELLED, FAILED, find_run
+from flo.wire.run_terms import StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -72,6 +74,17 @@ def join(context: Context, command: Fields) -> None:
     else:
         add_caller(context, run, caller, step)
         save(context, run, is_news=False)
+
+
+def rejoin(context: Context, command: Fields) -> None:
+    """Adds an imported caller. If the import lacks the child, the step is dropped: the caller's
+    code then makes the call again."""
+    namespace, run_id, caller, step = command[4:]
+    if find_run(context.txn, namespace, run_id) is None:
+        end = (int(StepStatus.DROPPED), b"", b"refused")
+        context.posts.add(context, (ANSWER, namespace, caller, step, run_id, *end))
+    else:
+        join(context, command)
 
 
 def leave(context: Context, command: Fields) -> None:

@@ -37,7 +37,7 @@ _WHOLE_BYTES: Final = 256 << 10
 _ROW_BYTES: Final = 128
 _NUMBER_MAX: Final = 2**64 - 1
 _ACTION: Final = b"a"
-_LISTS: Final = (
+_LISTS: Final[tuple[tuple[int, bytes], ...]] = (
     (int(Kind.RUN_MESSAGE), rows.MESSAGE),
     (int(Kind.RUN_NOTE), rows.NOTE),
     (int(Kind.RUN_STEP), rows.STEP),

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.primitives.runs import rows
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.functions import Function, function_key
-from cluster.primitives.runs.layouts import JOIN
+from cluster.primitives.runs.layouts import REJOIN
 from cluster.primitives.runs.record import read_run
 from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import CALL, read_step
@@ -73,7 +73,7 @@ def finish_runs(context: Context, source: int) -> bool:
 
 def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bool) -> int:
     _, namespace, name, _, deleted, revision = row[:6]
-    settings, about = Settings(*row[6:-2], bool(row[-2])), row[-1]
+    settings, about = Settings(*row[6:-2])._replace(counts_all=bool(row[-2])), row[-1]
     full = function_key(namespace, name)
     function = context.functions.get(context.txn, full)
     if function is None:
@@ -146,7 +146,7 @@ def _join_children(context: Context, run_id: bytes) -> int:
     for place, _ in list(rows.scan(context.txn, run, rows.WAIT)):
         step = read_step(context.txn, run, rows.step_of(place))
         if step.kind == CALL and step.child:
-            context.posts.add(context, (JOIN, run.namespace, step.child, run.id, step.number))
+            context.posts.add(context, (REJOIN, run.namespace, step.child, run.id, step.number))
     carry_out(context)
     return run.waits
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from flo import FloError, UnavailableError, ValidationError, _export_posts
+from flo import FloError, Reason, ServerError, UnavailableError, ValidationError, _export_posts
 from flo._export import export_objects
 from flo._export_documents import to_rows
 from flo._import import import_objects
@@ -133,6 +133,18 @@ async def test_an_export_has_the_effects_of_undelivered_posts_or_fails(runs, mon
             await exported(runs)
     values = [each["value_base64"] for each in await exported(runs) if each["type"] == "key"]
     assert values == ["AQAAAAAAAAA="] * 20
+
+
+@pytest.mark.parametrize("reason", [Reason.MALFORMED, Reason.UNKNOWN_OP])
+async def test_the_refusal_of_one_old_node_does_not_hide_runs(runs, reason):
+    def refuse(body, partitions=range(4)):
+        if body.after and body.partition in partitions:
+            raise ServerError("too old", reason=reason)
+        return body
+
+    assert await exported(runs, refuse) == []
+    with pytest.raises(ServerError, match="too old"):
+        await exported(runs, lambda body: refuse(body, [0]))
 
 
 def large_run(runs):
