@@ -112,8 +112,8 @@ class WorkerOperations:
         """Lets a worker finish its runs, and get no new ones. Raises NotFoundError.
 
         Example:
-            await client.worker.register("w1", ["resize"])
-            await client.worker.drain("w1")
+            await client.worker.register("old", ["resize"])
+            await client.worker.drain("old")
         """
         request = WorkerDrain(*self._names(namespace, worker_id))
         await self._caller().call(request, timeout_ms=timeout_ms)
@@ -141,7 +141,7 @@ class WorkerOperations:
         draining or unhealthy.
 
         Example:
-            found = await client.worker.await_task("w1", ["resize"], WorkerAwaitOptions(block_ms=0))
+            found = await client.worker.await_task("w1", ["crop"], WorkerAwaitOptions(block_ms=0))
             print(found)
         """
         given = options_of(options, WorkerAwaitOptions)
@@ -169,10 +169,11 @@ class WorkerOperations:
         """Renews a lease. Raises ConflictError if the worker no longer holds the run.
 
         Example:
-            await client.action.register("resize")
-            run = await client.action.invoke("resize", b"photo-7")
-            await client.worker.await_task("w1", ["resize"])
-            await client.worker.touch("w1", "resize", run.run_id)
+            await client.action.register("crop")
+            run = await client.action.invoke("crop", b"photo-7")
+            await client.worker.await_task("w1", ["crop"])
+            await client.worker.touch("w1", "crop", run.run_id)
+            await client.worker.complete("w1", "crop", run.run_id, b"small-7")
         """
         given = options_of(options, WorkerTouchOptions)
         extend_ms = ms_within("extend_ms", given.extend_ms, 0, U32_MAX)
@@ -194,10 +195,10 @@ class WorkerOperations:
         A result of more than 1 MiB fails the run, and raises ValueTooLargeError.
 
         Example:
-            await client.action.register("resize")
-            run = await client.action.invoke("resize", b"photo-7")
-            await client.worker.await_task("w1", ["resize"])
-            await client.worker.complete("w1", "resize", run.run_id, b"small-7")
+            await client.action.register("crop")
+            run = await client.action.invoke("crop", b"photo-7")
+            await client.worker.await_task("w1", ["crop"])
+            await client.worker.complete("w1", "crop", run.run_id, b"small-7")
         """
         given = options_of(options, WorkerCompleteOptions)
         task = self._task(given.namespace, worker_id, action_name, task_id)
@@ -223,10 +224,11 @@ class WorkerOperations:
         run.
 
         Example:
-            await client.action.register("resize")
-            run = await client.action.invoke("resize", b"photo-7")
-            await client.worker.await_task("w1", ["resize"])
-            await client.worker.fail("w1", "resize", run.run_id, "no such photo")
+            await client.action.register("crop")
+            run = await client.action.invoke("crop", b"photo-7")
+            await client.worker.await_task("w1", ["crop"])
+            for_good = WorkerFailOptions(retry=False)
+            await client.worker.fail("w1", "crop", run.run_id, "no such photo", for_good)
         """
         given = options_of(options, WorkerFailOptions)
         task = self._task(given.namespace, worker_id, action_name, task_id)

@@ -77,8 +77,8 @@ class WorkerOperations:
         """Lets a worker finish its runs, and get no new ones. Raises NotFoundError.
 
         Example:
-            client.worker.register("w1", ["resize"])
-            client.worker.drain("w1")
+            client.worker.register("old", ["resize"])
+            client.worker.drain("old")
         """
         self._runner.run(self._wrapped.drain(worker_id, namespace, timeout_ms=timeout_ms))
 
@@ -104,7 +104,7 @@ class WorkerOperations:
         draining or unhealthy.
 
         Example:
-            found = client.worker.await_task("w1", ["resize"], WorkerAwaitOptions(block_ms=0))
+            found = client.worker.await_task("w1", ["crop"], WorkerAwaitOptions(block_ms=0))
             print(found)
         """
         return self._runner.run(
@@ -123,10 +123,11 @@ class WorkerOperations:
         """Renews a lease. Raises ConflictError if the worker no longer holds the run.
 
         Example:
-            client.action.register("resize")
-            run = client.action.invoke("resize", b"photo-7")
-            client.worker.await_task("w1", ["resize"])
-            client.worker.touch("w1", "resize", run.run_id)
+            client.action.register("crop")
+            run = client.action.invoke("crop", b"photo-7")
+            client.worker.await_task("w1", ["crop"])
+            client.worker.touch("w1", "crop", run.run_id)
+            client.worker.complete("w1", "crop", run.run_id, b"small-7")
         """
         self._runner.run(
             self._wrapped.touch(worker_id, action_name, task_id, options, timeout_ms=timeout_ms)
@@ -147,10 +148,10 @@ class WorkerOperations:
         A result of more than 1 MiB fails the run, and raises ValueTooLargeError.
 
         Example:
-            client.action.register("resize")
-            run = client.action.invoke("resize", b"photo-7")
-            client.worker.await_task("w1", ["resize"])
-            client.worker.complete("w1", "resize", run.run_id, b"small-7")
+            client.action.register("crop")
+            run = client.action.invoke("crop", b"photo-7")
+            client.worker.await_task("w1", ["crop"])
+            client.worker.complete("w1", "crop", run.run_id, b"small-7")
         """
         self._runner.run(
             self._wrapped.complete(
@@ -172,10 +173,11 @@ class WorkerOperations:
         run.
 
         Example:
-            client.action.register("resize")
-            run = client.action.invoke("resize", b"photo-7")
-            client.worker.await_task("w1", ["resize"])
-            client.worker.fail("w1", "resize", run.run_id, "no such photo")
+            client.action.register("crop")
+            run = client.action.invoke("crop", b"photo-7")
+            client.worker.await_task("w1", ["crop"])
+            for_good = WorkerFailOptions(retry=False)
+            client.worker.fail("w1", "crop", run.run_id, "no such photo", for_good)
         """
         self._runner.run(
             self._wrapped.fail(

@@ -18,7 +18,7 @@ detail  type:u8 version:u32 enabled:u8, then ours: timeout_ms:u64 attempts:u32 d
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from flo.wire.action_messages import (
     ActionDelete,
@@ -41,6 +41,9 @@ from flo.wire.payload import Payload
 from flo.wire.run_terms import DATA_BYTES_MAX, DEFAULT_PRIORITY, ITEMS_MAX, NAME_BYTES_MAX
 from flo.wire.status import Reason
 from flo.wire.worker import done_codec
+
+if TYPE_CHECKING:
+    from flo.wire.messages import Done
 
 _LIMIT_DEFAULT: Final = 100
 
@@ -257,13 +260,23 @@ def _encode_delete(request: ActionDelete) -> Payload:
     return Payload(request.namespace, request.action, b"")
 
 
-REGISTER_V1 = done_codec(_decode_register_v1, _encode_register_v1)
-REGISTER_V2 = done_codec(_decode_register_v2, _encode_register_v2)
-INVOKE_V1 = Codec(_decode_invoke_v1, _encode_invoke_v1, _encode_invoked, _decode_invoked)
-INVOKE_V2 = Codec(_decode_invoke_v2, _encode_invoke_v2, _encode_invoked, _decode_invoked)
-INVOKE_PLAIN = INVOKE_V1._replace(encode_result=_encode_invoked_plain)
-STATUS_V1 = Codec(_decode_status, _encode_status, _encode_run_v1, _decode_run_v1)
-STATUS_V2 = Codec(_decode_status, _encode_status, _encode_run_v2, _decode_run_v2)
-LIST = Codec(_decode_list, _encode_list, _encode_page, _decode_page)
-LIST_RUNS = Codec(_decode_list_runs, _encode_list_runs, _encode_runs, _decode_runs)
-DELETE = done_codec(_decode_delete, _encode_delete)
+REGISTER_V1: Codec[ActionRegister, Done] = done_codec(_decode_register_v1, _encode_register_v1)
+REGISTER_V2: Codec[ActionRegister, Done] = done_codec(_decode_register_v2, _encode_register_v2)
+INVOKE_V1: Codec[ActionInvoke, Invoked] = Codec(
+    _decode_invoke_v1, _encode_invoke_v1, _encode_invoked, _decode_invoked
+)
+INVOKE_V2: Codec[ActionInvoke, Invoked] = Codec(
+    _decode_invoke_v2, _encode_invoke_v2, _encode_invoked, _decode_invoked
+)
+INVOKE_PLAIN: Codec[ActionInvoke, Invoked] = INVOKE_V1._replace(encode_result=_encode_invoked_plain)
+STATUS_V1: Codec[ActionStatus, ActionRun] = Codec(
+    _decode_status, _encode_status, _encode_run_v1, _decode_run_v1
+)
+STATUS_V2: Codec[ActionStatus, ActionRun] = Codec(
+    _decode_status, _encode_status, _encode_run_v2, _decode_run_v2
+)
+LIST: Codec[ActionList, ActionPage] = Codec(_decode_list, _encode_list, _encode_page, _decode_page)
+LIST_RUNS: Codec[ActionListRuns, ActionRuns] = Codec(
+    _decode_list_runs, _encode_list_runs, _encode_runs, _decode_runs
+)
+DELETE: Codec[ActionDelete, Done] = done_codec(_decode_delete, _encode_delete)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, cast
+from typing import cast
 
 from flo.wire import action, worker
 from flo.wire import action_tasks as tasks
@@ -24,7 +24,7 @@ from flo.wire.action_messages import (
     Invoked,
 )
 from flo.wire.messages import Done
-from flo.wire.op import AnyCodec, Traits, messages, row
+from flo.wire.op import AnyCodec, Op, Traits, messages, row
 from flo.wire.worker_messages import (
     WorkerDeregister,
     WorkerDrain,
@@ -39,23 +39,23 @@ _AT_HOME = Traits("write", "action", False)
 _REPORT = Traits("write", "run", False)
 _WORKER = Traits("write", "workers", True)
 
-_INVOKE = row(
+_INVOKE: Op = row(
     0x301,
     "action.invoke",
     _AT_HOME,
     messages(ActionInvoke, Invoked, action.INVOKE_V1, action.INVOKE_V2),
 )
-_AWAIT = row(
+_AWAIT: Op = row(
     0x306, "action.await", _AT_HOME, messages(ActionAwait, Awaited, tasks.AWAIT_V1, tasks.AWAIT_V2)
 )
-COMPLETE: Final = row(
+COMPLETE: Op = row(
     0x307,
     "action.complete",
     _REPORT,
     messages(ActionComplete, Done, tasks.COMPLETE, tasks.COMPLETE),
 )
 
-ROWS: Final = (
+ROWS: tuple[Op, ...] = (
     row(
         0x300,
         "action.register",
@@ -116,5 +116,5 @@ ROWS: Final = (
 )
 
 # These encode the answers as flo-js reads them.
-PLAIN_INVOKE: Final = _INVOKE._replace(v1=cast("AnyCodec", action.INVOKE_PLAIN))
-PLAIN_AWAIT: Final = _AWAIT._replace(v1=cast("AnyCodec", tasks.AWAIT_PLAIN))
+PLAIN_INVOKE: Op = _INVOKE._replace(v1=cast("AnyCodec", action.INVOKE_PLAIN))
+PLAIN_AWAIT: Op = _AWAIT._replace(v1=cast("AnyCodec", tasks.AWAIT_PLAIN))

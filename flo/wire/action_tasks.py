@@ -10,6 +10,8 @@ touch     value   action:b16 run:b16 extend_ms:u32
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from flo.wire.action_messages import (
     AWAIT_MS_DEFAULT,
     ActionAwait,
@@ -28,6 +30,9 @@ from flo.wire.payload import DEFAULT_NAMESPACE, Payload
 from flo.wire.run_terms import DATA_BYTES_MAX, TAKE_MAX
 from flo.wire.tlv import BLOCK_MS, exact_option, integer_option
 from flo.wire.worker import done_codec
+
+if TYPE_CHECKING:
+    from flo.wire.messages import Done
 
 
 def _decode_await(payload: Payload, wait_ms: int | None) -> ActionAwait:
@@ -142,9 +147,11 @@ def _encode_touch(request: ActionTouch) -> Payload:
     return _encode_report(request, u32(request.extend_ms))
 
 
-AWAIT_V1 = Codec(_decode_await_v1, _encode_await, _encode_awaited, _decode_awaited)
-AWAIT_V2 = AWAIT_V1._replace(decode_request=_decode_await_v2)
-AWAIT_PLAIN = AWAIT_V1._replace(encode_result=_encode_awaited_plain)
-COMPLETE = done_codec(_decode_complete, _encode_complete)
-FAIL = done_codec(_decode_fail, _encode_fail)
-TOUCH = done_codec(_decode_touch, _encode_touch)
+AWAIT_V1: Codec[ActionAwait, Awaited] = Codec(
+    _decode_await_v1, _encode_await, _encode_awaited, _decode_awaited
+)
+AWAIT_V2: Codec[ActionAwait, Awaited] = AWAIT_V1._replace(decode_request=_decode_await_v2)
+AWAIT_PLAIN: Codec[ActionAwait, Awaited] = AWAIT_V1._replace(encode_result=_encode_awaited_plain)
+COMPLETE: Codec[ActionComplete, Done] = done_codec(_decode_complete, _encode_complete)
+FAIL: Codec[ActionFail, Done] = done_codec(_decode_fail, _encode_fail)
+TOUCH: Codec[ActionTouch, Done] = done_codec(_decode_touch, _encode_touch)

@@ -186,13 +186,15 @@ def done_codec(
     return Codec(decode, encode, _encode_done, _decode_done)
 
 
-REGISTER = done_codec(_decode_register, _encode_register)
-HEARTBEAT = Codec(_decode_heartbeat, _encode_heartbeat, _encode_state, _decode_state)
-DEREGISTER = done_codec(_decode_deregister, _encode_name)
-DRAIN = done_codec(_decode_drain, _encode_name)
-LIST_V1 = Codec(
+REGISTER: Codec[WorkerRegister, Done] = done_codec(_decode_register, _encode_register)
+HEARTBEAT: Codec[WorkerHeartbeat, WorkerState] = Codec(
+    _decode_heartbeat, _encode_heartbeat, _encode_state, _decode_state
+)
+DEREGISTER: Codec[WorkerDeregister, Done] = done_codec(_decode_deregister, _encode_name)
+DRAIN: Codec[WorkerDrain, Done] = done_codec(_decode_drain, _encode_name)
+LIST_V1: Codec[WorkerList, WorkerPage] = Codec(
     _decode_list_v1, _encode_list_v1, partial(_encode_page, 1), partial(_decode_page, 1)
 )
-LIST_V2 = Codec(
+LIST_V2: Codec[WorkerList, WorkerPage] = Codec(
     _decode_list_v2, _encode_list_v2, partial(_encode_page, 2), partial(_decode_page, 2)
 )

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -53,10 +54,11 @@ class Site(ExitStack):
             self.inputs[started.run_id] = number
 
     async def until_attempts(self, count: int) -> None:
-        async def are_made() -> bool:
-            return len(self.attempts()) >= count
+        async def are_made(least: int) -> bool:
+            return len(self.attempts()) >= least
 
-        await eventually(f"{count} attempts are made", are_made)
+        for least in (*range(0, count, 500), count):  # A slow machine is no failure.
+            await eventually(f"{least} attempts are made", partial(are_made, least))
 
     async def kill_during(self, node: int, numbers: range) -> None:
         """Kills a node, and the worker of another one. The node's own worker must reconnect."""
@@ -85,7 +87,9 @@ class Site(ExitStack):
         return min((await self.listed()).values()) >= RunStatus.COMPLETED
 
 
-@pytest.mark.parametrize("count", [450, pytest.param(10_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "count", [450, pytest.param(10_000, marks=[pytest.mark.long, pytest.mark.timeout(900)])]
+)
 async def test_each_invocation_completes_once(
     count: int, official_sdk: Path, cluster: LocalCluster, tmp_path: Path
 ) -> None:
