@@ -80,7 +80,7 @@ async def run_accounts(
 
 
 async def _load_and_judge(cluster: ChaosCluster, load: Load, report: Report, say: Say) -> None:
-    async with _callers(cluster) as callers, reading(callers[0].client, load.readers):
+    async with open_callers(cluster) as callers, reading(callers[0].client, load.readers):
         workers = working(callers[0].client, Random(report.settings.seed))
         async with workers as report.worked, load.running(callers):
             await load.more()
@@ -117,7 +117,7 @@ def _name_in(partition: int) -> str:
 
 
 @asynccontextmanager
-async def _callers(cluster: ChaosCluster) -> AsyncGenerator[list[Caller]]:
+async def open_callers(cluster: ChaosCluster) -> AsyncGenerator[list[Caller]]:
     """A patient one, a hasty one, and one for each node, which reaches that one alone."""
     async with AsyncExitStack() as stack:
         callers = [

@@ -5,10 +5,13 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from random import SystemRandom
 
 import pytest
 
+from tests.chaos.faults import FAULTS, POWER_FAULTS
 from tests.chaos.power import PowerDisk, build_shim, find_compiler
+from tests.chaos.rounds import Settings
 
 Execute = Callable[[str], None]
 
@@ -43,6 +46,20 @@ def shim(any_shim: Path | None) -> Path:
     if any_shim is None:
         pytest.skip("there is no C compiler (gcc or cc)")
     return any_shim
+
+
+@pytest.fixture
+def for_minutes(minutes: float, only_seed: int | None, any_shim: Path | None) -> Settings:
+    """Of a long run: all kinds of faults, longer ones, and sometimes two at a time."""
+    return Settings(
+        SystemRandom().getrandbits(32) if only_seed is None else only_seed,
+        rounds_max=1 << 32,
+        faults_s=60 * minutes,
+        fault_s=(0.1, 10.0),
+        together=0.3,
+        names=(*FAULTS, *POWER_FAULTS) if any_shim is not None else tuple(FAULTS),
+        shim=any_shim,
+    )
 
 
 @pytest.fixture

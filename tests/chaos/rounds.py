@@ -1,4 +1,4 @@
-"""Faults from a seed, one after the other, while clients go on; both kinds of runs use this."""
+"""Faults from a seed, one after the other, while clients go on; all kinds of runs use this."""
 
 import asyncio
 import math

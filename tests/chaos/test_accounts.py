@@ -5,13 +5,11 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from random import SystemRandom
 
 import pytest
 
 from tests.chaos.accounts import Report, check_enough, run_accounts
 from tests.chaos.cluster import ChaosCluster, Stop
-from tests.chaos.faults import FAULTS, POWER_FAULTS
 from tests.chaos.rounds import Rounds, Settings, TooLittle
 from tests.chaos.test_chaos import say
 from tests.histories.deliveries import Evidence
@@ -29,7 +27,6 @@ NAMES = (
     "cut one way of a pair",
     "cut answers of a node",
 )
-_MANY = 1 << 32
 
 
 @pytest.mark.early
@@ -99,23 +96,8 @@ def test_faults_without_effect_prove_nothing(rounds: Rounds) -> None:
 @pytest.mark.long
 @pytest.mark.timeout(0)
 async def test_for_minutes(
-    tmp_path: Path,
-    minutes: float,
-    only_seed: int | None,
-    any_shim: Path | None,
-    capsys: pytest.CaptureFixture[str],
+    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    seed = SystemRandom().getrandbits(32) if only_seed is None else only_seed
-    names = (*FAULTS, *POWER_FAULTS) if any_shim is not None else tuple(FAULTS)
-    settings = Settings(
-        seed,
-        rounds_max=_MANY,
-        faults_s=60 * minutes,
-        fault_s=(0.1, 10.0),
-        together=0.3,
-        names=names,
-        shim=any_shim,
-    )
     with capsys.disabled():
-        say(f"\nseed {seed}, everything is kept in {tmp_path}")
-        say(str(await run_accounts(tmp_path, settings, say, pause_s=0.1)))
+        say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
+        say(str(await run_accounts(tmp_path, for_minutes, say, pause_s=0.1)))

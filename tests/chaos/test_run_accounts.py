@@ -1,0 +1,64 @@
+"""Durable functions under real faults of nodes and workers."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.chaos.rounds import Settings
+from tests.chaos.run_accounts import run_functions
+from tests.chaos.test_chaos import say
+from tests.histories.explain import Violation
+from tests.histories.runs import STEPS, Result, RunAccount, judge_runs
+
+FIXED_SEED = 1
+NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")
+
+
+@pytest.mark.early
+async def test_some_faults_once(tmp_path: Path) -> None:
+    settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.5), names=NAMES)
+    say(await run_functions(tmp_path, settings, say))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(0)
+async def test_for_minutes(
+    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with capsys.disabled():
+        say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
+        say(await run_functions(tmp_path, for_minutes, say))
+
+
+DRAWN = [f"7 {step} aa" for step in STEPS]
+EXECUTED = {*DRAWN, "7 first bb"}
+RESULT = Result(DRAWN, ["7 one", "7 two", "7 three"], 0)
+GOOD = RunAccount("7", 1, ["7 one", "7 three"], ["7 two", "7 four"], [RESULT, RESULT])
+EFFECTS = RESULT.drawn + RESULT.received
+
+
+def with_result(**changes: list[str]) -> RunAccount:
+    return replace(GOOD, results=[replace(RESULT, **changes)])
+
+
+@pytest.mark.parametrize(
+    ("account", "effects", "verdict"),
+    [
+        (replace(GOOD, results=[]), EFFECTS, "not ended"),
+        (replace(GOOD, created=2), EFFECTS, "began twice"),
+        (replace(GOOD, results=[RESULT, replace(RESULT, time_outs=1)]), EFFECTS, "two results"),
+        (with_result(drawn=DRAWN[::-1]), EFFECTS, "result of another"),
+        (with_result(drawn=["7 first cc", *DRAWN[1:]]), EFFECTS, "no execution"),
+        (with_result(received=[*RESULT.received, "7 two"]), EFFECTS, "two waits"),
+        (with_result(received=["7 one"]), EFFECTS, "lost"),
+        (with_result(received=["7 three", "7 one"]), EFFECTS, "out of order"),
+        (GOOD, ["7 first bb", *EFFECTS[1:]], "effects are not"),
+        (GOOD, [*EFFECTS, "7 three"], "effects are not"),
+        (GOOD, [*EFFECTS, "8 one"], "without a run"),
+    ],
+)
+def test_judge_notices(account: RunAccount, effects: list[str], verdict: str) -> None:
+    judge_runs([GOOD], EXECUTED, EFFECTS)
+    with pytest.raises(Violation, match=verdict):
+        judge_runs([account], EXECUTED, effects)
