@@ -6,7 +6,7 @@ import os
 import sys
 from secrets import token_hex
 
-from flo import App, Context, FloClient
+from flo import App, Context, FloClient, FloError
 from tests.histories.runs import CLOSING, Result
 
 LEASE_S = 5
@@ -63,7 +63,14 @@ async def flow(ctx: Context, key: str) -> Result:
 
 
 async def main(endpoints: str) -> None:
-    async with FloClient(endpoints) as client, client.new_worker(app, concurrency=8) as worker:
+    client = FloClient(endpoints)
+    while True:
+        try:
+            await client.connect()
+            break
+        except FloError:  # It may begin while all nodes are down.
+            await asyncio.sleep(_STEP_S)
+    async with client.new_worker(app, concurrency=8) as worker:
         await worker.start()
 
 
