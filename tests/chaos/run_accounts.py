@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 from typing import TypeVar
 
+from bench.cluster_view import replicas_of
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import read_copy
 from cluster.upkeep.damage import state_folder
@@ -123,7 +124,8 @@ async def run_functions(directory: Path, settings: Settings, say: Say) -> str:
                 faults = partial(run_faults, cluster, customers, settings, rounds, say)
                 with Workers(cluster.endpoints, cluster.directory, rng) as workers:
                     await _load(customers, workers, faults)
-                effects = await _effects(callers[0].client, customers.accounts)
+                await eventually("all posts are delivered", partial(_has_no_posts, cluster))
+                effects = await _effects(callers[0].client)
             judge_runs(customers.accounts, workers.executed(), effects)
             await wait_until_level(cluster)
             await check_replicas_agree(cluster)
@@ -165,21 +167,20 @@ async def _load(
         workers.check_alive()
 
 
-async def _effects(client: FloClient, accounts: list[RunAccount]) -> list[str]:
+async def _has_no_posts(cluster: ChaosCluster) -> bool:
+    nodes = [await asyncio.to_thread(replicas_of, port) for port in cluster.client_ports.values()]
+    return all(replica["posts"] == 0 for replicas in nodes for replica in replicas)
+
+
+async def _effects(client: FloClient) -> list[str]:
     """The records that the runs have posted; each came with an increment."""
-    due = sum(len(each.results[0].drawn + each.results[0].received) for each in accounts)
-
-    async def counted() -> int:
-        found = [await client.kv.get(name) for name in TARGETS]
-        return sum(counter_value(each.value) or 0 for each in found if each is not None)
-
-    async def have_arrived() -> bool:
-        return await counted() >= due
-
-    await eventually(f"{due} posted increments arrive", have_arrived)
-    records = [each for name in TARGETS for each in await Stream(name).read_all(client)]
-    assert await counted() == len(records), "posted increments and records do not agree"
-    return [each.payload.decode() for each in records]
+    effects: list[str] = []
+    for name in TARGETS:
+        records, counter = await Stream(name).read_all(client), await client.kv.get(name)
+        counted = 0 if counter is None else counter_value(counter.value)
+        assert counted == len(records), f"{name}: {counted} increments, {len(records)} records"
+        effects += (each.payload.decode() for each in records)
+    return effects
 
 
 def _check_states(data_dir: Path, started: int) -> None:
