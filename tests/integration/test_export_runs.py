@@ -1,11 +1,14 @@
 """Functions and runs go through a file into another cluster, and past earlier releases."""
 
+import asyncio
 import json
+from contextlib import asynccontextmanager
 
 from bench.local_cluster import LocalCluster
-from flo import FloClient
+from flo import App, Context, FloClient
 from flo.wire import run_messages as wire
 from flo.wire.run_terms import Next, RunState
+from tests.integration.kit import eventually
 from tests.old_release import PRESENT, MixedCluster
 from tests.releases.every_run import NS, Driver, write_runs
 
@@ -59,3 +62,50 @@ async def test_a_cluster_with_nodes_before_runs_is_exported(before_runs, tmp_pat
         async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
             await client.kv.put("key", b"value")
             assert [each["key"] async for each in client.export()] == ["key"]
+
+
+async def test_a_function_keeps_its_steps_and_calls_a_missing_child_again(tmp_path):
+    app, done = App(), []
+
+    @app.function
+    async def child(ctx: Context, number: int) -> int:
+        if "exported" not in done:
+            await ctx.receive("never")
+        return 2 * number
+
+    def prepare() -> None:
+        done.append("step")
+
+    @app.function
+    async def parent(ctx: Context) -> int:
+        await ctx.step(prepare)
+        return await ctx.call(child, 21)
+
+    async def is_calling():
+        objects[:] = [each async for each in client.export(prefix="parent")]
+        return objects[-1].get("state") == "waiting"
+
+    objects = []
+    with LocalCluster(1, 2, tmp_path) as first:
+        async with FloClient(first.endpoints, timeout_ms=30_000) as client, working(client, app):
+            await client.start(parent, key="one")
+            await eventually("the parent waits", is_calling)
+    done.append("exported")
+    with LocalCluster(1, 4, tmp_path) as second:
+        async with FloClient(second.endpoints, timeout_ms=30_000) as client:
+            assert (await client.import_objects(objects, source="parent")).written == 2
+            async with working(client, app):
+                run = await client.start(parent, key="one")
+                assert await run.result(timeout="30s") == 42
+    assert done == ["step", "exported"]
+
+
+@asynccontextmanager
+async def working(client, app):
+    async with client.new_worker(app) as worker:
+        task = asyncio.create_task(worker.start())
+        try:
+            yield
+        finally:
+            worker.stop()
+            await task

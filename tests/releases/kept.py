@@ -50,7 +50,6 @@ class Kept:
         self.partitions: int = note["partitions"]
         self.told = note["told"]
         self.seen: dict[str, object] = dict(seen)
-        self._tables = [Table[name] for name in note["tables"]]
         self.digests: list[dict[int, str]] = [
             {int(index): digest for index, digest in sorted(known.items(), key=_index)}
             for _, known in sorted(note["digests"].items(), key=_index)
@@ -82,17 +81,6 @@ class Kept:
         state = self.folder / f"node-{node}" / "state"
         boots = [path.read_text() for path in state.glob("*/boot")]
         return NodeData(self.config(node, ports), boot_id=lambda: boots[0] if boots else None)
-
-    def digest(self, replica: Replica) -> str:
-        """`Replica.digest`, of the tables that the release had. Others are empty."""
-        digest = blake2b(digest_size=32)
-        with replica.view() as (txn, _):
-            for table in Table:
-                if table in self._tables:
-                    digest.update(b"table %d\n" % table)
-                for row in txn.scan(table, b""):
-                    _add(digest, row)
-        return digest.hexdigest()
 
 
 def tables_of(replica: Replica) -> list[tuple[str, str]]:

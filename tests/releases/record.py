@@ -16,7 +16,6 @@ from pathlib import Path
 import flo
 from bench.cluster_view import ask, leaders_of, wait_until_settled
 from bench.local_cluster import LocalCluster
-from cluster.state.store import Table
 from flo import EnqueueOptions, FloClient, FloError
 from flo.wire.messages import ClusterStatusRequest
 from tests.releases.seen import seen
@@ -66,7 +65,6 @@ class Recording:
             "at_ms": time.time_ns() // 1_000_000,
             "nodes": len(self.cluster.client_ports),
             "partitions": self.cluster.partitions,
-            "tables": [table.name for table in Table],
             "digests": self._digests,
             "told": told,
         }

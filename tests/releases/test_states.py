@@ -34,7 +34,7 @@ def _at_the_end(kept: Kept, node: int) -> tuple[set[tuple[int, str, str]], list[
             assert told, f"partition {partition} does not pass an entry of which a digest is known"
             for index in told:
                 _apply(data, partition, index)
-                if kept.digest(replica) != digests[index]:
+                if replica.digest() != digests[index]:
                     differing.append(f"node {node}, partition {partition}, entry {index}")
             _apply(data, partition, last)
             tables |= {(partition, name, digest) for name, digest in tables_of(replica)}
