@@ -189,6 +189,7 @@ class CountedCluster:
             window_bytes=group.window_bytes,
             files=partial(_CountedFiles, self._counts),
             state=partial(_CountedStore, self._counts),
+            is_new_cluster=True,
         )
         self._world = World(1, 3, log_bytes_max=1 << 40, replicas=REPLICAS, setup=setup)
         for pair in self._world.pairs:

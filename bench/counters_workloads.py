@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
+from bench.counters_cluster import REPLICAS
 from flo.wire.group_messages import GroupAck, GroupRead
 from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit
 from flo.wire.messages import KvGet, KvIncr, KvPut
@@ -15,6 +16,18 @@ from flo.wire.queue_messages import (
     QueueItem,
     QueueMessages,
 )
+from flo.wire.routing import slot_of
+from flo.wire.run_ids import new_id
+from flo.wire.run_messages import (
+    Commit,
+    FunctionDefine,
+    RunReport,
+    RunStart,
+    RunTake,
+    Served,
+    Tasks,
+)
+from flo.wire.run_terms import Next
 from flo.wire.stream_messages import Records, StreamAppend, StreamItem
 
 if TYPE_CHECKING:
@@ -83,6 +96,26 @@ def _transaction(name: bytes, number: int) -> Dialogue:
     yield TxnCommit(NAMESPACE, name, txn)
 
 
+def _commit(name: bytes, number: int) -> Dialogue:
+    put = KvPut(NAMESPACE, b"%s%d" % (name, number), PAYLOAD)
+    yield Commit(NAMESPACE, _slot(name), changes=(put,))
+
+
+def _job(name: bytes, number: int) -> Dialogue:
+    slot = _slot(name)
+    yield RunStart(NAMESPACE, new_id(slot, 0, number), name, PAYLOAD)
+    (task,) = cast(Tasks, (yield RunTake(NAMESPACE, slot, (Served(name),), _CONSUMER))).tasks
+    yield RunReport(NAMESPACE, task.run, task.task, 1, _CONSUMER, Next.COMPLETE.value, PAYLOAD)
+
+
+def _slot(name: bytes) -> int:
+    return slot_of(NAMESPACE, name, len(REPLICAS))
+
+
+def _function(name: bytes, _count: int) -> Dialogue:
+    yield FunctionDefine(NAMESPACE, _slot(name), name)
+
+
 def _keys(name: bytes, _count: int) -> Dialogue:
     for number in range(_BATCH):
         yield from _put(name, number)
@@ -107,5 +140,7 @@ WORKLOADS = {
     "append": Workload("append", _append),
     "group": Workload("group", _group, _records),
     "txn3": Workload("txn3", _transaction),
+    "commit1": Workload("commit1", _commit),
+    "job": Workload("job", _job, _function),
 }
 """Those of queues and groups take one item and acknowledge it; gets are linearizable."""
