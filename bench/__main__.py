@@ -7,6 +7,7 @@ from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.peers import peers
 from bench.commands.run import run
+from bench.commands.runs import runs, sleepers
 from bench.commands.scaling import scaling
 from bench.counters import counters
 from flo.cli.groups import Group
@@ -41,6 +42,8 @@ for _command in (
     compare,
     plot,
     peers,
+    runs,
+    sleepers,
     counters,
     failover,
     endurance,

@@ -110,7 +110,11 @@ async def measure(
     )
 
 
-def _cpu(cpu_seconds: Callable[[], float]) -> _Cpu:
+def machine_cpu_seconds() -> float:
+    """CPU time of everything on this machine so far."""
     columns = Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:]
-    busy = sum(int(columns[number]) for number in _BUSY_COLUMNS)
-    return _Cpu(cpu_seconds(), time.process_time(), busy / _CLOCK_TICKS)
+    return sum(int(columns[number]) for number in _BUSY_COLUMNS) / _CLOCK_TICKS
+
+
+def _cpu(cpu_seconds: Callable[[], float]) -> _Cpu:
+    return _Cpu(cpu_seconds(), time.process_time(), machine_cpu_seconds())

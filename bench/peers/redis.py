@@ -29,14 +29,14 @@ class RedisNode:
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self._stock = Stock(_RATE_MAX)
         self._loaded_bytes: int | None = None
-        self._port = free_ports(1)[0]
+        self.port = free_ports(1)[0]
         servers.start(
             "redis",
-            *("redis-server", "--port", str(self._port), "--bind", "127.0.0.1"),
+            *("redis-server", "--port", str(self.port), "--bind", "127.0.0.1"),
             *("--dir", str(servers.directory), "--save", "", "--auto-aof-rewrite-percentage", "0"),
             *("--appendonly", "yes", "--appendfsync", "always"),
         )
-        servers.wait_for_port("redis", self._port)
+        servers.wait_for_port("redis", self.port)
 
     async def sample(self, operation: str, load: Load) -> Sample:
         if operation in ("dequeue", "group"):
@@ -80,11 +80,11 @@ class RedisNode:
     async def _send_all(
         self, commands: Sequence[bytes], outstanding: int = _FILL_OUTSTANDING
     ) -> None:
-        links = await connect(self._port, [partial(CommandLink, Sample(), iter(commands))])
+        links = await connect(self.port, [partial(CommandLink, Sample(), iter(commands))])
         await send_all(links, len(commands), outstanding)
 
     async def _drive(self, makes: Sequence[Callable[[], Link]], load: Load) -> Sample:
-        links = await connect(self._port, makes)
+        links = await connect(self.port, makes)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
 

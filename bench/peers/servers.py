@@ -7,7 +7,8 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
@@ -18,7 +19,7 @@ _END_S = 15.0
 _LOG_TAIL = 600
 
 
-class StartError(Exception):
+class StartError(RuntimeError):
     """A server did not start; the message has the end of its log."""
 
 
@@ -54,7 +55,7 @@ class Servers:
         finally:
             shutil.rmtree(self.directory, ignore_errors=True)
 
-    def start(self, label: str, *command: str) -> None:
+    def start(self, label: str, *command: str, user: str | None = None) -> None:
         """Starts a process in our directory, with its output in `LABEL.log`."""
         with self._log(label).open("ab") as log:
             process = subprocess.Popen(
@@ -63,14 +64,34 @@ class Servers:
                 stdout=log,
                 stderr=log,
                 cwd=self.directory,
+                user=user,
             )
         self._running[label] = process
 
     def wait_for_port(self, label: str, port: int) -> None:
         """Waits until the port is open. Raises StartError if the process ends, or after a
         timeout."""
+        self._wait_for(label, lambda: _listens(port))
+
+    def wait_for_text(self, label: str, text: str) -> None:
+        """Waits until the process has written the text. Raises as `wait_for_port` does."""
+        self._wait_for(label, lambda: text.encode() in self._log(label).read_bytes())
+
+    def finish(self, label: str, send: signal.Signals | None = None) -> None:
+        """Waits for the end of a process, after a signal if one is given. Raises RuntimeError if it
+        fails or does not end."""
+        process = self._running[label]
+        if send is not None:
+            process.send_signal(send)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(_START_S)
+        if process.returncode != 0:
+            raise RuntimeError(f"{label} failed or did not end: {self.log_tail(label)}")
+        del self._running[label]
+
+    def _wait_for(self, label: str, is_ready: Callable[[], bool]) -> None:
         deadline = time.monotonic() + _START_S
-        while not _listens(port):
+        while not is_ready():
             if time.monotonic() > deadline or self._running[label].poll() is not None:
                 raise StartError(f"{label} did not start: {self.log_tail(label)}")
             time.sleep(0.05)

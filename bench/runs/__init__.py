@@ -1,0 +1,1 @@
+"""Measures jobs and durable functions, of Flo and of what Python programs would use instead."""

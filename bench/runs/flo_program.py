@@ -1,0 +1,120 @@
+"""The worker and the caller of Flo."""
+
+import asyncio
+import signal
+from collections.abc import Awaitable
+from datetime import UTC, datetime
+
+import uvloop
+
+from bench.cluster_view import ask
+from bench.runs import program
+from flo import App, Context, FloClient
+from flo.wire.messages import Body
+from flo.wire.routing import slot_of
+from flo.wire.run_messages import FunctionList, Functions, RunReport
+from flo.wire.run_terms import Next, RunState
+
+NAMESPACE = "default"
+
+
+async def echo(ticket: str) -> str:
+    return ticket
+
+
+async def five_steps(ctx: Context, ticket: str) -> str:
+    for number in range(program.STEPS):
+        ticket = await ctx.step(echo, ticket)
+        if number == program.STEPS // 2:
+            await ctx.sleep(program.SLEEP_S)
+    return ticket
+
+
+def app_of(workload: str, due_s: float = 0.0) -> App:
+    """An app with one function, named like the workload. A `sleeper` wakes at a unix time."""
+    app, due = App(), datetime.fromtimestamp(due_s, UTC)
+
+    async def sleeper(ctx: Context, number: int) -> int:
+        await ctx.sleep_until(due)
+        return number
+
+    if workload == "sleeper":
+        app.function(sleeper)
+    elif workload == "function":
+        app.function(name=workload)(five_steps)
+    else:
+        app.function(name=workload)(echo)
+    return app
+
+
+def counts(endpoints: str, partitions: int, function: str) -> tuple[int, ...]:
+    """The runs of a function by `RunState`, as the cluster counts them."""
+    namespace, name = NAMESPACE.encode(), function.encode()
+    body = FunctionList(namespace, slot_of(namespace, name, partitions), name)
+    page = ask(int(endpoints.rpartition(":")[2]), body)
+    assert isinstance(page, Functions)
+    return page.functions[0].counts
+
+
+def _notify_of_completions(client: FloClient, port: int) -> None:
+    """Wraps a private method, as the API has no hook for the answer to a report."""
+    gateway = client.runs._gateway
+    write, notify = gateway.write, program.notifier(port)
+
+    async def complete(body: RunReport, slot: int) -> object:
+        answer = await write(body, slot)
+        notify(body.output.decode().strip('"'))
+        return answer
+
+    def watched(body: Body, slot: int) -> Awaitable[object]:
+        if isinstance(body, RunReport) and body.next == Next.COMPLETE:
+            return complete(body, slot)
+        return write(body, slot)
+
+    gateway.write = watched  # type: ignore[method-assign]
+
+
+async def _work(client: FloClient, given: program.Assignment) -> None:
+    if given.workload in ("job", "function"):
+        _notify_of_completions(client, given.port)
+    app = app_of(given.workload, float(given.tuning.get("due_s", 0)))
+    async with client.new_worker(app, concurrency=int(given.tuning["concurrency"])) as worker:
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.stop)
+        program.say_ready()
+        await worker.start()
+
+
+class _Tickets(asyncio.DatagramProtocol):
+    def __init__(self) -> None:
+        self.queue = asyncio.Queue[bytes]()
+
+    def datagram_received(self, data: bytes, addr: object) -> None:
+        self.queue.put_nowait(data)
+
+
+async def _call(client: FloClient, given: program.Assignment) -> None:
+    function = app_of(given.workload).functions[given.workload]
+    tally, loop = program.Tally(given), asyncio.get_running_loop()
+    transport, tickets = await loop.create_datagram_endpoint(_Tickets, sock=tally.socket)
+
+    async def lane() -> None:
+        while tally.goes_on:
+            if given.workload == "call":
+                tally.add(await client.call(function, program.new_ticket()))
+            else:
+                await client.start(function, program.new_ticket())
+                tally.add(await tickets.queue.get())
+
+    await asyncio.gather(*(lane() for _ in range(given.outstanding)))
+    transport.close()
+    partitions = client.runs._gateway.partition_count
+    tally.save(counts(given.address, partitions, given.workload)[RunState.COMPLETED])
+
+
+async def _main(given: program.Assignment) -> None:
+    async with FloClient(given.address, namespace=NAMESPACE) as client:
+        await (_work if given.role == "worker" else _call)(client, given)
+
+
+if __name__ == "__main__":
+    uvloop.run(_main(program.assignment()))

@@ -1,0 +1,168 @@
+"""The compared systems: their servers, packages and tuning."""
+
+import json
+import os
+import shutil
+import signal
+import sys
+from collections.abc import Callable, Generator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+import uvloop
+
+from bench.apart import installed
+from bench.cluster_view import wait_until_settled
+from bench.local_cluster import free_ports
+from bench.measured_cluster import MeasuredCluster
+from bench.peers.peer import version_of
+from bench.peers.redis import RedisNode
+from bench.peers.servers import Servers
+from bench.runs import celery_program, dbos_program, flo_program
+from bench.runs.program import READY, Assignment
+from flo import __version__
+
+_ROOT = Path(__file__).parents[2]
+
+
+class Place(NamedTuple):
+    """Where servers keep their data, and the shape of Flo's cluster."""
+
+    directory: Path | None
+    nodes: int
+    partitions: int
+    settings: tuple[str, ...]
+
+
+class Backend(NamedTuple):
+    """The running servers of a system."""
+
+    address: str
+    about: str
+    cpu_seconds: Callable[[], float]
+
+
+class System(NamedTuple):
+    module: str
+    """The program of its workers and its caller."""
+    requirements: tuple[str, ...]
+    serve: Callable[[Place], AbstractContextManager[Backend]]
+    tuning: dict[str, tuple[object, object]]
+    """For 1 outstanding, and for more. Without `workers`, the caller does the work."""
+    variants: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
+    """Changes of the tuning that may be faster on a machine, for 1 outstanding and for more."""
+
+    def tunings(self, outstanding: int) -> list[dict[str, str]]:
+        """The usual tuning, then its variants."""
+        usual = {name: str(values[outstanding > 1]) for name, values in self.tuning.items()}
+        return [
+            usual | dict(change.split("=") for change in variant.split())
+            for variant in ("", *self.variants[outstanding > 1])
+        ]
+
+    def launch(self, processes: Servers, given: Assignment) -> None:
+        """Starts a worker or caller, and waits until it is ready. Installs packages if needed."""
+        paths = ":".join(map(str, (_ROOT, *map(installed, self.requirements))))
+        # -S leaves out the packages beside this interpreter.
+        python = [sys.executable, "-S"] if self.requirements else [sys.executable]
+        command = ("env", f"PYTHONPATH={paths}", *python, "-m", self.module, json.dumps(given))
+        processes.start(given.name, *command)
+        processes.wait_for_text(given.name, READY)
+
+
+@contextmanager
+def _flo(place: Place) -> Generator[Backend]:
+    directory, nodes, partitions, settings = place
+    with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
+        uvloop.run(wait_until_settled(cluster))
+        about = f"Flo {__version__}, nodes: {nodes}; a write is synced by a majority"
+        yield Backend(cluster.endpoints, about, cluster.cpu_seconds)
+
+
+@contextmanager
+def _redis(place: Place) -> Generator[Backend]:
+    _require("redis-server", "Debian: apt-get install redis-server")
+    with Servers("redis", place.directory) as servers:
+        node = RedisNode(servers)
+        about = f"Redis {node.version}, ONE node, appendfsync always"
+        yield Backend(f"redis://127.0.0.1:{node.port}", about, node.cpu_seconds)
+
+
+@contextmanager
+def _postgres(place: Place) -> Generator[Backend]:
+    for name in ("initdb", "postgres"):
+        _require(name, "Debian: apt-get install postgresql, and add /usr/lib/postgresql/*/bin")
+    user = "nobody" if os.geteuid() == 0 else None  # PostgreSQL does not run as root.
+    with Servers("postgres", place.directory) as servers:
+        if user:
+            shutil.chown(servers.directory, user)
+        create = ("initdb", "-D", "data", "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale")
+        servers.start("initdb", *create, user=user)
+        servers.finish("initdb")
+        port = free_ports(1)[0]
+        serve = ("postgres", "-D", "data", "-h", "127.0.0.1", "-p", str(port), "-k", "")
+        servers.start("postgres", *serve, user=user)
+        servers.wait_for_text("postgres", "ready to accept connections")
+        about = f"PostgreSQL {version_of('postgres', '--version')}, ONE node, synchronous commits"
+        try:
+            yield Backend(f"postgresql://bench@127.0.0.1:{port}/bench", about, servers.cpu_seconds)
+        finally:
+            servers.finish("postgres", signal.SIGQUIT)  # A kill would leave shared memory behind.
+
+
+def _require(name: str, advice: str) -> None:
+    if not shutil.which(name):
+        raise RuntimeError(f"{name} is not on the PATH ({advice})")
+
+
+_CELERY = ("celery[redis]==5.7.0", "hiredis==3.5.0")
+_DBOS = ("dbos==3.9.0",)
+
+SYSTEMS = {
+    "flo": System(flo_program.__name__, (), _flo, {"workers": (1, 1), "concurrency": (100, 100)}),
+    "celery": System(
+        celery_program.__name__,
+        _CELERY,
+        _redis,
+        {
+            "workers": (1, 2),
+            "pool": ("solo", "solo"),
+            "concurrency": (1, 1),
+            "prefetch": (64, 64),
+            "caller_threads": (1, 1),
+        },
+        (
+            ("pool=prefork concurrency=2",),
+            (
+                "workers=4 caller_threads=4",
+                "workers=1 pool=prefork concurrency=4",
+                "pool=threads concurrency=8",
+            ),
+        ),
+    ),
+    "dbos": System(
+        dbos_program.__name__,
+        _DBOS,
+        _postgres,
+        {
+            "workers": (1, 1),
+            "threads": (4, 4),
+            "connections": (20, 20),
+            "poll_s": (0.001, 0.02),
+            "result_poll_s": (0.001, 0.02),
+            "caller_threads": (1, 1),
+        },
+        (
+            ("poll_s=0.003 result_poll_s=0.003", "poll_s=0.01"),
+            ("workers=2", "workers=2 caller_threads=4 poll_s=0.05", "threads=16 caller_threads=4"),
+        ),
+    ),
+    "dbos-direct": System(
+        dbos_program.__name__,
+        _DBOS,
+        _postgres,
+        {"threads": (4, 16), "connections": (20, 20), "caller_threads": (1, 4)},
+        ((), ("caller_threads=256", "threads=4 caller_threads=1")),
+    ),
+}

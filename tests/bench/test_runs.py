@@ -1,0 +1,90 @@
+"""`python -m bench runs` and `sleepers`, briefly and with Flo alone."""
+
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from bench.__main__ import main
+from bench.runs import contest, figures
+from bench.runs.figures import Look
+from bench.runs.systems import SYSTEMS
+
+
+def rows_of(directory: Path, command: str) -> list[dict]:
+    path = directory / "rows.json"
+    place = ["--nodes", "1", "--partitions", "2", "--dir", str(directory), "--json", str(path)]
+    ended = CliRunner().invoke(main, [*command.split(), *place], catch_exceptions=False)
+    assert ended.exit_code == 0, ended.output
+    assert list(directory.iterdir()) == [path]
+    return json.loads(path.read_text())["rows"]
+
+
+def test_each_workload_completes_what_the_server_counts(tmp_path: Path) -> None:
+    rows = rows_of(tmp_path, "runs --systems flo --outstanding 4 --seconds 0.1 --warmup 0")
+    assert [row["workload"] for row in rows] == ["job", "function", "call"]
+    for row in rows:
+        assert row["completed"] >= 4
+        assert 0 < row["p50_ms"] <= row["p99_ms"]
+        assert len(row["ops_s_reps"]) == 3
+
+
+def test_sleepers_wake_and_complete(tmp_path: Path) -> None:
+    (row,) = rows_of(tmp_path, "sleepers --count 50 --idle 0.1")
+    assert row["runs"] == 50
+    assert 0 <= row["woken_s"] <= row["completed_s"]
+
+
+def test_a_unit_on_the_edge_of_a_window_counts_in_part() -> None:
+    looks = [Look(10, 0, 0, 0, 0), Look(12, 0.5, 1, 1.5, 4)]
+    (found,) = figures.windows(looks, [(1, 9), (9, 11), (10, 11), (11, 13), (13, 20)])
+    assert found == {
+        "ops_s": 1,
+        "p50_ms": 2000,
+        "p99_ms": 2000,
+        "server_cpu_ms": 250,
+        "worker_cpu_ms": 500,
+        "caller_cpu_ms": 750,
+        "other_cores": 0.5,
+    }
+
+
+def test_a_search_keeps_the_fastest_tuning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def measure(_plan, _system, _workload, _outstanding, tuning):
+        spans = [(0, 1)] * (2 if tuning["pool"] == "prefork" else 1)
+        (found,) = figures.windows([Look(0, 0, 0, 0, 0), Look(1, 0, 0, 0, 0)], spans)
+        return found, {"about": "", "tuning": f"{tuning['pool']} {tuning['prefetch']}"}
+
+    monkeypatch.setattr(contest, "_measure", measure)
+    command = "runs --systems celery --tune celery.prefetch=7"
+    assert {row["tuning"] for row in rows_of(tmp_path, command)} == {"solo 7"}
+    assert {row["tuning"] for row in rows_of(tmp_path, f"{command} --search")} == {"prefork 7"}
+
+
+def test_variants_change_only_what_exists() -> None:
+    for system in SYSTEMS.values():
+        for tuning in (*system.tunings(1), *system.tunings(64)):
+            assert tuning.keys() == system.tuning.keys()
+
+
+def test_a_missing_server_is_named(tmp_path: Path) -> None:
+    ended = CliRunner(env={"PATH": str(tmp_path)}).invoke(main, "runs --systems celery,dbos")
+    assert ended.exit_code == 1
+    assert "redis-server is not on the PATH" in ended.stderr
+    assert "initdb is not on the PATH" in ended.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "advice"),
+    [
+        ("--tune celery.speed=1", "celery.workers"),
+        ("--tune celery.workers=0", "1 to 999"),
+        ("--tune dbos.poll_s=0.0001", "0.001 to 1"),
+        ("--outstanding 257", "1 to 256"),
+    ],
+)
+def test_wrong_options_are_refused(options: str, advice: str) -> None:
+    ended = CliRunner().invoke(main, f"runs {options}")
+    assert ended.exit_code == 2
+    assert advice in ended.output
