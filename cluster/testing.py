@@ -1,6 +1,6 @@
-"""A small cluster for tests of programs that use Flo; the pytest plugin provides it as a fixture.
+"""A small cluster, and a node whose clock is moved, for tests; both are pytest fixtures too.
 
-Its nodes are real: they sync to disk, elect leaders and use TCP. Only their sizes are small, so
+The nodes are real: they sync to disk, elect leaders and use TCP. Only their sizes are small, so
 that they start in a fraction of a second.
 """
 
@@ -9,6 +9,8 @@ import socket
 import tempfile
 import threading
 from collections.abc import Coroutine
+from contextlib import AsyncExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 from random import SystemRandom
 from types import TracebackType
@@ -16,11 +18,21 @@ from typing import TypeVar
 
 import uvloop
 
+from cluster.clock import SystemClock
 from cluster.config import NodeConfig
 from cluster.embedded import Node
 from cluster.errors import StartError
+from cluster.primitives.runs.record import Run, read_run
+from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
+from flo.argument_types import Duration
 from flo.client import FloClient
+from flo.functions._arguments import span_ms
+from flo.functions.app import App
+from flo.functions.worker import FunctionWorker
+from flo.wire.run_ids import format_id
+from flo.wire.run_messages import RunTouch
+from flo.wire.run_terms import RunState
 
 HOST = "127.0.0.1"
 READY_TIMEOUT_S = 30.0
@@ -31,6 +43,10 @@ _PORTS = range(20_000, 32_000)
 """Below the range that the kernel uses for outgoing connections: otherwise a node that dials a peer
 before it listens could be connected to itself, and occupy the peer's port."""
 _FOUNDING_TRIES = 5
+_LOOK_S = 0.002
+_UNSERVED_LOOKS = 50
+"""A run that stays ready for so many looks has no worker. Each look waits for a commit, so a slow
+machine gives workers more time."""
 
 _T = TypeVar("_T")
 
@@ -207,6 +223,154 @@ class EmbeddedCluster:
 
     async def _ready(self, timeout_s: float) -> None:
         await asyncio.gather(*(node.ready(timeout_s) for node in self._nodes.values()))
+
+
+class MovedClock(SystemClock):
+    """The clock of a `ClockedNode`: the real time, plus what a test has skipped."""
+
+    def __init__(self, node: "ClockedNode") -> None:
+        self._node = node
+        self._ahead_ms = 0
+
+    def wall_ms(self) -> int:
+        return super().wall_ms() + self._ahead_ms
+
+    def now(self) -> datetime:
+        """The time in UTC, as `ctx.now()` would say it."""
+        return datetime.fromtimestamp(self.wall_ms() / 1000, UTC)
+
+    async def advance(self, duration: Duration, *, timeout: Duration = 30) -> None:
+        """Moves on by `duration` (seconds, or text such as "3d"), from one due time of a run to the
+        next. Before and after each move, workers finish what they can.
+
+        Raises TimeoutError if they need more than `timeout` of real time for that.
+        """
+        left_ms, timeout_s = span_ms("duration", duration), span_ms("timeout", timeout) / 1000
+        unserved: set[bytes] = set()
+        while True:
+            runs = await self._settle(unserved, timeout_s)
+            if not left_ms:
+                return
+            due = [run.at_ms - self.wall_ms() for run in runs if run.at_ms]
+            move_ms = max(0, min([left_ms, *due]))
+            self._ahead_ms += move_ms
+            left_ms -= move_ms
+
+    async def jump(self, duration: Duration) -> None:
+        """Moves on in one step, also while workers are in the middle of a step."""
+        move_ms = span_ms("duration", duration)
+        # After an earlier jump, a living worker must first renew its leases.
+        while any(run.late for run in (await self._node._look())[0]):
+            continue
+        self._ahead_ms += move_ms
+        await self._node._look()
+
+    async def _settle(self, unserved: set[bytes], timeout_s: float) -> list[Run]:
+        until, looks = self.monotonic() + timeout_s, 0
+        while True:
+            runs, is_behind = await self._node._look()
+            held = [run for run in runs if run.state == RunState.HELD]
+            ready = {run.id for run in runs if run.state == RunState.READY and not run.paused}
+            unserved &= ready
+            looks = 0 if held or is_behind else looks + 1
+            if looks and (ready == unserved or looks > _UNSERVED_LOOKS):
+                unserved |= ready
+                return runs
+            if not looks and self.monotonic() > until:
+                names = [f"{run.function.decode()} {format_id(run.id)}" for run in held[:5]]
+                raise TimeoutError(
+                    f"workers are still busy after {timeout_s:g} s, with {names}: give a longer"
+                    " timeout, or use `jump`, which does not wait for them"
+                )
+
+
+class ClockedNode:
+    """One node in the test's event loop, with a temporary directory and a `clock` that is moved.
+
+    Example:
+        from cluster.testing import ClockedNode
+
+        async with ClockedNode() as tested:
+            await tested.client().kv.put("session", b"open", PutOptions(ttl_ms="1h"))
+            await tested.clock.advance("2h")
+            print(await tested.client().kv.get("session"))  # None
+    """
+
+    def __init__(self) -> None:
+        self.clock = MovedClock(self)
+        self._node: Node | None = None
+        self._stack = AsyncExitStack()
+        self._working: list[asyncio.Task[None]] = []
+
+    @property
+    def endpoint(self) -> str:
+        """The address for other clients. Their workers see the real time in `ctx.now()`."""
+        return self._running.endpoint
+
+    def client(self, namespace: str | None = None) -> FloClient:
+        """A connected client, whose workers see the moved time."""
+        return self._running.client(namespace)
+
+    def serve(self, app: App, *, concurrency: int = 10) -> FunctionWorker:
+        """Starts a worker in the default namespace, which ends with the node."""
+        worker = self.client().new_worker(app, concurrency=concurrency)
+        self._working.append(asyncio.create_task(worker.start()))
+        return worker
+
+    async def __aenter__(self) -> "ClockedNode":
+        async with AsyncExitStack() as stack:
+            directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="flo-test-"))
+            client_port, peer_port = stack.enter_context(HeldPorts(2)).numbers
+            config = NodeConfig(
+                directory,
+                node_id=1,
+                listen=f"{HOST}:{client_port}",
+                members=f"1={HOST}:{peer_port}",
+                partition_count=_PARTITIONS,
+                wal=_WAL,
+            )
+            self._node = await stack.enter_async_context(Node(config, clock=self.clock))
+            await self._node.ready(READY_TIMEOUT_S)
+            self._stack = stack.pop_all()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        async with self._stack:
+            for task in self._working:
+                task.cancel()
+            for outcome in await asyncio.gather(*self._working, return_exceptions=True):
+                if isinstance(outcome, Exception):
+                    raise outcome
+
+    @property
+    def _running(self) -> Node:
+        if self._node is None:
+            raise RuntimeError("the node is not started: use `async with`")
+        return self._node
+
+    async def _look(self) -> tuple[list[Run], bool]:
+        """Brings the present time into each log. Returns the unfinished runs, and whether timers or
+        posts are left to do."""
+        await asyncio.sleep(_LOOK_S)
+        gateway, partitions = self.client().runs._gateway, self._running._core.partitions
+        now_ms = self.clock.wall_ms()
+        await asyncio.gather(
+            *(gateway.write(RunTouch(gateway.namespace, at, b"", ()), at) for at in partitions)
+        )
+        runs = [run for each in partitions.values() for run in each.look(_unfinished) or ()]
+        return runs, any(
+            each.replica.timers_due_ms <= now_ms or each.look(_has_posts)
+            for each in partitions.values()
+        )
+
+
+def _unfinished(txn: ReadTransaction) -> list[Run]:
+    runs = [read_run(txn, key) for key, _ in txn.scan(Table.RUNS, b"")]
+    return [run for run in runs if run is not None and not run.has_ended]
+
+
+def _has_posts(txn: ReadTransaction) -> bool:
+    return any(txn.scan(Table.POSTS, b""))
 
 
 def _configs(directory: Path) -> dict[int, NodeConfig]:

@@ -14,7 +14,7 @@ import pytest
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.testing import EmbeddedCluster
+    from cluster.testing import ClockedNode, EmbeddedCluster
 
 
 @pytest.fixture(scope="session")
@@ -33,6 +33,21 @@ def flo_cluster() -> "Iterator[EmbeddedCluster]":
 
     with EmbeddedCluster() as cluster:
         yield cluster
+
+
+@pytest.fixture
+def flo_node() -> "ClockedNode":
+    """A new node whose clock the test moves; `async with flo_node:` runs it in the test's loop.
+
+    `.serve(app)` starts a worker, `.client()` is a connected client, and `await
+    .clock.advance("3d")` lets three days pass.
+    """
+    from flo._server import check_server
+
+    check_server()
+    from cluster.testing import ClockedNode
+
+    return ClockedNode()
 
 
 @pytest.fixture

@@ -65,6 +65,11 @@ class Journal:
     def has_news(self) -> bool:
         return bool(self._unsent or self._abandoned)
 
+    @property
+    def has_waits(self) -> bool:
+        """Whether the log may know of ends that this task does not."""
+        return bool(self._unsettled)
+
     def load(self, steps: Iterable[wire.Step]) -> None:
         for number, step in enumerate(steps):
             if step.status >= StepStatus.ABANDONED:

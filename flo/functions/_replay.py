@@ -19,7 +19,7 @@ from flo.wire.run_terms import STEPS_MAX, Next, StepStatus
 CHECKPOINT_S = 0.05
 """How long a new step stays unreported while the function goes on."""
 _LOOK_S = 0.5
-"""Between looks at branches that wait for something unknown."""
+"""Between looks at branches that wait for something unknown, and at a pause."""
 _CALM_PASSES = 3
 """Passes of the loop in which the end of a task reaches those that gather it."""
 _PASSES_MAX = 1000
@@ -109,7 +109,7 @@ class Replay:
     def finish(self, step: NewStep, *, stored_first: bool = False) -> Entry:
         """Adds a step that has ended."""
         entry = self.add(step)
-        if self._waiting or stored_first:
+        if self._waiting or self.journal.has_waits or stored_first:
             # A wait may have ended meanwhile. Only the log knows what later replays will see first.
             self._must_sync = True
         else:
@@ -216,11 +216,11 @@ class Replay:
         may_begin = self._beginning and not self._is_leaving
         if (self._ready or may_begin) and activity is not Activity.THREAD:
             await self._resume()
-        elif self._must_sync and not self._is_paused:
+        elif self._must_sync:
             await self._sync()
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
-        elif activity is Activity.JOINED and not (self._beginning or self._must_sync):
+        elif activity is Activity.JOINED and not (self._beginning or self._is_paused):
             self.end(Ending(Next.WAIT, amount=self._least()))
         elif self._is_leaving:
             self.end(Ending(Next.RELEASE))
@@ -269,16 +269,17 @@ class Replay:
 
     async def _sync(self) -> None:
         """Makes a checkpoint, and learns which waits have ended."""
-        if self.running and self.journal.has_news:
+        if self._is_paused or (self.running and self.journal.has_news):
             # A report would end the task of a paused run in the middle of a step.
             summary = (await self.journal.read()).summary
             self._is_paused = summary is not None and bool(summary.paused)
-            if self._is_paused or self.tree.is_closed:
-                return
         if self._timer is not None:
             self._timer.cancel()
         self._timer, self._must_sync = None, False
         self._end_watch()
+        if self._is_paused or self.tree.is_closed:
+            self._timer = self._loop.call_later(_LOOK_S, self._sync_now)
+            return
         if self.journal.has_news:
             await self.journal.report(GO_ON)
         if not self._waiting:

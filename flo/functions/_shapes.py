@@ -66,7 +66,7 @@ def shape_of(annotation: object, begun: dict[object, Shape]) -> Shape:
     if kind in _LISTS:
         return _list(_LISTS[kind], parts, begun)
     if kind in (dict, abc.Mapping, abc.MutableMapping):
-        return _dict(*(shape_of(each, begun) for each in parts or (str, Any)))
+        return _dict(*(shape_of(each, begun) for each in parts or (Any, Any)))
     if isinstance(kind, type):
         return begun.get(kind) or _scalar(kind) or _record(kind, begun)
     # A NewType, or the alias of a `type` statement.
@@ -175,7 +175,7 @@ def _union(annotation: object, members: list[Shape]) -> Shape:
     def dump(value: object) -> object:
         data = fitting(0, value)[0][1]
         back = load(data)
-        if not isinstance(value, (type(back), list, tuple)) and back != value:
+        if type(value) not in (type(back), list, tuple) and back != value:
             raise MismatchError(
                 f"a {type(value).__name__} would be read back as a {type(back).__name__}: give the"
                 " members of the union a Literal field that tells them apart"

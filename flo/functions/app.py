@@ -55,8 +55,10 @@ class Function(Generic[In, Out]):
         self._settings = settings
         self._spread = spread
         self._about = json.dumps({"app": app, "version": version, "spread": spread}).encode()
-        self._is_async = inspect.iscoroutinefunction(code)
         self._has_context, self._parameter = _parameters_of(code, name)
+        # Below a decorator, the code that uses the context decides which kind it gets.
+        layers = (code, inspect.unwrap(code)) if self._has_context else (code,)
+        self._is_async = any(map(inspect.iscoroutinefunction, layers))
 
     def __call__(self, *args: object, **keywords: object) -> Any:
         return self._code(*args, **keywords)

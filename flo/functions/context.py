@@ -132,6 +132,7 @@ class Context:
             raise ValidationError("a step needs a function: ctx.step(f, x), not ctx.step(f(x))")
         work = partial(code._code if isinstance(code, Function) else code, *args, **keywords)
         name = getattr(work.func, "__name__", None) or type(work.func).__name__
+        name = code.name if isinstance(code, Function) else name
         codec = annotated(work.func, "return")
         return steps.step(self._replay, self._place(StepKind.STEP, name), work, codec, self._rules)
 
