@@ -92,7 +92,7 @@ class StepError(FloError):
         self.error = error
 
 
-class WaitTimeoutError(StepError, TimeoutError):
+class WaitTimeoutError(StepError):
     """The timeout of a `ctx.receive` without a default, or of a call, is over."""
 
 

@@ -156,16 +156,38 @@ class Context:
         """
         return self._wait(lambda: self._wrapped.step(code, *args, **keywords))
 
+    @overload
     def call(
         self,
-        function: Function[In, Out] | str,
+        function: Function[In, Out],
         value: In | None = None,
         *,
         key: str | None = None,
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
-    ) -> Out:
+    ) -> Out: ...
+    @overload
+    def call(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Any: ...
+    def call(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Any:
         """Starts a run, and sleeps until its result. Raises StepError.
 
         Example:
@@ -178,9 +200,15 @@ class Context:
             )
         )
 
+    @overload
     def map(
-        self, function: Function[In, Out] | str, values: Iterable[In], *, limit: int = 100
-    ) -> list[Out]:
+        self, function: Function[In, Out], values: Iterable[In], *, limit: int = 100
+    ) -> list[Out]: ...
+    @overload
+    def map(self, function: str, values: Iterable[object], *, limit: int = 100) -> list[Any]: ...
+    def map(
+        self, function: Function[Any, Any] | str, values: Iterable[object], *, limit: int = 100
+    ) -> list[Any]:
         """Calls a function for each value, at most `limit` at once. Raises StepError.
 
         Example:

@@ -136,16 +136,38 @@ class Context:
         codec = annotated(work.func, "return")
         return steps.step(self._replay, self._place(StepKind.STEP, name), work, codec, self._rules)
 
+    @overload
     def call(
         self,
-        function: Function[In, Out] | str,
+        function: Function[In, Out],
         value: In | None = None,
         *,
         key: str | None = None,
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
-    ) -> _Later[Out]:
+    ) -> _Later[Out]: ...
+    @overload
+    def call(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> _Later[Any]: ...
+    def call(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> _Later[Any]:
         """Starts a run as `client.start` does, and sleeps until its result. Raises StepError.
 
         Example:
@@ -156,12 +178,19 @@ class Context:
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
         place = self._place(StepKind.CALL, start.function.decode())
-        work: _Later[Any] = steps.call(self._replay, place, function, start, self._rules.timeout_ms)
-        return work
+        return steps.call(self._replay, place, function, start, self._rules.timeout_ms)
 
+    @overload
     def map(
-        self, function: Function[In, Out] | str, values: Iterable[In], *, limit: int = 100
-    ) -> _Later[list[Out]]:
+        self, function: Function[In, Out], values: Iterable[In], *, limit: int = 100
+    ) -> _Later[list[Out]]: ...
+    @overload
+    def map(
+        self, function: str, values: Iterable[object], *, limit: int = 100
+    ) -> _Later[list[Any]]: ...
+    def map(
+        self, function: Function[Any, Any] | str, values: Iterable[object], *, limit: int = 100
+    ) -> _Later[list[Any]]:
         """Calls a function for each value, at most `limit` (up to 1,000) at once; returns the
         results in order. The first failure cancels the other calls, and raises StepError.
 
@@ -179,16 +208,38 @@ class Context:
         ms = self._rules.timeout_ms
         return steps.call_each(self._replay, place, function, found, limit=limit, ms=ms)
 
+    @overload
     async def start(
         self,
-        function: Function[In, Out] | str,
+        function: Function[In, Out],
         value: In | None = None,
         *,
         key: str | None = None,
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
-    ) -> Run[Out]:
+    ) -> Run[Out]: ...
+    @overload
+    async def start(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Any]: ...
+    async def start(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Any]:
         """Starts a run that lives on its own, exactly once, with the next report.
 
         Example:

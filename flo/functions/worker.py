@@ -5,13 +5,13 @@ import secrets
 import socket
 from collections.abc import Mapping
 
+from flo._base_worker import BaseWorker, Shift
 from flo._checks import within
 from flo.exceptions import ValidationError
 from flo.functions._arguments import labels_of, name_of
 from flo.functions._gateway import Gateway
 from flo.functions.app import App
 from flo.wire.run_terms import WORKER_LABELS_MAX
-from flo.worker import BaseWorker, Shift
 
 CONCURRENCY_MAX = 10_000
 

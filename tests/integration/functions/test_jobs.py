@@ -170,6 +170,23 @@ async def test_a_cancelled_worker_gives_its_runs_back(client, app):
     assert (await in_state(run, "ready")).status.failures == 0
 
 
+async def test_a_worker_registers_again_and_stops_when_drained(client, app, monkeypatch):
+    monkeypatch.setattr(_presence, "HEARTBEAT_S", 0.01)
+    app.function(double)
+
+    async def listed() -> None:
+        while not (await client.worker.list()).workers:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+    working = asyncio.create_task(client.new_worker(app, worker_id="w").start())
+    await listed()
+    await client.worker.deregister("w")
+    await listed()
+    await client.worker.drain("w")
+    await working
+    assert not (await client.worker.list()).workers
+
+
 async def test_a_worker_says_once_what_its_code_lacks(node, client, app, caplog, monkeypatch):
     monkeypatch.setattr(_presence, "WARN_EVERY_S", 0.01)
     new = App()
