@@ -11,7 +11,7 @@ __all__ = ["main"]
 
 
 def _main() -> None:
-    """Flo: key-value, queues and streams on a replicated cluster.
+    """Flo: key-value, queues, streams and functions on a replicated cluster.
 
     Exit codes: 0 success, 1 "no" or not found, 2 wrong usage, 3 the server refused or could not be
     reached. Results go to stdout, messages to stderr.
@@ -104,6 +104,12 @@ def _up() -> click.Command:
     return up_command
 
 
+def _worker() -> click.Command:
+    from flo.cli.worker import worker_group
+
+    return worker_group
+
+
 main.loaders = {
     "cluster": _cluster,
     "completion": _completion,
@@ -115,4 +121,5 @@ main.loaders = {
     "queue": _queue,
     "stream": _stream,
     "up": _up,
+    "worker": _worker,
 }

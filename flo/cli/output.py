@@ -11,6 +11,7 @@ import click
 
 from flo._counters import MayCount
 from flo._server import check_server
+from flo.cli.display import escaped
 from flo.cli.settings import Format
 from flo.exceptions import (
     ConflictError,
@@ -59,7 +60,7 @@ def print_error(error: FloError, output_format: Format, *, hint: str = "") -> No
         return
     unknown = " (outcome unknown)" * (error.outcome == "unknown")
     advice = f". {hint}" if hint else ""
-    click.echo(f"flo: {error}{unknown}{advice}", err=True)
+    click.echo(escaped(f"flo: {error}{unknown}{advice}"), err=True)
 
 
 def print_error_fields(
@@ -165,15 +166,16 @@ def print_table(
     *,
     align: Sequence[Literal["<", ">"]],
     colours: Mapping[str, str] | None = None,
+    shorten: bool = True,
 ) -> None:
     """Prints a table with columns as wide as their content. On a terminal, long names in the first
     column are shortened, so that a line has room.
 
     `colours`: by the text of a cell, its colour on a terminal.
     """
-    lines = [tuple(header), *(tuple(str(cell) for cell in row) for row in rows)]
+    lines = [tuple(header), *(tuple(escaped(str(cell)) for cell in row) for row in rows)]
     widths = [max(len(cell) for cell in column) for column in zip(*lines, strict=True)]
-    if is_terminal("stdout"):
+    if shorten and is_terminal("stdout"):
         others = sum(widths[1:]) + 2 * len(widths[1:])
         widths[0] = min(widths[0], max(_NAME_MIN, shutil.get_terminal_size().columns - others))
         lines = [(_shortened(line[0], widths[0]), *line[1:]) for line in lines]
@@ -183,6 +185,19 @@ def print_table(
             for cell, side, width in zip(line, align, widths, strict=True)
         )
         click.echo("  ".join(cells).rstrip())
+
+
+def print_rows(
+    header: Sequence[str],
+    rows: Iterable[Sequence[object]],
+    colours: Mapping[str, str] | None = None,
+) -> None:
+    """Prints a table on a terminal, with whole ids to copy; else the rows alone, with tabs."""
+    if is_terminal("stdout"):
+        print_table(header, rows, align=["<"] * len(header), colours=colours, shorten=False)
+        return
+    for row in rows:
+        click.echo("\t".join(escaped(str(cell)) for cell in row))
 
 
 def _coloured(text: str, colour: str | None) -> str:
