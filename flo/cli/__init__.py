@@ -43,6 +43,12 @@ main = click.group(
 # Commands are imported on use: `flo kv get` does not load the server.
 
 
+def _action() -> click.Command:
+    from flo.cli.action import action_group
+
+    return action_group
+
+
 def _cluster() -> click.Command:
     from flo.cli.cluster import cluster_group
 
@@ -91,6 +97,12 @@ def _queue() -> click.Command:
     return queue_group
 
 
+def _run() -> click.Command:
+    from flo.cli.run import run_group
+
+    return run_group
+
+
 def _stream() -> click.Command:
     from flo.cli.stream import streams
 
@@ -111,6 +123,7 @@ def _worker() -> click.Command:
 
 
 main.loaders = {
+    "action": _action,
     "cluster": _cluster,
     "completion": _completion,
     "export": _export,
@@ -119,6 +132,7 @@ main.loaders = {
     "namespace": _namespace,
     "node": _node,
     "queue": _queue,
+    "run": _run,
     "stream": _stream,
     "up": _up,
     "worker": _worker,

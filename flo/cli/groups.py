@@ -23,7 +23,7 @@ ALIASES: dict[str, str] = {
 READING = frozenset(
     {
         *("completion", "exists", "export", "get", "groups", "history", "info", "jget", "list"),
-        *("ls", "mget", "peek", "pending", "read", "status", "ttl", "watch"),
+        *("ls", "mget", "peek", "pending", "read", "runs", "show", "status", "ttl", "watch"),
     }
 )
 """The commands that may be suggested: whoever repeats a suggestion without a look must lose
