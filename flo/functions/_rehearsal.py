@@ -111,8 +111,9 @@ class Rehearsal(Gateway):
         try:
             while main.state < RunState.COMPLETED:
                 runs = self._needed_by(main)
-                tasks |= {self._take(run) for run in runs if self._is_ready(run)}
-                if not any(run.is_busy for run in runs):
+                taken = {self._take(run) for run in runs if self._is_ready(run)}
+                tasks |= taken
+                if not taken and not any(run.is_busy for run in runs):
                     self._skip_time(runs)
                     continue
                 done, tasks = await asyncio.wait(tasks, timeout=_LOOK_S)
