@@ -110,8 +110,8 @@ class Order(IntEnum):
 
 
 class Suspects(IntEnum):
-    """Which runs a take wants. A *suspect* has lost its latest lease and has one attempt left: it
-    may be what kills workers, so it should not run beside another one."""
+    """Which runs a take wants. A *suspect* has lost its latest lease, and had failed before or has
+    one attempt left. It may be what kills workers, so it should not run beside another one."""
 
     TOO = 0
     NONE = 1

@@ -68,9 +68,11 @@ def test_a_lease_ends_in_two_steps(runs):
     assert runs.report(task, Next.COMPLETE).reason == Reason.STALE_REPORT
 
 
-def test_a_run_that_loses_its_leases_becomes_a_suspect_and_times_out(runs):
+@pytest.mark.parametrize(("trusted", "suspected"), [(1, 1), (2, 1), (2, 3)])
+def test_a_run_that_loses_its_leases_becomes_a_suspect_and_times_out(runs, trusted, suspected):
+    runs.define(attempts=trusted + suspected)
     run = runs.start()
-    for wanted in (Suspects.NONE, Suspects.NONE, Suspects.ONLY):
+    for wanted in [Suspects.NONE] * trusted + [Suspects.ONLY] * suspected:
         assert not runs.take(suspects=Suspects.NONE + Suspects.ONLY - wanted)
         assert runs.take(suspects=wanted)
         runs.advance(30)
