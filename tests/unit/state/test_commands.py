@@ -31,6 +31,22 @@ from tests.unit.state.helpers import (
 )
 from tests.unit.state.queue_bench import EVERY_COMMAND, dequeue, enqueue, touch
 
+RUN = bytes(16)
+POSTS = ((INCR, b"n", b"k", 1), (0xF046, b"n", RUN, b"m", b"data"))
+STEPS = ((b"id", b"name", 3, 0, b"", None, RUN, True),)
+OF_RUNS = {
+    0xF040: (b"n", b"f", 0, (3, 9, 1, 2, 0, 0, 5, False), b"{}"),
+    0xF042: (b"n", RUN, b"f", b"input", 0, 10, (b"a=1",), 1),
+    0xF043: (b"n", ((b"f", None),), b"w", 256, (), 0),
+    0xF044: (b"n", RUN, 7, 1, b"w", 1, b"", b"", None, STEPS, (0,), b"", ((b"k", b"", 0),), POSTS),
+    0xF045: (b"n", b"w", ((RUN, 7),), 0, False),
+    0xF046: POSTS[1][1:],
+    0xF047: (b"n", RUN, 4, 0, b"patch"),
+    0xF04B: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS),
+    0x1F040: (3, (5, 8, 9), (*POSTS, (0x1F043, b"n", RUN, RUN, 0))),
+    0x1F041: (3, 9),
+}
+
 ALL: list[Command] = [
     within(Triple(7, 12, 9), put(b"k", b"v", ttl_ms=2**44, flags=3, cas=2**64 - 1)),
     delete(b"k", cas=5),
@@ -42,6 +58,7 @@ ALL: list[Command] = [
     (NAMESPACE_SET, 0, 0, 0, b"default", 2**64 - 1),
     (DELETE_PREFIX, 0, 0, 0, b"default", b"a/", b"a/7", 128),
     (TXN_COMMIT, 0, 0, 0, 2**64 - 1, ((PUT, *put(b"k", b"v")[4:]), (INCR, b"default", b"n", 1))),
+    *((code, 0, 0, 0, *fields) for code, fields in OF_RUNS.items()),
     *EVERY_COMMAND,
     *stream_kit.EVERY_COMMAND,
     *export_kit.EVERY_COMMAND,
