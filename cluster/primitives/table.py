@@ -20,6 +20,7 @@ from cluster.primitives.queue.dedup import dedup_due
 from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
+from cluster.primitives.runs.delivery import POSTS
 from cluster.primitives.runs.operations import RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
@@ -77,7 +78,9 @@ _COSTS: dict[object, int] = {
 }
 _TOPICS: Final = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
 _ANNOUNCING: Final = {code: each.announces for code, each in COMMANDS.items() if each.announces}
+_POSTING: Final = {code for code, each in COMMANDS.items() if each.layout[-1] is POSTS}
 
+_POST_BYTES: Final = 512
 _ROW_BYTES: Final = 128
 """Cost of a row that a command touches, as the bytes of a value that cost as much: 5 to 10 us."""
 
@@ -136,7 +139,8 @@ def work_of(command: tuple[object, ...]) -> int:
     Commands that name thousands of rows are small. Without this, so many of them would fit in one
     log entry that the node would stop for seconds.
     """
-    return _COSTS.get(command[0], 0) + _ROW_BYTES * rows_of(command)
+    work = _COSTS.get(command[0], 0) + _ROW_BYTES * rows_of(command)
+    return work + _POST_BYTES * len(cast("Sized", command[-1])) if command[0] in _POSTING else work
 
 
 RULES: Final = Rules(

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
 _GRACE_MS: Final = 1000
 """The second step for a task without a lease."""
-_WAIT_COST: Final = 1024
 _RUN_OVER: Final = b"the run did not end within the longest time that its function allows"
 _TASK_OVER: Final = b"the task did not end within the longest time that its function allows"
 
@@ -45,13 +44,14 @@ def run_due(context: Context, run_id: bytes) -> None:
             _remove(context, run)
             return
         answer_callers(context, run)
+    elif run.waits and context.posts.room <= 0:
+        pass  # The timer stays due, for an entry with room.
     elif run.state != HELD and 0 < run.run_end_ms <= now_ms:
         abort(context, run, TIMED_OUT, _RUN_OVER)
         return
     else:
         while 0 < run.wake_ms <= now_ms and context.posts.room > 0:
             end_first_wait(context, run, ELAPSED)
-            context.posts.room -= _WAIT_COST
         wake(context, run)
         if run.state == HELD:
             _look_at_task(context, run)

@@ -17,6 +17,7 @@ from cluster.state.store import Table
 from flo.wire import run_ops
 from flo.wire import run_shapes as shapes
 from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.run_messages import RunOrder
 from flo.wire.run_terms import ITEMS_MAX, StepStatus
 from flo.wire.shapes import Maybe
 
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 _RECORDS_MAX: Final = 10_000
+_ORDERS_MAX: Final = 8
+"""An order may rewrite all steps of its run."""
 _CONDITIONS: Final = ("if_absent", "if_present", "cas", "txn")
 
 _WRITES: Final = {
@@ -86,6 +89,9 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
         if refusal is not None:
             return refusal
         records += len(getattr(request, "records", ()))
+    orders_made = sum([isinstance(request, RunOrder) for request in requests])
+    if orders_made > _ORDERS_MAX:
+        return out_of_range(f"posts with {orders_made} orders: at most {_ORDERS_MAX}")
     if records > _RECORDS_MAX:
         return out_of_range(f"posts with {records} records: at most {_RECORDS_MAX}")
     return None
@@ -105,7 +111,10 @@ def carry_out(context: Context) -> None:
     here = context.posts.here
     while here:
         post = here.popleft()
-        _HANDLERS[post[0]](context, (post[0], 0, 0, 0, *post[1:]))
+        if post[0] == layouts.LEAVE and context.posts.room <= 0:
+            context.posts.add(context, post, can_wait=True)
+        else:
+            _HANDLERS[post[0]](context, (post[0], 0, 0, 0, *post[1:]))
 
 
 def deliver(context: Context, command: Fields) -> Result:

@@ -145,7 +145,7 @@ def _report_arguments(body: wire.RunReport) -> Arguments:
     return *body[:9], *kept, delivery.to_posts(body.posts)
 
 
-_ORDER_COST = 4096
+_ORDER_COST = 128 << 10
 
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),

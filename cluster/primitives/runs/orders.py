@@ -53,6 +53,7 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     _, labels, version, _, _ = rows.need(txn, run, rows.BIRTH)
     if not function.add_demand(labels, version):
         return refusals.TOO_MANY_DEMANDS
+    context.posts.room -= steps.STEP_COST * run.steps
     for number in range(run.steps):
         step = steps.read_step(txn, run, number)
         if _has_failed(step) or (first is not None and number >= first):

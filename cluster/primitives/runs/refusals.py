@@ -40,8 +40,9 @@ def shown(name: bytes) -> bytes:
     return b"'" + name.decode(errors="replace").encode() + b"'"
 
 
-def no_function(name: bytes) -> Result:
-    remedy = b"start a worker that has it, or register it"
+def no_function(
+    name: bytes, remedy: bytes = b"start a worker that has it, or register it"
+) -> Result:
     return int(Reason.NOT_FOUND), b"the function %b is not defined: %b" % (shown(name), remedy)
 
 

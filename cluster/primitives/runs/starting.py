@@ -30,7 +30,7 @@ def define(context: Context, command: Fields) -> Result:
     function = context.functions.get(context.txn, full)
     if mode == Define.DELETE:
         if function is None or function.deleted:
-            return refusals.no_function(name)
+            return refusals.no_function(name, b"check its name and namespace")
         function.deleted = True
         context.functions.changed(full, function)
         forget_if_unused(context, full, function)

@@ -23,6 +23,8 @@ ABANDONED: Final = int(StepStatus.ABANDONED)
 
 URGENT: Final = STEPS_MAX
 """The weight of a wait that wakes its run at once; a pooled one weighs 1."""
+STEP_COST: Final = 1024
+"""What the change of a step takes of an entry's room."""
 _MIDDLE: Final = 1 << 63
 
 
@@ -109,6 +111,7 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
         run.unseen += 1 if status == DONE and rows.need(txn, run, place)[0] else URGENT
     rows.delete(txn, run, place)
     run.waits -= 1
+    context.posts.room -= STEP_COST
     if until_ms and until_ms == run.wake_ms:
         run.wake_ms = rows.time_of_wait(rows.first(txn, run, rows.WAIT)) if run.waits else 0
     if step.kind == RECEIVE:

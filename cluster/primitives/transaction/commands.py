@@ -23,10 +23,11 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.kv.kept import Kept
+    from cluster.primitives.operation import Operation
     from cluster.primitives.transaction.layouts import CommitCommand, Operations, TxnCommitCommand
     from cluster.state.commands import Result
 
-WRITES: Final = {each.code: each for each in (PUT, DELETE, INCR, EXPIRE)}
+WRITES: dict[int, Operation] = {each.code: each for each in (PUT, DELETE, INCR, EXPIRE)}
 """Operations that a transaction may contain."""
 
 _ELSEWHERE: Final[Result] = (

@@ -72,6 +72,13 @@ def test_posts_are_checked_before_the_log(runs, post, words):
     assert words in runs.ask(wire.TxnCommitPosts(NS, 1, (post,))).message
 
 
+def test_few_orders_can_be_posted_together(runs):
+    order = wire.RunOrder(NS, runs.start(), Order.CANCEL)
+    assert "9 orders: at most 8" in runs.ask(wire.Commit(NS, 0, posts=(order,) * 9)).message
+    runs.ask(wire.Commit(NS, 0, posts=(order,) * 8))
+    assert runs.state(order.run) == RunState.CANCELLED
+
+
 def test_a_commit_makes_changes_and_posts_or_nothing(runs):
     key = KEYS[1]
     commit = wire.Commit(

@@ -97,6 +97,23 @@ def test_a_chain_of_cancellations_is_spread_over_entries(runs, monkeypatch):
     assert runs.partition(1).replica.applied_index > before + 5
 
 
+@pytest.mark.parametrize("by_deadline", [False, True])
+def test_runs_with_many_waits_end_over_several_entries(runs, monkeypatch, by_deadline):
+    monkeypatch.setattr(posts, "ENTRY_ROOM", 16 << 10)
+    runs.define(run_ms=1000)
+    parent, starts = runs.held(), tuple(runs.starting() for _ in range(6))
+    runs.report(parent, steps=tuple(call(each.run) for each in starts), posts=starts)
+    for child in runs.take(limit=6):
+        runs.report(child, steps=(sleep(None),) * 20)
+    before = runs.partition(1).replica.applied_index
+    if by_deadline:
+        runs.advance(1)
+    else:
+        runs.order(parent.run, Order.CANCEL)
+    assert all(run.has_ended for run in runs.audit())
+    assert runs.partition(1).replica.applied_index >= before + 6
+
+
 def test_a_large_result_reaches_many_callers_over_several_entries(runs):
     child = runs.held()
     for parent in [runs.held() for _ in range(10)]:
