@@ -83,7 +83,7 @@ def is_place(place: object) -> bool:
     """Whether a read can continue after it."""
     if not isinstance(place, tuple) or not place:
         return False
-    fields = cast("Place", place)
+    fields = cast("tuple[object, ...]", place)
     kind = fields[0]
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
@@ -92,7 +92,7 @@ def is_place(place: object) -> bool:
     return all(map(_is_part, fields[1:]))
 
 
-def _is_among_runs(place: Place) -> bool:
+def _is_among_runs(place: tuple[object, ...]) -> bool:
     kinds = (int, bytes, bytes, int, bytes, bytes)
     return all(
         type(field) is kind and not (isinstance(field, bytes) and len(field) > NAME_BYTES_MAX)
