@@ -1,0 +1,147 @@
+"""Random requests about runs. They aim at the runs that exist, and favour the ends of ranges."""
+
+from random import Random
+
+from flo.wire import run_messages as wire
+from flo.wire import run_terms as terms
+from flo.wire.limits import I64_MAX, TTL_MS_MAX, U32_MAX, U64_MAX
+from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.run_terms import Next, RunState, StepKind
+from flo.wire.stream_messages import StreamAppend, StreamItem
+
+_NAMES = (b"f", b"f", b"f\x00", b"\xff" * terms.NAME_BYTES_MAX)
+_LABELS = (b"a=1", b"\xfe" * terms.NAME_BYTES_MAX)
+_IDS = [bytes([byte]) * 16 for byte in (*range(23), 255)]
+_KEYS = (b"a", b"b", b"c", b"\xff" * 4000)
+
+
+class Requests(Random):
+    runs = ()
+    """The records of all runs, which the caller keeps up to date."""
+
+    def request(self):
+        common = (self.start, self.take, self.take, self.report, self.report, self.report)
+        others = (self.define, self.touch, self.send, self.order, self.commit)
+        return self.pick(*common, *others)()
+
+    def read(self):
+        return self.pick(
+            wire.RunGet(*self.target(), self.step_number(), self.flag(), self.pick(None, 1)),
+            wire.RunAwait(*self.target()),
+            wire.RunList(*self.home(), self.name(), self.randrange(256), self.pick(0, U64_MAX), 2),
+            wire.FunctionList(*self.home(), self.pick(b"", b"f"), self.pick(b"", *_NAMES), 1),
+        )
+
+    def define(self):
+        times = [self.ms() for _ in range(6)]
+        settings = wire.Settings(self.pick(1, 2, 3, U32_MAX), *times, self.flag())
+        return wire.FunctionDefine(*self.home(), self.name(), self.pick(0, 0, 0, 1, 2), settings)
+
+    def start(self):
+        what = (self.namespace(), self.choice(_IDS), self.name(), self.data())
+        labels = self.some(lambda: self.choice(_LABELS))
+        delay_ms, version = self.rarely(self.ms(), 0), self.pick(0, 1, U32_MAX)
+        return wire.RunStart(*what, delay_ms, self.pick(0, 255), labels, version)
+
+    def take(self):
+        served = tuple(wire.Served(name, self.pick(None, 1, U32_MAX)) for name in _NAMES)
+        wanted = (self.pick(1, terms.TAKE_MAX), self.rarely((), _LABELS), self.pick(0, 0, 1, 2))
+        return wire.RunTake(*self.home(), served, self.name(), *wanted)
+
+    def report(self):
+        run = self.held()
+        if run is None:
+            return self.start()
+        then = int(self.pick(*Next, Next.GO_ON, Next.GO_ON, Next.WAIT, Next.WAIT))
+        end = (run.holder, then, self.data(), self.pick(b"", *_NAMES), self.pick(None, self.ms()))
+        if self.rarely(True, False):
+            return wire.RunReport(run.namespace, run.id, 0, 0, *end)
+        number = self.rarely(self.pick(0, 1, U64_MAX), run.report + 1)
+        posts = self.some(self.post)
+        children = [post.run for post in posts if isinstance(post, wire.RunStart)]
+        return wire.RunReport(
+            *(run.namespace, run.id, run.task, number, *end),
+            steps=self.some(lambda: self.step(children), terms.ITEMS_MAX),
+            abandoned=self.some(lambda: self.randrange(run.steps)) if run.steps else (),
+            memo=self.pick(None, b"", b"memo"),
+            notes=self.some(lambda: wire.Note(self.name(), b"\xff", U64_MAX), terms.NOTES_MAX),
+            posts=posts,
+        )
+
+    def step(self, children):
+        kind = int(self.pick(*StepKind, *[StepKind.CALL, StepKind.RECEIVE] * 4))
+        what = (b"id", self.name(), kind, self.pick(0, 0, 0, 1, 2), self.pick(b"", b"\xff"))
+        child = self.choice(children or _IDS)
+        return wire.NewStep(*what, self.pick(None, self.ms()), child, self.flag())
+
+    def touch(self):
+        run = self.held()
+        if run is None:
+            return self.define()
+        leases = self.some(lambda: wire.Lease(run.id, self.pick(0, run.task, U64_MAX)))
+        slot = int.from_bytes(run.id[:2])
+        return wire.RunTouch(run.namespace, slot, run.holder, leases, self.ms(), self.flag())
+
+    def send(self):
+        return wire.RunSend(*self.target(), self.name(), self.data())
+
+    def order(self):
+        order = int(self.pick(*terms.Order, terms.Order.RETRY, terms.Order.RESUME))
+        return wire.RunOrder(*self.target(), order, self.step_number(), self.data())
+
+    def commit(self):
+        expected = self.rarely((wire.Expected(self.choice(_KEYS), self.pick(0, U64_MAX)),), ())
+        changes = self.pick((), self.some(self.change))
+        posts = self.some(self.post)
+        flood = (self.send()._replace(data=b""),) * terms.ITEMS_MAX
+        return wire.Commit(*self.home(), expected, changes, self.rarely(flood, posts, 40))
+
+    def change(self):
+        key = (self.namespace(), self.choice(_KEYS))
+        put, incr = KvPut(*key, self.data(), self.ms()), KvIncr(*key, self.pick(-1, I64_MAX))
+        return self.rarely(KvExpire(*key, self.ms()), self.pick(put, incr, KvDelete(*key)))
+
+    def post(self):
+        name = (self.namespace(), self.choice(_KEYS))
+        enqueue = QueueEnqueue(*name, self.data(), 255, self.ms(), self.pick(None, b"\xff" * 255))
+        records = (StreamItem(self.data(), ((b"name", b""),)),)
+        append = StreamAppend(*name, records, self.pick(None, 0, 1023), self.pick(None, b"key"))
+        usual = self.pick(self.start(), self.start(), self.send(), self.change(), enqueue, append)
+        return self.rarely(self.order(), usual)
+
+    def held(self):
+        return self.choice([run for run in self.runs if run.state == RunState.HELD] or [None])
+
+    def target(self):
+        return self.pick((b"n", _IDS[0]), *[(run.namespace, run.id) for run in self.runs])
+
+    def home(self):
+        return self.namespace(), self.pick(0, 0xFFFF)
+
+    def namespace(self):
+        return self.rarely(b"\xff" * 63, b"n")
+
+    def name(self):
+        return self.choice(_NAMES)
+
+    def data(self):
+        return b"\xe2" * self.rarely(terms.DATA_BYTES_MAX, self.pick(0, 1, 8), 150)
+
+    def ms(self):
+        return self.pick(0, 0, 1, 50, 500, 500, TTL_MS_MAX)
+
+    def step_number(self):
+        return self.pick(None, 0, 0, 1, 2, terms.STEPS_MAX)
+
+    def flag(self):
+        return self.pick(False, True)
+
+    def some(self, make, most=4):
+        return tuple(make() for _ in range(self.rarely(most, self.randrange(4), 100)))
+
+    def rarely(self, rare, usual, one_in=10):
+        return usual if self.randrange(one_in) else rare
+
+    def pick(self, *values):
+        return self.choice(values)
