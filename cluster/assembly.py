@@ -16,6 +16,7 @@ from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
 from cluster.gate.admission import Admission
 from cluster.levels import LEVELS
+from cluster.partition.alarm import Alarm
 from cluster.partition.partition import Partition
 from cluster.partition.postman import Postman
 from cluster.partition.storing import Storing
@@ -88,6 +89,8 @@ class Devices(NamedTuple):
     """Writes snapshots. It is separate, as these take long and would delay syncs."""
     call_soon: Callable[[Callable[[], None]], object]
     call_soon_threadsafe: Callable[[Callable[[], None]], object]
+    call_later: Callable[[float, Callable[[], None]], object] | None = None
+    """Without it, timers run only with ticks."""
 
 
 class Data(Protocol):
@@ -300,6 +303,8 @@ class Assembly:
         partition.on_snapshot = self.compaction.snapshot_received
         partition.on_learned = self._learned
         partition.waiting.watchers[POSTED] = partial(self.postman.look_at, partition.partition_id)
+        if self._devices.call_later is not None:
+            Alarm(partition, self.turns, self._devices.call_later)
 
     def _leader_changed(self, partition: int, leader: NodeId) -> None:
         if leader == self._config.node_id:

@@ -136,6 +136,7 @@ class NodeCore:
             *self._executors,
             self._loop.call_soon,
             self._loop.call_soon_threadsafe,
+            self._loop.call_later,
         )
         try:
             self._parts = Assembly(config, topology, data, devices, handler, on_failure=self._fail)

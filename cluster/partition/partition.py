@@ -211,7 +211,7 @@ class Partition:
             self.store()
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
-        self._time_due = self._is_time_due()
+        self.look_at_time()
 
     def before_sync(self) -> None:
         """Proposes queued commands and lets the Raft group decide what to send."""
@@ -351,13 +351,13 @@ class Partition:
         except BROKEN as error:
             self._break(error)
 
-    def _is_time_due(self) -> bool:
-        """Whether to propose an empty entry that carries the time: at once if calls are blocked,
+    def look_at_time(self) -> None:
+        """Has an empty entry carry the time if something is due: at once if calls are blocked,
         else after `_HOUSEKEEPING_MS`, as any command does it too."""
-        if self.broken or not self.group.accepts_proposals or not self.group.is_ready:
-            return False
-        behind_ms = self.stamps.now_ms() - self.replica.due_ms
-        return behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
+        self._time_due = False
+        if not self.broken and self.group.accepts_proposals and self.group.is_ready:
+            behind_ms = self.stamps.now_ms() - self.replica.due_ms
+            self._time_due = behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
 
     # --- leadership ---
 

@@ -109,6 +109,8 @@ class Operation(NamedTuple):
     """The lowest level of a partition at which the command may be written to its log."""
     rows_at: int | None = None
     """Index of the field that tells how many rows the command touches: a number, or a list."""
+    lists_at: tuple[int, ...] = ()
+    """Indexes of further lists, whose items are commands of their own."""
     cost_bytes: int = 0
     """Additional cost of applying it, expressed as the bytes of a value that cost as much."""
     expand: Expansion | None = None

@@ -20,7 +20,6 @@ from cluster.primitives.queue.dedup import dedup_due
 from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
-from cluster.primitives.runs.delivery import POSTS
 from cluster.primitives.runs.operations import RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
@@ -78,9 +77,11 @@ _COSTS: dict[object, int] = {
 }
 _TOPICS: Final = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
 _ANNOUNCING: Final = {code: each.announces for code, each in COMMANDS.items() if each.announces}
-_POSTING: Final = {code for code, each in COMMANDS.items() if each.layout[-1] is POSTS}
+_LISTS_AT: Final[dict[object, tuple[int, ...]]] = {
+    code: each.lists_at for code, each in COMMANDS.items()
+}
 
-_POST_BYTES: Final = 512
+_NESTED_BYTES: Final = 512
 _ROW_BYTES: Final = 128
 """Cost of a row that a command touches, as the bytes of a value that cost as much: 5 to 10 us."""
 
@@ -140,7 +141,9 @@ def work_of(command: tuple[object, ...]) -> int:
     log entry that the node would stop for seconds.
     """
     work = _COSTS.get(command[0], 0) + _ROW_BYTES * rows_of(command)
-    return work + _POST_BYTES * len(cast("Sized", command[-1])) if command[0] in _POSTING else work
+    for place in _LISTS_AT.get(command[0], ()):
+        work += _NESTED_BYTES * len(cast("Sized", command[place]))
+    return work
 
 
 RULES: Final = Rules(

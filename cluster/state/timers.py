@@ -25,6 +25,10 @@ TimerHandler: TypeAlias = "Callable[..., None]"
 TIMERS_PER_ENTRY: Final = 256
 """Timers that one log entry runs, so that its cost is limited; the next entries continue."""
 
+SOON: Final = b"a"
+SOON_MS: Final = 20
+"""A handler may touch this topic for a timer that is due so soon; see `cluster.partition.alarm`."""
+
 NEVER_MS: Final = 2**64 - 1
 _TIME_BYTES: Final = 8
 

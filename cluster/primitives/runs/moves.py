@@ -12,6 +12,7 @@ from cluster.primitives.runs.functions import Function, function_key, line_key
 from cluster.primitives.runs.record import READY, RUN_TIMER, Run, write_run
 from cluster.state.checksum import corrupt, seal
 from cluster.state.store import Table
+from cluster.state.timers import SOON, SOON_MS
 from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -97,6 +98,8 @@ def save(context: Context, run: Run, *, is_news: bool = True) -> None:
             context.timers.remove(context.txn, run.at_ms, RUN_TIMER, run.id)
         if at_ms:
             context.timers.insert(context.txn, at_ms, RUN_TIMER, run.id)
+            if at_ms < context.stamp_ms + SOON_MS:
+                context.touch(SOON, 1)
         run.at_ms = at_ms
     if is_news:
         run.change += 1

@@ -69,6 +69,7 @@ TRANSACTION_OPERATIONS = (
         early=_refuse_early,
         slot=_slot,
         level=RUNS,
-        rows_at=5,
+        rows_at=6,
+        lists_at=(5, 7),
     ),
 )

@@ -111,6 +111,7 @@ class SmallNode:
         self.cluster = cluster
         self.node_id = node_id
         self.callbacks: deque[Callable[[], None]] = deque()
+        self.alarms: list[tuple[float, Callable[[], None]]] = []
         config = NodeConfig(
             "small",
             node_id=node_id,
@@ -131,6 +132,7 @@ class SmallNode:
             InlineExecutor(),
             self.callbacks.append,
             self.callbacks.append,
+            lambda *alarm: self.alarms.append(alarm),
         )
         topology = Topology(config, data.directory.founding)
         handler = NodePeerHandler(data.directory, topology, cluster.clock)

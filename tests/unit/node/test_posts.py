@@ -8,7 +8,7 @@ from flo.wire.kv_messages import TxnBegin
 from flo.wire.messages import KvGet, KvIncr, KvPut
 from flo.wire.queue_messages import QueueEnqueue, QueuePeek
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import Next, RunState
+from flo.wire.run_terms import Next, Order, RunState
 from flo.wire.status import Reason
 from flo.wire.stream_messages import StreamAppend, StreamItem, StreamRead
 from tests.unit.node.run_kit import NS

@@ -133,3 +133,15 @@ def test_a_sleeping_run_causes_no_entry(runs):
     assert runs.partition(1).replica.applied_index == before
     runs.advance(86_400)
     assert runs.take()[0].steps[0].status == StepStatus.ELAPSED
+
+
+def test_a_short_sleep_ends_without_a_tick(runs):
+    task = runs.held()
+    waiting = runs.cluster.start(runs.taking(wait_ms=5000))
+    runs.cluster.settle()
+    runs.report(task, steps=(sleep(3),))
+    ((delay_s, ring),) = runs.cluster.nodes[2].alarms
+    runs.cluster.clock.advance(0.004)
+    ring()
+    runs.cluster.settle()
+    assert (delay_s, waiting.answer.tasks[0].run) == (0.003, task.run)

@@ -1,0 +1,43 @@
+"""Runs a timer on time that is due before the next tick, such as that of a short sleep."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeAlias
+
+from cluster.state.timers import SOON, SOON_MS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.partition.partition import Partition
+    from cluster.partition.turn import Turns
+
+CallLater: TypeAlias = "Callable[[float, Callable[[], None]], object]"
+
+
+class Alarm:
+    """Watches one partition from its creation on."""
+
+    def __init__(self, partition: Partition, turns: Turns, call_later: CallLater) -> None:
+        self._partition = partition
+        self._turns = turns
+        self._call_later = call_later
+        self._is_set = False
+        partition.waiting.watchers[SOON] = self._set
+
+    def _set(self) -> None:
+        # Without blocked calls nobody would notice the delay; only a leader has any.
+        if not self._is_set and len(self._partition.waiting) and self._left_ms() < SOON_MS:
+            self._is_set = True
+            self._call_later(max(0, self._left_ms()) / 1000, self._ring)
+
+    def _ring(self) -> None:
+        self._is_set = False
+        if self._left_ms() > 0:
+            self._set()
+        else:
+            self._partition.look_at_time()
+            self._turns.request(self._partition)
+
+    def _left_ms(self) -> int:
+        return self._partition.replica.timers_due_ms - self._partition.stamps.now_ms()
