@@ -130,12 +130,13 @@ class Waiting:
             # Sorted, so that a simulation is reproducible.
             for follower in sorted(self._followers.get(topic, ())):
                 for call in self._parked[follower]:
-                    lines.setdefault(line_of(call), []).append(call)
+                    lines.setdefault(topic if self.is_early else line_of(call), []).append(call)
             for line, calls in lines.items():
                 self._wake_first(sorted(calls, key=_ticket_of), served, line)
 
     def wake_early(self, announced: Mapping[bytes, int]) -> None:
-        """Wakes calls for what commands will bring that are about to be proposed."""
+        """Wakes calls for what commands will bring that are about to be proposed. All lines
+        share it, since each woken call costs a command."""
         self.is_early = True
         self.wake(announced)
         self.is_early = False

@@ -103,8 +103,8 @@ class Order(IntEnum):
     PAUSE = 1
     RESUME = 2
     RETRY = 3
-    """Makes an ended run ready. It drops steps that did not succeed, and all from `step` on. A
-    completed run needs `step`."""
+    """Makes an ended run ready. It drops all steps from `step` on, and unsuccessful ones unless
+    the run went on after them. A completed run needs `step`."""
     PATCH = 4
     """Makes `step` a success with `data` as its output, unless a worker holds the run."""
 

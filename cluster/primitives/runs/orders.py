@@ -53,12 +53,7 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     _, labels, version, _, _ = rows.need(txn, run, rows.BIRTH)
     if not function.add_demand(labels, version):
         return refusals.TOO_MANY_DEMANDS
-    context.posts.room -= steps.STEP_COST * run.steps
-    for number in range(run.steps):
-        step = steps.read_step(txn, run, number)
-        if _has_failed(step) or (first is not None and number >= first):
-            step.status = int(StepStatus.DROPPED)
-            step.write(txn, run)
+    _drop_steps(context, run, run.steps if first is None else first)
     output, _, error = rows.need(txn, run, rows.END)
     note(context, run, b"retried", error or output)
     rows.delete(txn, run, rows.END)
@@ -71,10 +66,29 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     return 0, True, run.state
 
 
-def _has_failed(step: steps.Step) -> bool:
-    if step.status == steps.ELAPSED:
-        return step.kind in (StepKind.TRY, StepKind.CALL)
-    return step.status in (StepStatus.FAILED, StepStatus.CUT)
+def _drop_steps(context: Context, run: Run, first: int) -> None:
+    """Drops the steps from `first` on, and the unsuccessful ones at which the run has stopped.
+
+    A failure stays if a step that stays came after it: the code has caught it, and would give that
+    step's result to another one if it took another way now.
+    """
+    context.posts.room -= steps.STEP_COST * run.steps
+    went_on_ms = -1
+    for number in reversed(range(run.steps)):
+        step = steps.read_step(context.txn, run, number)
+        is_call = step.kind == StepKind.CALL
+        if number >= first or step.status == StepStatus.CUT or step.kind == StepKind.TRY:
+            is_dropped = True
+        elif step.status == StepStatus.FAILED or (is_call and step.status == steps.ELAPSED):
+            # A call gets its number when it begins, any other step when it has failed.
+            is_dropped = went_on_ms <= (step.ended_ms if is_call else -1)
+        else:
+            is_dropped = False
+            if step.status in (steps.DONE, steps.ELAPSED):
+                went_on_ms = max(went_on_ms, step.began_ms)
+        if is_dropped:
+            step.status = int(StepStatus.DROPPED)
+            step.write(context.txn, run)
 
 
 def _patch(context: Context, run: Run, number: int | None, output: bytes) -> Result:

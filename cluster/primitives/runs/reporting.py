@@ -86,8 +86,11 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         if step[2] == steps.CALL and step[3] == steps.OPEN and step[6]:
             calls.setdefault(step[6], []).append(run.steps)
         steps.add_step(context, run, step)
-    if new and run.failures and not function_of(context, run).settings.counts_all:
-        run.failures, run.suspect = 0, False
+    if run.failures and not function_of(context, run).settings.counts_all:
+        # A wait alone is no progress: each failing task may open one, and abandon it.
+        has_advanced = any(step[3] != steps.OPEN or command[9] == _WAIT for step in new)
+        if has_advanced:
+            run.failures, run.suspect = 0, False
     if memo is not None:
         rows.put(context.txn, run, rows.MEMO, (memo,))
         run.memo_bytes = len(memo)

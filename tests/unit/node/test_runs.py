@@ -5,7 +5,7 @@ import pytest
 from flo.wire import run_messages as wire
 from flo.wire.run_terms import Define, Next, Order, RunState, StepStatus, Suspects
 from flo.wire.status import Reason
-from tests.unit.node.run_kit import NS, done, sleep
+from tests.unit.node.run_kit import NS, call, done, sleep
 
 
 def test_a_job_is_taken_completed_and_removed(runs):
@@ -130,6 +130,40 @@ def test_a_retry_keeps_the_steps_that_succeeded(runs):
     runs.order(task.run, Order.RETRY)
     (task,) = runs.take()
     assert [step.status for step in task.steps] == [StepStatus.DONE, *[StepStatus.DROPPED] * 2]
+
+
+def test_a_retry_keeps_a_failure_after_which_the_run_went_on(runs):
+    task, caught = runs.held(), done(b"pay")._replace(status=StepStatus.FAILED)
+    runs.report(task, Next.FAIL, steps=(caught, done(b"mark")))
+    runs.order(task.run, Order.RETRY)
+    assert [step.status for step in runs.take()[0].steps] == [StepStatus.FAILED, StepStatus.DONE]
+
+
+def test_a_retry_repeats_only_the_failed_one_of_parallel_calls(runs):
+    parent, starts = runs.held(), (runs.starting(slot=2), runs.starting(slot=2))
+    runs.report(parent, steps=tuple(call(each.run) for each in starts), posts=starts)
+    for child, what in zip(runs.take(slot=2, limit=2), (Next.FAIL, Next.COMPLETE), strict=True):
+        runs.advance(1)
+        runs.report(child, what)
+    runs.report(runs.take()[0], Next.FAIL)
+    runs.order(parent.run, Order.RETRY)
+    assert [step.status for step in runs.take()[0].steps] == [StepStatus.DROPPED, StepStatus.DONE]
+
+
+def test_the_waits_of_failing_tasks_are_no_progress(runs):
+    run = runs.start()
+    for _ in range(3):
+        runs.report(runs.take()[0], Next.AGAIN, amount=0, steps=(sleep(None),))
+    assert runs.state(run) == RunState.FAILED
+
+
+def test_a_start_wakes_one_of_many_different_workers(runs):
+    takes = [runs.taking(labels=(b"pid=%d" % number,), wait_ms=5000) for number in range(9)]
+    waiting = [runs.cluster.start(take) for take in takes]
+    runs.cluster.settle()
+    before = runs.partition(1).commands_applied
+    assert runs.start() == waiting[0].answer.tasks[0].run
+    assert runs.partition(1).commands_applied == before + 2
 
 
 def test_a_deleted_function_goes_with_its_last_run(runs):
