@@ -68,7 +68,7 @@ def shape_of(annotation: object, begun: dict[object, Shape]) -> Shape:
     if kind in (dict, abc.Mapping, abc.MutableMapping):
         return _dict(*(shape_of(each, begun) for each in parts or (Any, Any)))
     if isinstance(kind, type):
-        return begun.get(kind) or _scalar(kind) or _record(kind, begun)
+        return begun.get((kind, parts)) or _scalar(kind) or _record(kind, parts, begun)
     # A NewType, or the alias of a `type` statement.
     meant = getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None)
     if meant is None:
@@ -154,6 +154,16 @@ def _choice(pairs: list[tuple[object, object]]) -> Shape:
     return Shape(partial(choose, 0), partial(choose, 1))
 
 
+def _equal(one: object, other: object) -> bool:
+    return type(one) is type(other) and one == other
+
+
+def _loss(value: object, member: Shape, data: object) -> tuple[bool, bool]:
+    """Whether a value comes back with another type, and whether it comes back unequal."""
+    back = member.load(data)
+    return type(back) is not type(value), back != value
+
+
 def _union(annotation: object, members: list[Shape]) -> Shape:
     def fitting(side: int, value: object) -> list[tuple[Shape, object]]:
         found, deepest = [], None
@@ -166,23 +176,28 @@ def _union(annotation: object, members: list[Shape]) -> Shape:
             raise deepest or _expected(str(annotation), value)
         return found
 
-    def load(data: object) -> object:
+    def reading(data: object) -> tuple[Shape, object]:
         found = fitting(1, data)
         # A record ignores unknown fields, so the member that uses all of them is preferred.
-        exact = (value for member, value in found if len(found) > 1 and member.dump(value) == data)
-        return next(exact, found[0][1])
+        exact = (each for each in found if len(found) > 1 and _equal(each[0].dump(each[1]), data))
+        return next(exact, found[0])
 
     def dump(value: object) -> object:
-        data = fitting(0, value)[0][1]
-        back = load(data)
-        if type(value) not in (type(back), list, tuple) and back != value:
+        # Several members may take a value, and some of them drop a part of it.
+        found = fitting(0, value)
+        if len(found) > 1:
+            found.sort(key=lambda each: _loss(value, *each))
+        member, data = found[0]
+        reader, back = reading(data)
+        if reader is not member and back != member.load(data):
             raise MismatchError(
-                f"a {type(value).__name__} would be read back as a {type(back).__name__}: give the"
-                " members of the union a Literal field that tells them apart"
+                f"a {type(value).__name__} would be read back as a {type(back).__name__}"
+                f" {reprlib.repr(back)}: give the members of the union a Literal field that tells"
+                " them apart"
             )
         return data
 
-    shape = members[0] if len(members) == 1 else Shape(dump, load)
+    shape = members[0] if len(members) == 1 else Shape(dump, lambda data: reading(data)[1])
     if NoneType not in get_args(annotation):
         return shape
     return Shape(
@@ -244,7 +259,7 @@ def _dict(keys: Shape, values: Shape) -> Shape:
     return Shape(partial(convert, dump_key, values.dump), partial(convert, load_key, values.load))
 
 
-def _record(kind: type[Any], begun: dict[object, Shape]) -> Shape:
+def _record(kind: type[Any], parts: tuple[object, ...], begun: dict[object, Shape]) -> Shape:
     """Of a class with named fields. Unknown ones are ignored, so a version can drop a field."""
     if hasattr(kind, "model_validate_json"):
         return _model(kind)
@@ -254,13 +269,14 @@ def _record(kind: type[Any], begun: dict[object, Shape]) -> Shape:
     def convert(side: int, given: object) -> dict[str, object]:
         if not isinstance(given, dict):
             raise _expected(kind.__name__, given)
+        if missing := required.difference(given):
+            name = next(each for each in fields if each in missing)
+            raise MismatchError(f"this field of {kind.__name__} is missing").below(name)
         found = {}
         for name, shape in fields.items():
             try:
                 if name in given:
                     found[name] = shape[side](given[name])
-                elif name in required:
-                    raise MismatchError(f"this field of {kind.__name__} is missing")
             except MismatchError as error:
                 raise error.below(name) from None
         return found
@@ -279,9 +295,21 @@ def _record(kind: type[Any], begun: dict[object, Shape]) -> Shape:
         except Exception as error:  # The class's own checks.
             raise MismatchError(f"{kind.__name__} refuses it: {error}") from error
 
-    begun[kind] = Shape(dump, load)
-    fields.update((name, shape_of(hint, begun)) for name, hint in hints.items())
-    return begun[kind]
+    begun[kind, parts] = Shape(dump, load)
+    meant = dict(zip(getattr(kind, "__parameters__", ()), parts, strict=False))
+    # Tags come first: else each member of a union converts the whole tree below it in vain.
+    for name in sorted(hints, key=lambda name: get_origin(hints[name]) is not typing.Literal):
+        fields[name] = shape_of(_filled(hints[name], meant), begun)
+    return begun[kind, parts]
+
+
+def _filled(hint: object, meant: Mapping[object, object]) -> object:
+    """The annotation of a generic record's field, with types in place of their variables."""
+    if isinstance(hint, typing.TypeVar):
+        return meant.get(hint, hint)
+    variables = getattr(hint, "__parameters__", ()) if meant and get_origin(hint) else ()
+    types = tuple(meant.get(each, each) for each in variables)
+    return typing.cast(Any, hint)[types] if types else hint
 
 
 def _fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:

@@ -6,11 +6,11 @@ import json
 import re
 from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from random import Random
-from typing import Any, Literal, NamedTuple, NewType, NotRequired, TypedDict
+from typing import Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
 from uuid import UUID
 
 import pydantic
@@ -44,6 +44,40 @@ class Line(TypedDict):
     note: NotRequired[str]
 
 
+class PricedLine(Line):
+    price: int
+
+
+T = TypeVar("T")
+
+
+@dataclass
+class Page(Generic[T]):
+    item: T
+    rest: Page[T] | None = None
+
+
+@dataclass
+class Minus:
+    of: Minus | Root | Leaf
+    kind: Literal["minus"] = "minus"
+
+
+@dataclass
+class Root:
+    of: Minus | Root | Leaf
+    kind: Literal["root"] = "root"
+
+
+@dataclass
+class Leaf:
+    number: int
+    made = 0
+
+    def __post_init__(self):
+        Leaf.made += 1
+
+
 class Model(pydantic.BaseModel, strict=True):
     at: datetime
     counts: list[pydantic.PositiveInt] = pydantic.Field(alias="Counts")
@@ -59,6 +93,10 @@ SAMPLES = [
     (Tree | Named | None, Named("a")),
     (Twin, Twin("a")),
     (Line, {"count": 1}),
+    (Line | PricedLine, {"count": 1, "price": 2}),
+    (date | datetime, NOON),
+    (float | int, (1 << 60) + 1),
+    (Page[Named], Page(Named("a"), Page(Named("b")))),
     (Model, Model(at=NOON, Counts=[1])),
     (dict[int, set[Colour]], {-1: {Colour.RED}}),
     (tuple[bytes, datetime, timedelta], (b"\xff", NOON, timedelta(days=1.5))),
@@ -79,9 +117,10 @@ SAMPLES = [
         (str, "\ud800", "is no JSON"),
         (tuple[int, int], (1,), "expected 2 items"),
         (Named | Twin, Twin("a"), "would be read back as a Named"),
+        (list[Named] | list[Twin], [Twin("a")], "would be read back as a list [Named"),
         (Random, Random(), "JSON cannot hold a Random"),
     ],
-    ids=range(9),
+    ids=range(10),
 )
 def test_a_wrong_value_is_named_by_its_path(annotation, value, text):
     with pytest.raises(ValidationError, match=re.escape(text)):
@@ -91,6 +130,16 @@ def test_a_wrong_value_is_named_by_its_path(annotation, value, text):
 def test_a_model_applies_its_own_rules():
     with pytest.raises(ValidationError, match=r"\$.Counts\[1\]: .*greater than 0"):
         codec_of(Model).decode(b'{"at": "2030-01-01T00:00:00Z", "Counts": [1, 0]}', "it")
+
+
+def test_a_tree_of_tagged_records_is_read_once():
+    tree = Leaf(1)
+    for _ in range(10):
+        tree = Root(tree)
+    data = codec_of(Root).encode(tree, "it")
+    before = Leaf.made
+    assert codec_of(Root).decode(data, "it") == tree
+    assert Leaf.made == before + 1
 
 
 def test_endless_nesting_is_refused():
