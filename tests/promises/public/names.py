@@ -15,7 +15,10 @@ Entry: TypeAlias = dict[str, object]
 PACKAGES = ("flo", "flo.sync", "flo.wire", "cluster")
 """All that stands in their `__all__`."""
 DOCUMENTED = (
+    "cluster.testing.ClockedNode",
     "cluster.testing.EmbeddedCluster",
+    "cluster.testing.MovedClock",
+    "flo.testing.run",
     "flo.types.MAX_BLOCK_MS",
     "flo.types.MAX_KEY_SIZE",
     "flo.types.MAX_KV_VALUE_SIZE",
@@ -29,6 +32,7 @@ IMPORTED = (
     "flo.cli.main",
     "flo.pytest_plugin.flo_cluster",
     "flo.pytest_plugin.flo_namespace",
+    "flo.pytest_plugin.flo_node",
     # Where programs for the official SDK find what is public in ours.
     "flo.client.FloClient",
     "flo.kv.KVOperations",
@@ -46,8 +50,8 @@ IMPORTED = (
 AS_OFFICIAL = ("flo.exceptions", "flo.types")
 """Modules from which those programs import anything public."""
 
-GIVEN = ("KVOperations", "QueueOperations", "StreamOperations", "Transaction")
-"""Classes whose objects only clients make: how is their own matter."""
+GIVEN = ("KVOperations", "MovedClock", "QueueOperations", "StreamOperations", "Transaction")
+"""Classes whose objects only clients and nodes make: how is their own matter."""
 
 _PROTOCOLS = (
     *("__aenter__", "__aiter__", "__anext__", "__await__", "__bytes__", "__call__"),
