@@ -4,9 +4,11 @@ A step is found by branch, name and occurrence, so the timing of branches never 
 """
 
 import asyncio
+import inspect
 from collections.abc import Callable, Coroutine
 from contextvars import Context, ContextVar, copy_context
 from enum import IntEnum
+from functools import partial
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, cast
 
@@ -14,6 +16,8 @@ if TYPE_CHECKING:
     from random import Random
 
 _ID_BYTES_MAX = 200
+_MAKER_FRAMES = 8
+"""How far up the stack the code is that has asked for a task."""
 
 current: ContextVar["Branch | None"] = ContextVar("flo branch", default=None)
 """None outside of durable functions, and inside their steps."""
@@ -41,8 +45,10 @@ class Branch:
         self.random: Random | None = None
         self.in_thread = False
         self.uses_context = False
-        self.joins: object = None
-        """The latest future that was found to depend on other branches alone."""
+        self.is_shuffled = False
+        """Another replay may give its path to a sibling."""
+        self.late_calls = 0
+        """Its calls of the context after the end of the task."""
         self._counts: dict[bytes, int] = {}
 
     def next_id(self, name: bytes) -> bytes:
@@ -62,7 +68,12 @@ class Tree:
         self.size = 0
         """This counts a task that starts eagerly before `branches` has it."""
         self.loose: set[Branch] = set()
-        """Those that are in no step or wait."""
+        """Those that are in no step or wait, and do not rest."""
+        self._resting: set[Branch] = set()
+        """They need no look until the future that they await is done."""
+        self._foreign: set[Branch] = set()
+        """The resting ones that wait for something unknown."""
+        self._has_stirred = False
         self.has_forked = False
         self.is_closed = False
 
@@ -86,12 +97,22 @@ class Tree:
         return tasks
 
     def ended(self, task: asyncio.Future[Any]) -> None:
-        self.loose.discard(self.branches.pop(task))
+        self.hold(self.branches.pop(task))
         self.size -= 1
         self._on_end()
 
+    def hold(self, branch: Branch) -> None:
+        """Leaves a branch out of `activity`, until it is put into `loose` again."""
+        self.loose.discard(branch)
+        self._resting.discard(branch)
+        self._foreign.discard(branch)
+
     def activity(self) -> Activity:
-        return max(map(self._activity_of, self.loose), default=Activity.JOINED)
+        if self._has_stirred:
+            self._has_stirred = False
+            return Activity.RUNNABLE
+        least = Activity.FOREIGN if self._foreign else Activity.JOINED
+        return max([least, *map(self._activity_of, list(self.loose))])
 
     def _activity_of(self, branch: Branch) -> Activity:
         # asyncio has no public way to ask what a task waits for. Without this attribute, runs with
@@ -101,11 +122,22 @@ class Tree:
             return Activity.RUNNABLE
         if branch.in_thread:
             return Activity.THREAD
-        if awaited is not branch.joins:
-            if awaited is branch.task or not (self._is_own(awaited) or _is_joining(branch.task)):
-                return Activity.FOREIGN
-            branch.joins = awaited
-        return Activity.JOINED
+        joins = awaited is not branch.task and (self._is_own(awaited) or _is_joining(branch.task))
+        # A gather becomes a join when its foreign parts are done.
+        if self.has_forked and (joins or not hasattr(awaited, "_children")):
+            self.loose.remove(branch)
+            self._resting.add(branch)
+            if not joins:
+                self._foreign.add(branch)
+            awaited.add_done_callback(partial(self._stir, branch))
+        return Activity.JOINED if joins else Activity.FOREIGN
+
+    def _stir(self, branch: Branch, _awaited: object) -> None:
+        """Runs just after the branch has gone on, perhaps into a step or wait."""
+        self._has_stirred = True
+        if branch in self._resting:
+            self.hold(branch)
+            self.loose.add(branch)
 
     def _is_own(self, future: asyncio.Future[Any]) -> bool:
         gathered = getattr(future, "_children", None)
@@ -127,6 +159,18 @@ def _is_joining(task: object) -> bool:
     return False
 
 
+def _is_in_as_completed() -> bool:
+    """That function makes tasks in the order of a set, which depends on addresses in memory."""
+    frame = inspect.currentframe()
+    for _ in range(_MAKER_FRAMES):
+        if frame is None:
+            break
+        if frame.f_code.co_qualname.startswith(("as_completed", "_AsCompletedIterator")):
+            return frame.f_globals.get("__name__") == "asyncio.tasks"
+        frame = frame.f_back
+    return False
+
+
 class _Factory:
     """A task factory that makes a branch of each task of a branch. The program's own factory, if
     there is one, still makes the tasks."""
@@ -143,7 +187,9 @@ class _Factory:
             return self._inner(loop, work, **options)
         parent.tree.has_forked = True
         path = parent.next_id(getattr(work, "__name__", "task").encode() + b"()") + b"/"
-        return self.grow(Branch(parent.tree, path), loop, work, options)
+        branch = Branch(parent.tree, path)
+        branch.is_shuffled = parent.is_shuffled or _is_in_as_completed()
+        return self.grow(branch, loop, work, options)
 
     def grow(
         self,

@@ -6,7 +6,7 @@ from functools import partial
 from typing import NamedTuple
 
 from flo._persistence import insist
-from flo.exceptions import LeaseLostError
+from flo.exceptions import LeaseLostError, NotFoundError
 from flo.functions._host import Host
 from flo.functions.outbox import ROOM_BYTES, Letter
 from flo.wire import run_messages as wire
@@ -113,10 +113,16 @@ class Journal:
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
             steps, letters, room = self._next_batch()
             is_last = not self.has_news and len(ending.output) <= room
-            for letter in letters:
-                await insist(partial(letter.prepare, self._host.gateway))
-            posts = tuple([letter.post for letter in letters])
-            await self._send(ending if is_last else GO_ON, tuple(steps), tuple(abandoned), posts)
+            posts: list[wire.Post] = []
+            for at, letter in letters.items():
+                try:
+                    await insist(partial(letter.prepare, self._host.gateway))
+                except NotFoundError:
+                    # The run fails at this start, and keeps what it has done before.
+                    await self._send(GO_ON, steps[:at], abandoned, posts)
+                    raise
+                posts.append(letter.post)
+            await self._send(ending if is_last else GO_ON, steps, abandoned, posts)
             if is_last:
                 return
         await self._send(ending, (), (), ())
@@ -150,10 +156,10 @@ class Journal:
         found: wire.RunDetails = await insist(partial(gateway.ask, body, slot_of_id(run), wait_ms))
         return found
 
-    def _next_batch(self) -> tuple[list[wire.NewStep], list[Letter], int]:
-        """Takes what fits into one report; the number is the room that is left."""
+    def _next_batch(self) -> tuple[list[wire.NewStep], dict[int, Letter], int]:
+        """Takes what fits into one report: steps, their letters by index, and the room left."""
         steps: list[wire.NewStep] = []
-        letters: list[Letter] = []
+        letters: dict[int, Letter] = {}
         room = ROOM_BYTES
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
@@ -165,7 +171,7 @@ class Journal:
             room -= size
             steps.append(step)
             if entry.letter is not None:
-                letters.append(entry.letter)
+                letters[len(steps) - 1] = entry.letter
             entry.number, entry.letter = self._numbered, None
             self._numbered += 1
             if not entry.turn:
@@ -175,9 +181,9 @@ class Journal:
     async def _send(
         self,
         ending: Ending,
-        steps: tuple[wire.NewStep, ...],
-        abandoned: tuple[int, ...],
-        posts: tuple[wire.Post, ...],
+        steps: Iterable[wire.NewStep],
+        abandoned: Iterable[int],
+        posts: Iterable[wire.Post],
     ) -> None:
         gateway, task = self._host.gateway, self._task
         body = wire.RunReport(
@@ -189,9 +195,9 @@ class Journal:
             int(ending.next),
             ending.output,
             amount=ending.amount,
-            steps=steps,
-            abandoned=abandoned,
-            posts=posts,
+            steps=tuple(steps),
+            abandoned=tuple(abandoned),
+            posts=tuple(posts),
         )
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1

@@ -217,7 +217,7 @@ class Rehearsal(Gateway):
                 status = StepStatus.DONE if child.state is RunState.COMPLETED else StepStatus.FAILED
                 run.end_step(number, status, child.output)
             elif 0 < step.ended_ms <= self._now_ms:
-                run.end_step(number, StepStatus.ELAPSED)
+                run.end_step(number, StepStatus.ELAPSED, step.output)
         if run.state is RunState.WAITING:
             return run.order > run.shown
         return run.state is RunState.DELAYED and run.due_ms <= self._now_ms

@@ -2,6 +2,7 @@
 steps, and notices when it can only wait."""
 
 import asyncio
+import logging
 from collections.abc import Coroutine, Sequence
 from heapq import heappop, heappush
 from typing import Any, NoReturn
@@ -13,6 +14,7 @@ from flo.functions._host import Host, Seat
 from flo.functions._journal import GO_ON, Ending, Entry, Journal
 from flo.functions._values import describe
 from flo.functions.outbox import Letter
+from flo.wire.run_ids import format_id
 from flo.wire.run_messages import NewStep, RunDetails, Task
 from flo.wire.run_terms import STEPS_MAX, Next, StepStatus
 
@@ -20,10 +22,13 @@ CHECKPOINT_S = 0.05
 """How long a new step stays unreported while the function goes on."""
 _LOOK_S = 0.5
 """Between looks at branches that wait for something unknown, and at a pause."""
-_CALM_PASSES = 3
-"""Passes of the loop in which the end of a task reaches those that gather it."""
+_CALM_PASSES = 4
+"""Passes of the loop in which the end of a task reaches those that gather it, and that is seen."""
 _PASSES_MAX = 1000
 """A branch that spins on `sleep(0)` holds up the others for no more passes."""
+_LATE_PAUSE_S = 1.0
+
+_logger = logging.getLogger("flo.worker")
 
 
 class _Parked:
@@ -95,6 +100,31 @@ class Replay:
         branch.uses_context = True
         return branch
 
+    def named_branch(self) -> Branch:
+        """The present branch, for a use of its path."""
+        branch = self.branch()
+        if branch.is_shuffled:
+            self.refuse(
+                ValidationError(
+                    "asyncio.as_completed starts coroutines in another order in each replay, so"
+                    " they would get each other's steps: give it tasks from asyncio.create_task"
+                )
+            )
+        return branch
+
+    def late_pause_s(self) -> float:
+        """How long a call after the end of the task waits before it raises. Without a pause, a loop
+        that catches everything would block the worker for ever."""
+        branch = self.branch()
+        branch.late_calls += 1
+        if branch.late_calls == STEPS_MAX:
+            _logger.error(
+                "run %s catches CancelledError in a loop, and so stays in the worker's memory:"
+                " catch Exception there, not BaseException",
+                format_id(self.task.run),
+            )
+        return _LATE_PAUSE_S if branch.late_calls >= STEPS_MAX else 0
+
     def check_open(self) -> None:
         if self.tree.is_closed:
             raise asyncio.CancelledError
@@ -119,6 +149,8 @@ class Replay:
     async def begin(self) -> None:
         """Returns when the branch may do something new: after all stored ends were shown, one of
         which may cancel it."""
+        if self.tree.is_closed and (pause_s := self.late_pause_s()):
+            await asyncio.sleep(pause_s)
         self.check_open()
         is_behind = self.tree.size > 1 and self.task.step_count > 0
         if is_behind or self._is_leaving or not self._seat.is_taken:
@@ -168,7 +200,7 @@ class Replay:
             self._news.set_result(None)
 
     async def _park(self, parked: _Parked) -> int:
-        self.tree.loose.discard(parked.branch)
+        self.tree.hold(parked.branch)
         self.wake()
         try:
             turn = await parked.future

@@ -52,7 +52,7 @@ class Place(NamedTuple):
 
 def place_of(replay: Replay, kind: StepKind, name: str) -> Place:
     encoded = cut(name, NAME_BYTES_MAX)
-    return Place(replay.branch().next_id(_PREFIXES[kind] + encoded), encoded, int(kind))
+    return Place(replay.named_branch().next_id(_PREFIXES[kind] + encoded), encoded, int(kind))
 
 
 def is_permanent(error: BaseException) -> bool:
@@ -119,7 +119,7 @@ async def _try(
     name, branch, began_s = place.name.decode(), replay.branch(), perf_counter()
     failure: BaseException | None = None
     replay.running += 1
-    replay.tree.loose.discard(branch)
+    replay.tree.hold(branch)
     current.set(None)
     try:
         running = replay.host.run_step(name, work)
@@ -168,7 +168,10 @@ async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
     """Sleeps again if the partition's time has run ahead of the worker's clock."""
     part, now_ms = 0, replay.host.gateway.now_ms
     while not part or place.part(part).id in replay.journal.stored or now_ms() < at_ms:
-        await sleep(replay, place.part(part), max(0, at_ms - now_ms()))
+        new = NewStep(*place.part(part), _OPEN, b"%d" % at_ms, max(0, at_ms - now_ms()))
+        ended = await _wait(replay, new)
+        # The first time counts: code that reads the real clock asks for a later one in each replay.
+        at_ms = int(ended.output or at_ms) if ended.status == StepStatus.ELAPSED else 0
         part += 1
 
 

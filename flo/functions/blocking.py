@@ -11,6 +11,7 @@ from datetime import datetime
 from inspect import iscoroutine
 from random import Random
 from threading import Lock
+from time import sleep
 from typing import Any, ParamSpec, TypeVar, cast, overload
 
 from flo.argument_types import Duration
@@ -320,7 +321,10 @@ class Context:
         self._wait(self._wrapped.checkpoint)
 
     def _ask(self, request: Callable[[], _T]) -> _T:
-        self._wrapped._replay.branch()
+        replay = self._wrapped._replay
+        replay.branch()
+        if replay.tree.is_closed and (pause_s := replay.late_pause_s()):
+            sleep(pause_s)
         return cast(_T, _bridge.get().ask(request))
 
     def _wait(self, request: Callable[[], Awaitable[_T]]) -> _T:

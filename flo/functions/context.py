@@ -61,7 +61,7 @@ class Context:
     @property
     def random(self) -> Random:
         """A generator that gives each branch the same numbers in every replay; not for secrets."""
-        branch, task = self._replay.branch(), self._replay.task
+        branch, task = self._replay.named_branch(), self._replay.task
         if branch.random is None:
             branch.random = Random(b"%b%d/%b" % (task.run, task.created_ms, branch.path))
         return branch.random

@@ -11,6 +11,7 @@ from flo._payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._gateway import Gateway, Target
+from flo.functions._values import text_of
 from flo.functions.app import Function, In
 from flo.queue_types import EnqueueOptions, QueueItem
 from flo.stream_types import StreamAppendOptions, StreamItem
@@ -107,17 +108,18 @@ class KVOutbox(_Part):
         post = put_with(*place, payload_of(value, "value"), options)
         if post.if_absent or post.if_present or post.cas is not None:
             raise ValidationError("a put of an outbox has no answer, so it cannot have a condition")
-        self._add(letter_of("kv.put", post))
+        self._add(letter_of(f"kv.put {text_of(post.key)}", post))
 
     def delete(self, key: str | bytes, *, namespace: str | None = None) -> None:
         """Deletes a key."""
-        self._add(letter_of("kv.delete", KvDelete(*self._place(key, "key", namespace))))
+        post = KvDelete(*self._place(key, "key", namespace))
+        self._add(letter_of(f"kv.delete {text_of(post.key)}", post))
 
     def incr(self, key: str | bytes, options: KVIncrOptions | None = None) -> None:
         """Adds to a counter. Nothing happens if the key holds something else."""
         options = options_of(options, KVIncrOptions)
         post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
-        self._add(letter_of("kv.incr", post))
+        self._add(letter_of(f"kv.incr {text_of(post.key)}", post))
 
 
 class QueueOutbox(_Part):

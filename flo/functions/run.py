@@ -10,8 +10,9 @@ from typing import Generic, TypeVar
 from flo._checks import within_if_given
 from flo._names import encode_text
 from flo.argument_types import Duration
-from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
+from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError, ValidationError
 from flo.functions._arguments import name_of, span_ms
+from flo.functions._branches import current
 from flo.functions._forms import details_of, status_of
 from flo.functions._gateway import BLOCK_MS, Gateway
 from flo.functions._values import UNKNOWN, Codec, text_of
@@ -70,6 +71,11 @@ class Run(Generic[Out]):
             run = await client.start(greet, "Ada")
             print(await run.result(timeout="1m"))  # Hello, Ada
         """
+        if (branch := current.get()) is not None and not branch.tree.is_closed:
+            raise ValidationError(
+                "a durable function waits for a run's result outside a step, and would hold the"
+                " worker that this run may need: use `await ctx.call(function, value)`"
+            )
         until = math.inf if timeout is None else monotonic() + span_ms("timeout", timeout) / 1000
 
         def ask() -> Awaitable[wire.RunEnd]:

@@ -49,7 +49,7 @@ async def test_each_result_of_the_example_counts_once(node, client, tmp_path):
     points = {each.name for each in tmp_path.iterdir()}
     assert {"in bank_charge", "in print_label", "in refund"} < points
     assert sum(each.startswith("before") for each in points) >= 4
-    for steps, last in zip(kept, ("kv.put", "refund"), strict=True):
+    for steps, last in zip(kept, ("kv.put label:7", "refund"), strict=True):
         assert [each.name for each in steps] == ["charge", "print_label", "sleep", "approval", last]
     # No effect was repeated after its result was stored, and later code has used that result.
     effects = (tmp_path / "effects").read_text().splitlines()
