@@ -64,5 +64,7 @@ def labels_of(labels: Mapping[str, object] | None, most: int) -> tuple[bytes, ..
     try:
         documents = [json.dumps({key: value}).encode() for key, value in labels.items()]
         return tuple(sorted(label for each in documents for label in wanted_labels(each)))
-    except (TypeError, ValueError, ProtocolError) as error:
+    except ProtocolError as error:
+        raise ValidationError(f"labels: {error.refusal.message}") from None
+    except (TypeError, ValueError) as error:
         raise ValidationError(f"labels: {error}") from None

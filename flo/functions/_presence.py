@@ -40,14 +40,18 @@ class Presence:
 
     async def keep(self, drain: Callable[[], None]) -> None:
         """Runs until it is cancelled."""
-        is_known = False
+        is_known = is_cut_off = False
         while True:
             try:
                 if not (is_known and await self._beat(drain)):
                     await self._send(self._registration)
                     is_known = True
             except FloError as error:
-                _logger.debug("no heartbeat: %s", error)
+                if not is_cut_off:
+                    _logger.warning("the cluster takes no heartbeat; the worker goes on: %s", error)
+                is_cut_off = True
+            else:
+                is_cut_off = False
             await asyncio.sleep(HEARTBEAT_S)
 
     async def leave(self) -> None:

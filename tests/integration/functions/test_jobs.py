@@ -9,7 +9,15 @@ from dataclasses import dataclass
 import pytest
 
 import flo.sync
-from flo import App, ConflictError, NonRetryableError, NotFoundError, PutOptions, ValidationError
+from flo import (
+    App,
+    ConflictError,
+    NonRetryableError,
+    NotFoundError,
+    PutOptions,
+    RequestTimeoutError,
+    ValidationError,
+)
 from flo.functions import _crew, _presence
 from tests.integration.functions.kit import error_of, eventually, in_state
 
@@ -185,6 +193,27 @@ async def test_a_worker_registers_again_and_stops_when_drained(client, app, monk
     await client.worker.drain("w")
     await working
     assert not (await client.worker.list()).workers
+
+
+async def test_a_worker_warns_once_of_each_outage(node, app, caplog, monkeypatch):
+    outage, send = [False, True, True, False, True, True], _presence.Presence._send
+
+    async def failing(presence, body):
+        if outage and outage.pop():
+            raise RequestTimeoutError("no answer")
+        return await send(presence, body)
+
+    monkeypatch.setattr(_presence, "HEARTBEAT_S", 0.01)
+    monkeypatch.setattr(_presence.Presence, "_send", failing)
+    app.function(double)
+    node.serve(app)
+    await eventually(lambda: not outage)
+    assert caplog.text.count("no heartbeat") == 2
+
+
+async def test_a_bad_label_is_refused_in_plain_words(client):
+    with pytest.raises(ValidationError, match=r"^labels: [a-z]"):
+        await client.start("double", labels={"gpu": "x" * 300})
 
 
 async def test_a_worker_says_once_what_its_code_lacks(node, client, app, caplog, monkeypatch):
