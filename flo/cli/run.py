@@ -176,6 +176,8 @@ def cancel(settings: Settings, run_id: str, reason: str) -> None:
 def retry(settings: Settings, run_id: str, from_step: int | None) -> None:
     """Run an ended run again; steps that succeeded stay.
 
+    A failed step also stays if the code has gone on to a successful one: --from-step repeats it.
+
     A completed run needs --from-step. flo run show has the numbers of the steps.
 
     \b

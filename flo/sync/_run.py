@@ -101,6 +101,8 @@ class Run(Generic[Out]):
     def retry(self, from_step: int | None = None) -> bool:
         """Runs an ended run again. Steps that succeeded stay, except those from `from_step` on.
 
+        A failed step also stays if the code has gone on to a successful one: name it to repeat it.
+
         Raises ConflictError if it has not ended, or has completed and `from_step` is None.
 
         Example:
