@@ -53,6 +53,7 @@ class Attempt:
         finally:
             if self._replay is not None:
                 alive = [each for each in self._replay.cancelled if not each.done()]
+                self._replay.cancelled.clear()
                 if alive:
                     await asyncio.wait(alive, timeout=_CLEANUP_S)
 

@@ -63,7 +63,7 @@ class Tree:
     """The living branches of one replay. `on_end` is called when one has ended."""
 
     def __init__(self, on_end: Callable[[], None]) -> None:
-        self._on_end = on_end
+        self._on_end: Callable[[], None] | None = on_end
         self.branches: dict[asyncio.Future[Any], Branch] = {}
         self.size = 0
         """This counts a task that starts eagerly before `branches` has it."""
@@ -91,15 +91,19 @@ class Tree:
         """Cancels the function's tasks, and returns them. One that has never used the context may
         belong to a library, so it is left to its maker."""
         self.is_closed = True
+        self._on_end = None
         tasks = [task for task, branch in self.branches.items() if branch.uses_context]
         for task in tasks:
             task.cancel()
         return tasks
 
     def ended(self, task: asyncio.Future[Any]) -> None:
-        self.hold(self.branches.pop(task))
+        branch = self.branches.pop(task)
+        branch.task = None
+        self.hold(branch)
         self.size -= 1
-        self._on_end()
+        if self._on_end is not None:
+            self._on_end()
 
     def hold(self, branch: Branch) -> None:
         """Leaves a branch out of `activity`, until it is put into `loose` again."""

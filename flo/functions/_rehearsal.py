@@ -151,7 +151,8 @@ class Rehearsal(Gateway):
             until_ms = 0 if new.ms is None else self._now_ms + new.ms
             run.open.append(len(run.steps))
             run.steps.append(wire.Step(*new[:5], new.child, b"", 0, self._now_ms, until_ms))
-            run.failures = 0
+            if new.status != StepStatus.OPEN or body.next == Next.WAIT:
+                run.failures = 0
             if new.status != StepStatus.OPEN:
                 run.end_step(run.open[-1], new.status, new.output)
         called = {each.child for each in body.steps}

@@ -5,7 +5,7 @@ The methods return coroutines, so that an operation gets its id where it is call
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime
-from functools import cached_property, partial
+from functools import partial
 from inspect import isawaitable, iscoroutine
 from itertools import islice
 from math import ceil
@@ -66,7 +66,7 @@ class Context:
             branch.random = Random(b"%b%d/%b" % (task.run, task.created_ms, branch.path))
         return branch.random
 
-    @cached_property
+    @property
     def outbox(self) -> Outbox:
         """Writes that leave with the run's next report, exactly once."""
         return Outbox(self._replay.host.gateway, self._post)

@@ -1,6 +1,8 @@
 """Code as people write it for asyncio and other engines either works, or gets a clear error."""
 
 import asyncio
+import gc
+import weakref
 from contextlib import suppress
 from datetime import timedelta
 
@@ -8,7 +10,7 @@ import pytest
 
 import flo.sync
 import flo.testing
-from flo import App, Context, RunFailedError
+from flo import App, Context, RunFailedError, StepError
 from flo.functions._branches import Tree
 from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, in_state
 
@@ -57,6 +59,46 @@ async def test_waiting_tasks_are_not_examined_after_each_step(app, monkeypatch):
 
     assert await flo.testing.run(flow) == [[number] for number in range(300)]
     assert len(looks) < 300 * 50
+
+
+async def test_a_replay_is_freed_without_the_cycle_collector(node, client, app):
+    parts = weakref.WeakSet()
+
+    @app.function
+    async def flow(ctx: Context) -> None:
+        parts.update((ctx, ctx._replay, asyncio.current_task()))
+        ctx.outbox.kv.incr("runs")
+        await ctx.step(same, 1)
+        await ctx.sleep(0)
+
+    node.serve(app)
+    gc.disable()
+    try:
+        await client.call(flow)
+        await eventually(lambda: not parts)
+    finally:
+        gc.enable()
+
+
+async def test_a_failure_that_was_caught_needs_a_retry_from_its_step(node, client, app):
+    divisors = [1, 0]
+
+    @app.function(attempts=1)
+    async def flow(ctx: Context) -> int:
+        try:
+            await ctx.step(lambda: 1 / divisors.pop())
+        except StepError:
+            await ctx.step(same, -1)
+            raise
+        return await ctx.step(same, 1)
+
+    node.serve(app)
+    run = await client.start(flow)
+    error = await error_of(run)
+    await run.retry()
+    assert await error_of(run) == error
+    await run.retry(from_step=0)
+    assert await run.result(PATIENCE_S) == 1
 
 
 async def test_waiting_on_a_handle_does_not_block_the_worker(node, client, app):
