@@ -81,7 +81,7 @@ def _drop_steps(context: Context, run: Run, first: int) -> None:
             is_dropped = True
         elif step.status == StepStatus.FAILED or (is_call and step.status == steps.ELAPSED):
             # A call gets its number when it begins, any other step when it has failed.
-            is_dropped = went_on_ms <= (step.ended_ms if is_call else -1)
+            is_dropped = went_on_ms < (max(step.ended_ms, step.began_ms + 1) if is_call else 0)
         else:
             is_dropped = False
             if step.status in (steps.DONE, steps.ELAPSED):

@@ -139,6 +139,16 @@ def test_a_retry_keeps_a_failure_after_which_the_run_went_on(runs):
     assert [step.status for step in runs.take()[0].steps] == [StepStatus.FAILED, StepStatus.DONE]
 
 
+def test_a_retry_keeps_a_failed_call_that_was_caught_in_the_same_millisecond(runs):
+    parent, child = runs.held(), runs.held()
+    runs.report(parent, steps=(call(child.run),))
+    runs.advance(1)
+    runs.report(child, Next.FAIL)
+    runs.report(runs.take()[0], Next.FAIL, steps=(done(b"fallback"),))
+    runs.order(parent.run, Order.RETRY)
+    assert [step.status for step in runs.take()[0].steps] == [StepStatus.FAILED, StepStatus.DONE]
+
+
 def test_a_retry_repeats_only_the_failed_one_of_parallel_calls(runs):
     parent, starts = runs.held(), (runs.starting(slot=2), runs.starting(slot=2))
     runs.report(parent, steps=tuple(call(each.run) for each in starts), posts=starts)
