@@ -5,6 +5,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
@@ -12,7 +13,9 @@ from shlex import quote
 import pytest
 
 from bench.local_cluster import LocalCluster, free_ports
-from flo import FloClient
+from flo import FloClient, NotFoundError
+from flo.wire.run_messages import FunctionDefine, RunList, RunOrder, Settings
+from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
 from tests.led_cluster import led_cluster
 
@@ -130,3 +133,23 @@ async def _delete_all(endpoints: str) -> None:
         for queue in (await client.queue.list()).queues:
             await client.queue.purge(queue.name)
             await client.queue.dlq_purge(queue.name)
+        for worker in (await client.worker.list()).workers:
+            await client.worker.deregister(worker.worker_id)
+        gateway = client.runs._gateway
+        for partition in range(gateway.partition_count):
+            while functions := await gateway.functions(partition):
+                for function in functions:
+                    await _delete_function(gateway, partition, function.name)
+
+
+async def _delete_function(gateway, partition: int, name: bytes) -> None:
+    """No call deletes a run, so each ends once more, and is kept for a millisecond."""
+    where = gateway.namespace, partition, name
+    await gateway.write(FunctionDefine(*where, settings=Settings(keep_ms=1)), partition)
+    for run in (await gateway.ask(RunList(*where), partition)).runs:
+        with suppress(NotFoundError):
+            if run.ended_ms:
+                await gateway.write(RunOrder(where[0], run.run, Order.RETRY, 0), partition)
+            await gateway.write(RunOrder(where[0], run.run, Order.CANCEL), partition)
+    await gateway.write(FunctionDefine(*where, Define.DELETE), partition)
+    await asyncio.sleep(0.002)
