@@ -87,6 +87,12 @@ def put(txn: WriteTransaction, run: Run, place: bytes, row: Row) -> None:
     txn.put(_ROWS, key, seal(key, pack(row)))
 
 
+def insert(txn: WriteTransaction, run: Run, place: bytes, row: Row) -> None:
+    """Like `put`, for a row that cannot exist and may go soon."""
+    key = run.number + place
+    txn.insert(_ROWS, key, seal(key, pack(row)))
+
+
 def delete(txn: WriteTransaction, run: Run, place: bytes) -> bool:
     return txn.delete(_ROWS, run.number + place)
 

@@ -95,9 +95,9 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
 def open_wait(txn: WriteTransaction, run: Run, step: Step, *, pooled: bool) -> None:
     """Writes an open step, and the rows by which its end finds it."""
     step.write(txn, run)
-    rows.put(txn, run, rows.wait_place(step.ended_ms, step.number), (pooled,))
+    rows.insert(txn, run, rows.wait_place(step.ended_ms, step.number), (pooled,))
     if step.kind == RECEIVE:
-        rows.put(txn, run, step.receiver_place(), ())
+        rows.insert(txn, run, step.receiver_place(), ())
     run.waits += 1
     if step.ended_ms and not 0 < run.wake_ms <= step.ended_ms:
         run.wake_ms = step.ended_ms
@@ -126,8 +126,12 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
 
 def end_first_wait(context: Context, run: Run, status: int) -> None:
     """Ends the open wait whose time is over first."""
-    number = rows.step_of(rows.first(context.txn, run, rows.WAIT))
-    end_wait(context, run, read_step(context.txn, run, number), status)
+    txn = context.txn
+    # Most runs wait for their last step alone, which saves a scan.
+    step = read_step(txn, run, run.steps - 1) if run.waits == 1 else None
+    if step is None or step.status != OPEN:
+        step = read_step(txn, run, rows.step_of(rows.first(txn, run, rows.WAIT)))
+    end_wait(context, run, step, status)
 
 
 def has_news(run: Run) -> bool:
