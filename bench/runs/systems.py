@@ -120,7 +120,13 @@ _CELERY = ("celery[redis]==5.7.0", "hiredis==3.5.0")
 _DBOS = ("dbos==3.9.0",)
 
 SYSTEMS = {
-    "flo": System(flo_program.__name__, (), _flo, {"workers": (1, 1), "concurrency": (100, 100)}),
+    "flo": System(
+        flo_program.__name__,
+        (),
+        _flo,
+        {"workers": (1, 1), "concurrency": (100, 100)},
+        ((), ("workers=2",)),
+    ),
     "celery": System(
         celery_program.__name__,
         _CELERY,

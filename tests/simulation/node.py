@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
-    from cluster.routing.calls import Call
+    from cluster.routing.relay import Blocked
     from cluster.state.store import Store
     from cluster.storage.files import Storage
     from cluster.storage.group_log import GroupLog
@@ -331,7 +331,7 @@ class SimNode:
     def ask(self, ask: "Ask", done: "DoneCallback") -> "Callable[[], None]":
         """Sends a client's request, which the node reads in a later callback. Returns a function
         that disconnects the client, in case the request is blocked then."""
-        waiting: list[Call] = []
+        waiting: list[Blocked] = []
 
         def run() -> None:
             call = self.router.run(ask, done)
