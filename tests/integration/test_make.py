@@ -8,21 +8,15 @@ from pathlib import Path
 import pytest
 
 from cluster.config import PEER_PORT_DISTANCE
+from tests.ports import free_base_port
 
 ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture
-def taken_port():
-    with socket.socket() as taken:
-        # Above it, there is room for the peers' ports.
-        for port in range(40_000, 50_000):
-            try:
-                taken.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-            break
-        taken.listen()
+def taken_port(distance):
+    # Not among the ports of outgoing connections, one of which may have a neighbour.
+    with socket.create_server(("127.0.0.1", free_base_port() + distance)) as taken:
         yield taken.getsockname()[1]
 
 
