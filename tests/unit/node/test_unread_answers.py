@@ -66,7 +66,9 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
     if answer is None:
         return
     answers = ClientAnswers(FullNode(), Transport(), on_flush=list, on_stall=list, on_silence=list)
-    body = tuple.__new__(op.request, (0,) * len(op.request._fields))
+    # Compiled code checks the types of the names that it needs to give a task back.
+    fields = (b"" if name in ("namespace", "worker") else 0 for name in op.request._fields)
+    body = tuple.__new__(op.request, fields)
     encode = partial(encode_answer, revision, 1, op)
     answers.run(Received(body, None, Asker(), encode), Router(answer))
     (slot,) = answers._slots
