@@ -1,0 +1,60 @@
+"""Redis commands for one partition, and their replies.
+
+The RESP door makes these requests of what Redis clients send, and `flo.jobs` sends them itself.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, TypeAlias
+
+REDIS_READ: Final = 0xF060
+REDIS_WRITE: Final = 0xF061
+
+DATABASES: Final = tuple([b"redis%d" % number for number in range(16)])
+"""The namespaces of the numbered databases."""
+TAG: Final = b"{.}"
+"""Precedes every key of a numbered database, which keeps them in one partition."""
+
+TAGGED: Final = 1
+"""Flag: the namespace is one of `DATABASES`, and the keys are stored behind `TAG`."""
+RESP3: Final = 2
+"""Flag: the replies are in RESP3, not RESP2."""
+ATOMIC: Final = 4
+"""Flag: the commands are a transaction."""
+FLAGS_MAX: Final = TAGGED | RESP3 | ATOMIC
+
+COMMANDS_MAX: Final = 10_000
+"""Commands in one request, and watched keys."""
+
+Watched: TypeAlias = tuple[tuple[bytes, int], ...]
+"""Keys with their versions, which the command `WATCH` replies as an array; 0: no such key."""
+
+
+class RedisRead(NamedTuple):
+    """Commands that change nothing. `commands` is a msgpack array of arrays of bytes."""
+
+    namespace: bytes
+    slot: int
+    flags: int
+    commands: bytes
+
+
+class RedisWrite(NamedTuple):
+    """Any commands. With `ATOMIC`, they run only if the `watched` keys still have their versions;
+    else the request is refused with `CAS_MISMATCH`."""
+
+    namespace: bytes
+    slot: int
+    flags: int
+    commands: bytes
+    watched: Watched = ()
+
+
+class RedisReplies(NamedTuple):
+    """The replies of the first commands, each encoded in RESP.
+
+    The other commands did not run, since the partition has had its share of work: the client sends
+    them again, in a new request. Of a transaction, all commands run or none.
+    """
+
+    replies: tuple[bytes, ...]
