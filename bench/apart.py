@@ -4,6 +4,7 @@ The official SDK has the same import name as ours, so the two never share an env
 """
 
 import fcntl
+import hashlib
 import shutil
 import subprocess
 import sys
@@ -15,25 +16,29 @@ OFFICIAL_SDK = "flo-python==0.1.2"
 REDIS = "redis==5.2.1"
 
 _PARENT = Path(__file__).parents[1] / ".apart"
-_PIP_TIMEOUT_S = 300
+_INSTALL_TIMEOUT_S = 300
 
 
 class NotInstalledError(Exception):
     """The package could not be installed; the message says why."""
 
 
-def installed(requirement: str) -> Path:
-    """The directory of a package, for PYTHONPATH; installs the package if needed.
+def installed(*requirements: str) -> Path:
+    """The directory of Python packages, for PYTHONPATH; installs them if needed.
 
-    Concurrent processes install it only once. Raises NotInstalledError.
+    Concurrent processes install them only once. Raises NotInstalledError.
     """
-    _PARENT.mkdir(exist_ok=True)
-    with (_PARENT / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        target = _PARENT / requirement.replace("==", "-")
-        if not target.is_dir():
-            _install(requirement, target)
-        return target
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "install", "--quiet"]
+    name = requirements[0].replace("==", "-")
+    if len(requirements) > 1:
+        name += f"-{_digest(requirements)}"
+    return _installed(name, [*pip, *requirements, "--target"])
+
+
+def installed_from_npm(*packages: str) -> Path:
+    """The same for JavaScript packages and NODE_PATH."""
+    npm = ["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"]
+    return _installed(f"npm-{_digest(packages)}", [*npm, *packages, "--prefix"]) / "node_modules"
 
 
 def run_apart(paths: Sequence[Path], *arguments: str) -> "subprocess.Popen[str]":
@@ -50,19 +55,38 @@ def run_apart(paths: Sequence[Path], *arguments: str) -> "subprocess.Popen[str]"
     )
 
 
-def _install(requirement: str, target: Path) -> None:
+def _digest(packages: Sequence[str]) -> str:
+    return hashlib.sha256(" ".join(packages).encode()).hexdigest()[:8]
+
+
+def _installed(name: str, command: Sequence[str]) -> Path:
+    """`command` installs into the directory that is appended to it."""
+    _PARENT.mkdir(exist_ok=True)
+    with (_PARENT / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        target = _PARENT / name
+        if not target.is_dir():
+            _install(command, target)
+        return target
+
+
+def _install(command: Sequence[str], target: Path) -> None:
     # Renamed when complete, so that an interrupted installation is not mistaken for a complete one.
     with tempfile.TemporaryDirectory(dir=_PARENT) as unfinished:
         made = Path(unfinished) / "packages"
-        pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "install", "--quiet"]
-        command = [*pip, "--target", str(made), requirement]
         try:
             ended = subprocess.run(
-                command, capture_output=True, text=True, timeout=_PIP_TIMEOUT_S, check=False
+                [*command, str(made)],
+                capture_output=True,
+                text=True,
+                timeout=_INSTALL_TIMEOUT_S,
+                check=False,
             )
         except subprocess.TimeoutExpired:
-            raise NotInstalledError(f"{requirement}: pip took over {_PIP_TIMEOUT_S} s") from None
+            raise NotInstalledError(f"{target.name}: took over {_INSTALL_TIMEOUT_S} s") from None
+        except FileNotFoundError:
+            raise NotInstalledError(f"{command[0]} is not on the PATH") from None
         if ended.returncode:
-            said = ended.stderr.strip().splitlines() or ["pip failed"]
-            raise NotInstalledError(f"{requirement}: {said[-1]}")
+            said = ended.stderr.strip() or "the installation failed"
+            raise NotInstalledError(f"{target.name}: {said}")
         shutil.move(made, target)

@@ -1,26 +1,21 @@
 """The official SDK, installed apart, and a cluster for its programs."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from bench.apart import OFFICIAL_SDK, NotInstalledError, installed
+from bench.apart import OFFICIAL_SDK, installed
 from bench.local_cluster import LocalCluster
-from tests.compat.kit import Runs
+from tests.compat.kit import Runs, required
 from tests.led_cluster import led_cluster
 
 
 @pytest.fixture(scope="session")
 def official_sdk() -> Path:
     """Where the official package is. Skips without it, but never where CI runs."""
-    try:
+    with required():
         return installed(OFFICIAL_SDK)
-    except NotInstalledError as error:
-        if os.environ.get("CI"):
-            pytest.fail(str(error))
-        pytest.skip(f"the official SDK cannot be installed: {error}")
 
 
 @pytest.fixture

@@ -2,14 +2,18 @@
 
 import fcntl
 import json
+import os
 import subprocess
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator, Iterable
+from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 from typing import Literal, TypeAlias, cast
 
-from bench.apart import run_apart
+import pytest
+
+from bench.apart import NotInstalledError, run_apart
 from bench.local_cluster import LocalCluster
 
 Package: TypeAlias = Literal["official", "ours"]
@@ -60,6 +64,17 @@ class Runs:
                 )
                 for package in PACKAGES
             }
+
+
+@contextmanager
+def required() -> Generator[None]:
+    """Skips the test if something cannot be installed; where CI runs, fails it."""
+    try:
+        yield
+    except NotInstalledError as error:
+        if os.environ.get("CI"):
+            pytest.fail(str(error))
+        pytest.skip(f"not installed: {error}")
 
 
 def start_driver(

@@ -1,0 +1,53 @@
+"""Runs JavaScript programs with pinned packages from npm.
+
+Programs are CommonJS (`require("ioredis")`), since `import` does not search NODE_PATH. Without
+Node.js and npm the calling test is skipped; where CI is set, it fails.
+"""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+from bench.apart import NotInstalledError, installed_from_npm
+from tests.compat.kit import required
+
+PACKAGES = (
+    "ioredis@6.2.0",
+    "ioredis5@npm:ioredis@5.11.1",
+    "redis@6.4.0",
+    "redis5@npm:redis@5.12.5",
+    "connect-redis@9.0.0",
+    "express@5.3.0",
+    "express-session@1.19.0",
+    "keyv@5.6.0",
+    "@keyv/redis@5.1.6",
+)
+_PATIENCE_S = 100
+
+
+def start_node(script: Path, *arguments: object) -> "subprocess.Popen[str]":
+    """Starts a program, with pipes for its three standard streams."""
+    with required():
+        if shutil.which("node") is None:
+            raise NotInstalledError("node is not on the PATH")
+        modules = installed_from_npm(*PACKAGES)
+    return subprocess.Popen(
+        ["node", str(script), *map(str, arguments)],
+        env=os.environ | {"NODE_PATH": str(modules)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+
+
+def run_node(script: Path, *arguments: object, stdin: str = "") -> str:
+    """What a program prints. It must end with status 0."""
+    with start_node(script, *arguments) as program:
+        try:
+            printed, complaints = program.communicate(stdin, timeout=_PATIENCE_S)
+        finally:
+            program.kill()
+    assert program.returncode == 0, complaints
+    return printed
