@@ -35,6 +35,7 @@ from flo.wire.kv_watch_messages import (
     KvWatch,
 )
 from flo.wire.queue_messages import QueueBody, QueueResult
+from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
 from flo.wire.run_messages import RunBody, RunResult
 from flo.wire.stream_messages import StreamBody, StreamResult
 from flo.wire.worker_messages import WorkerBody, WorkerPage, WorkerState
@@ -309,6 +310,8 @@ Body: TypeAlias = (
     | StreamBody
     | GroupBody
     | RunBody
+    | RedisRead
+    | RedisWrite
     | ActionBody
     | WorkerBody
     | PartitionTableRequest
@@ -340,6 +343,7 @@ Result: TypeAlias = (
     | StreamResult
     | GroupResult
     | RunResult
+    | RedisReplies
     | ActionAnswer
     | WorkerState
     | WorkerPage

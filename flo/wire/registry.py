@@ -18,6 +18,7 @@ from flo.wire import (
     namespaces,
     own_ops,
     queue_ops,
+    redis_ops,
     run_ops,
     stream_ops,
     txn,
@@ -151,6 +152,7 @@ _ROWS = (
     *queue_ops.ROWS,
     *run_ops.ROWS,
     *action_ops.ROWS,
+    *redis_ops.ROWS,
     row(
         0xF000,
         "cluster.partition_table",

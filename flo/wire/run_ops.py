@@ -71,7 +71,7 @@ class _Packed:
         return self._answer.read(unpack(data), "the answer")
 
 
-def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
     packed = _Packed(request, answer)
     codec: Any = Codec(packed.decode_request, packed.encode_request, pack, packed.decode_result)
     kinds: Any = (request.kind, answer.kind)
@@ -79,22 +79,22 @@ def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) 
 
 
 _RUN_READ, _RUN_WRITE = Traits("read", "run", True), Traits("write", "run", False)
-_SLOT_READ, _SLOT_WRITE = Traits("read", "slot", True), Traits("write", "slot", False)
+SLOT_READ, SLOT_WRITE = Traits("read", "slot", True), Traits("write", "slot", False)
 
 ROWS: Final[tuple[Op, ...]] = (
-    _row(DEFINE, "function.define", _SLOT_WRITE, shapes.DEFINE, shapes.FUNCTIONS),
-    _row(FUNCTION_LIST, "function.list", _SLOT_READ, shapes.FUNCTION_LIST, shapes.FUNCTIONS),
-    _row(START, "run.start", _RUN_WRITE, shapes.START, shapes.STARTED),
-    _row(TAKE, "run.take", _SLOT_WRITE, shapes.TAKE, shapes.TASKS),
-    _row(REPORT, "run.report", _RUN_WRITE, shapes.REPORT, shapes.REPORTED),
-    _row(TOUCH, "run.touch", _SLOT_WRITE, shapes.TOUCH, shapes.TOUCHED),
-    _row(SEND, "run.send", _RUN_WRITE, shapes.SEND, shapes.REPORTED),
-    _row(ORDER, "run.order", _RUN_WRITE, shapes.ORDER, shapes.ORDERED),
-    _row(GET, "run.get", _RUN_READ, shapes.GET, shapes.DETAILS),
-    _row(AWAIT, "run.result", _RUN_READ, shapes.AWAIT, shapes.END),
-    _row(LIST, "run.list", _SLOT_READ, shapes.LIST, shapes.PAGE),
-    _row(COMMIT, "kv.commit", _SLOT_WRITE, shapes.COMMIT, shapes.COMMITTED),
-    _row(TXN_COMMIT, "kv.txn_commit_posts", TXN_END, shapes.TXN_COMMIT, shapes.COMMITTED),
+    packed_row(DEFINE, "function.define", SLOT_WRITE, shapes.DEFINE, shapes.FUNCTIONS),
+    packed_row(FUNCTION_LIST, "function.list", SLOT_READ, shapes.FUNCTION_LIST, shapes.FUNCTIONS),
+    packed_row(START, "run.start", _RUN_WRITE, shapes.START, shapes.STARTED),
+    packed_row(TAKE, "run.take", SLOT_WRITE, shapes.TAKE, shapes.TASKS),
+    packed_row(REPORT, "run.report", _RUN_WRITE, shapes.REPORT, shapes.REPORTED),
+    packed_row(TOUCH, "run.touch", SLOT_WRITE, shapes.TOUCH, shapes.TOUCHED),
+    packed_row(SEND, "run.send", _RUN_WRITE, shapes.SEND, shapes.REPORTED),
+    packed_row(ORDER, "run.order", _RUN_WRITE, shapes.ORDER, shapes.ORDERED),
+    packed_row(GET, "run.get", _RUN_READ, shapes.GET, shapes.DETAILS),
+    packed_row(AWAIT, "run.result", _RUN_READ, shapes.AWAIT, shapes.END),
+    packed_row(LIST, "run.list", SLOT_READ, shapes.LIST, shapes.PAGE),
+    packed_row(COMMIT, "kv.commit", SLOT_WRITE, shapes.COMMIT, shapes.COMMITTED),
+    packed_row(TXN_COMMIT, "kv.txn_commit_posts", TXN_END, shapes.TXN_COMMIT, shapes.COMMITTED),
 )
 
 _NESTED: Final[dict[object, tuple[int, Any]]] = {

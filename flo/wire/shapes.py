@@ -130,6 +130,18 @@ class Many(Shape):
         return tuple([self.shape.read(item, field) for item in items]) if items else ()
 
 
+class Pair(Shape):
+    def __init__(self, first: Shape, second: Shape) -> None:
+        self.first = first
+        self.second = second
+
+    def read(self, value: object, field: str) -> object:
+        items = items_of(value, field)
+        if len(items) != 2:
+            raise _wrong(field, "a list of 2 fields")
+        return self.first.read(items[0], field), self.second.read(items[1], field)
+
+
 class Record(Shape):
     """A named tuple, with a shape for each field."""
 

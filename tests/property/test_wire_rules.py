@@ -103,6 +103,7 @@ def varied(good):
 
 # Good and bad values for the fields of a type, a good one first.
 VALUES: dict[object, tuple[object, ...]] = {
+    tuple[tuple[bytes, int], ...]: ((), ((b"k", 7),), ((b"k", -1),), ((bytes(4096), 0),)),
     bytes: TEXTS,
     int: (*NUMBERS, *SIGNED),
     bool: (False, True, 0, 1, None),

@@ -9,6 +9,7 @@ from flo.wire import action_messages as action
 from flo.wire import run_messages as run
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.redis_messages import RedisRead, RedisWrite
 from flo.wire.stream_messages import StreamAppend, StreamItem
 from flo.wire.worker_messages import (
     WorkerDeregister,
@@ -84,6 +85,8 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.RunOrder: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),
+    RedisRead: st.builds(RedisRead, NS, U16, upto(7), DATA),
+    RedisWrite: st.builds(RedisWrite, NS, U16, upto(7), DATA, few(st.tuples(NAME, U64))),
     run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT),
     run.Commit: st.builds(
         run.Commit, NS, U16, few(st.builds(run.Expected, NAME, U64)), few(_CHANGE), _POSTS

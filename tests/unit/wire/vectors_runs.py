@@ -4,6 +4,7 @@ and for those on actions and workers that the SDKs' vectors lack in a revision."
 from flo.wire import Body, Done, KvPut, Result, TxnCommitted
 from flo.wire import action_messages as action
 from flo.wire import run_messages as run
+from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
 from flo.wire.worker_messages import (
     WorkerDeregister,
     WorkerDrain,
@@ -54,6 +55,14 @@ RUNS: dict[str, tuple[Body, Result]] = {
         TxnCommitted(8, 1),
     ),
     "kv.txn_commit_posts": (run.TxnCommitPosts(NS, 7, (START,)), TxnCommitted(8, 2)),
+    "redis.read": (
+        RedisRead(NS, 3, 1, b"\x91\x92\xc4\x03GET\xc4\x01k"),
+        RedisReplies((b"$-1\r\n",)),
+    ),
+    "redis.write": (
+        RedisWrite(NS, 3, 5, b"\x91\x92\xc4\x03DEL\xc4\x01k", ((b"k", 7),)),
+        RedisReplies((b":1\r\n",)),
+    ),
 }
 EXAMPLES: dict[str, tuple[Body, Result]] = {
     **RUNS,
