@@ -1,5 +1,6 @@
 """The configuration of a node: typed, and validated when it is created."""
 
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from cluster.addresses import (
 )
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.storage.wal_config import WalConfig
+from flo.wire.limits import NAMESPACE_BYTES_MAX
 
 PARTITIONS_MAX = 1024
 """Maximum number of groups in a write-ahead log. Their LMDB maps share the address space."""
@@ -21,6 +23,7 @@ PARTITIONS_MAX = 1024
 
 PEER_PORT_DISTANCE = 500
 _REPLICATION = 3
+_DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
 """A year."""
 
@@ -137,6 +140,8 @@ class NodeConfig:
         looks exactly like a batch is then taken for one.
     v1_assignment: "caller" gives tasks to workers of protocol v1 as flo-go reads them, "plain"
         without the caller, as flo-js does.
+    redis_databases: the namespaces that Redis clients get with SELECT instead of `redis0` to
+        `redis15`, as {5: "cache"}. The same on all nodes.
     repair: the node's data is lost, and `data_dir` is a new, empty directory: the node learns
         from the others before it votes or acknowledges.
     """
@@ -154,6 +159,7 @@ class NodeConfig:
     level_wait_s: float
     v1_append: str
     v1_assignment: str
+    redis_databases: tuple[tuple[int, str], ...]
     repair: bool
     limits: Limits
     wal: WalConfig
@@ -174,6 +180,7 @@ class NodeConfig:
         level_wait_s: float = 3_600.0,
         v1_append: str = "raw",
         v1_assignment: str = "caller",
+        redis_databases: Mapping[int, str] | Iterable[tuple[int, str]] = (),
         repair: bool = False,
         limits: Limits | None = None,
         wal: WalConfig | None = None,
@@ -201,6 +208,7 @@ class NodeConfig:
             "level_wait_s": level_wait_s,
             "v1_append": v1_append,
             "v1_assignment": v1_assignment,
+            "redis_databases": _databases(redis_databases),
             "repair": repair,
             "limits": limits or Limits(),
             "wal": wal or WalConfig(),
@@ -326,6 +334,34 @@ def _members(given: tuple[Member, ...] | str) -> tuple[Member, ...]:
         return parse_members(given) if given else ()
     except AddressError as error:
         raise ConfigError(str(error), "members") from error
+
+
+def _databases(given: object) -> tuple[tuple[int, str], ...]:
+    found: dict[int, str] = {}
+    pairs = given.items() if isinstance(given, Mapping) else given
+    for pair in pairs if isinstance(pairs, Iterable) else [pairs]:
+        if not isinstance(pair, (tuple, list)) or len(pair) != 2:
+            problem = f'must map numbers to namespaces, as {{5: "cache"}}, not {given!r}'
+        elif type(pair[0]) is not int or not 0 <= pair[0] <= _DATABASE_MAX:
+            problem = f"names the database {pair[0]!r}: give a number from 0 to {_DATABASE_MAX}"
+        elif pair[0] in found:
+            problem = f"names the database {pair[0]} twice: give it one namespace"
+        elif not _is_namespace(pair[1]):
+            problem = (
+                f"names the namespace {pair[1]!r}: give 1 to {NAMESPACE_BYTES_MAX} bytes of"
+                " printable text"
+            )
+        else:
+            found[pair[0]] = pair[1]
+            continue
+        raise ConfigError(f"redis_databases {problem}", "redis_databases")
+    return tuple(sorted(found.items()))
+
+
+def _is_namespace(name: object) -> bool:
+    if not isinstance(name, str) or not name.isprintable():
+        return False
+    return 0 < len(name.encode()) <= NAMESPACE_BYTES_MAX
 
 
 def _own_id(node_id: int | None, members: tuple[Member, ...]) -> int:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from flo.cli.config import Configuration
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_table import SETTINGS, TABLES, Kind, Setting, Value
+from flo.cli.config_values import pairs_of
 
 
 def to_toml(chosen: Configuration, effective: Mapping[str, Value | None]) -> str:
@@ -31,6 +32,9 @@ def _line(setting: Setting, value: Value | None, source: str) -> str:
     if setting.kind is Kind.LIST and "," in str(value):
         texts = [f"    {_text(setting, each.strip())}," for each in str(value).split(",")]
         return "\n".join([f"{setting.name} = [  # {source}", *texts, "]"])
+    if setting.kind is Kind.NUMBERED:
+        pairs = [f"{at} = {_text(setting, name)}" for at, name in pairs_of(setting, str(value))]
+        return f"{setting.name} = {{ {', '.join(pairs)} }}  # {source}"
     written = _text(setting, value) if isinstance(value, str) else str(value)
     return f"{setting.name} = {written}  # {source}"
 

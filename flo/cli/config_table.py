@@ -23,6 +23,7 @@ class Kind(Enum):
 
     TEXT = "text in quotes"
     LIST = "text in quotes, or an array of such texts"
+    NUMBERED = 'a table such as { 5 = "cache" }, or text such as "5=cache,6=web"'
     WHOLE = "a whole number"
     BYTES = 'a whole number of bytes, or text with a unit such as "64 MiB"'
     MILLISECONDS = 'a number of milliseconds, or text with a unit such as "5s"'
@@ -338,6 +339,16 @@ _WAL = (
     ),
 )
 
+_DATABASES = Setting(
+    "redis",
+    "databases",
+    Kind.NUMBERED,
+    None,
+    "Namespaces that Redis clients get with `SELECT`, by number.",
+    unset="redis0 to redis15",
+    parameter="redis_databases",
+)
+
 _CLIENT = (
     Setting(
         "client",
@@ -379,5 +390,5 @@ _CLIENT = (
     ),
 )
 
-SETTINGS = (*_NODE, *_LIMITS, *_WAL, *_CLIENT)
-TABLES = ("node", "limits", "wal", "client")
+SETTINGS = (*_NODE, *_LIMITS, *_WAL, _DATABASES, *_CLIENT)
+TABLES = ("node", "limits", "wal", "redis", "client")

@@ -7,6 +7,7 @@ from flo._durations import UNITS_MS, sum_of
 from flo.cli.config_table import COUNT_MAX, Kind, Setting, Value
 
 _NUMBER = re.compile(r"(-?[0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)")
+_PAIR = re.compile(r"\s*(-?[0-9]{1,18})\s*=(.*)")
 _PLAIN = {"": 1}
 _BYTES = _PLAIN | {
     "B": 1,
@@ -42,6 +43,8 @@ def bytes_of(text: str) -> int:
 
 def from_toml(setting: Setting, given: object) -> Value:
     """Checks a value from the file. Raises ValueProblemError."""
+    if setting.kind is Kind.NUMBERED and isinstance(given, dict):
+        return _table_as_text(setting, cast("dict[str, object]", given))
     if _is_text(setting):
         text = _joined(given) if setting.kind is Kind.LIST else given
         if isinstance(text, str):
@@ -51,6 +54,28 @@ def from_toml(setting: Setting, given: object) -> Value:
     elif isinstance(given, int | float) and not isinstance(given, bool):
         return _checked(setting, given, given)
     raise _unexpected(setting, given)
+
+
+def pairs_of(setting: Setting, text: str) -> list[tuple[int, str]]:
+    """Parses numbered names, such as "5=cache,6=web". Raises ValueProblemError."""
+    pairs: list[tuple[int, str]] = []
+    for each in text.split(",") if text else ():
+        found = _PAIR.fullmatch(each)
+        if found is None:
+            raise _unexpected(setting, each)
+        pairs.append((int(found[1]), found[2].strip()))
+    return pairs
+
+
+def _table_as_text(setting: Setting, table: dict[str, object]) -> str:
+    for name in table.values():
+        if not isinstance(name, str) or "," in name or name != name.strip():
+            raise ValueProblemError(
+                f"must have names in quotes, without commas or outer spaces, not {_shown(name)}"
+            )
+    text = ",".join(f"{number}={name}" for number, name in table.items())
+    pairs_of(setting, text)
+    return text
 
 
 def _joined(given: object) -> object:
@@ -63,7 +88,7 @@ def _joined(given: object) -> object:
 
 
 def _is_text(setting: Setting) -> bool:
-    return setting.kind in (Kind.TEXT, Kind.LIST)
+    return setting.kind in (Kind.TEXT, Kind.LIST, Kind.NUMBERED)
 
 
 def _number(setting: Setting, text: str) -> int | float:
@@ -85,6 +110,8 @@ def _checked(setting: Setting, given: object, value: Value) -> Value:
             raise ValueProblemError(f"must be {' or '.join(setting.choices)}, not {_shown(given)}")
         if not value or "\0" in value:
             raise ValueProblemError(f"must be text that is not empty, not {_shown(given)}")
+        if setting.kind is Kind.NUMBERED:
+            pairs_of(setting, value)
         return value
     # This form of the condition also refuses NaN.
     if not setting.least <= value <= setting.most:

@@ -17,6 +17,7 @@ from flo.cli.config import Configuration, load, settings_of, unknown_variables
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_print import to_toml
 from flo.cli.config_table import TABLES, Value
+from flo.cli.config_values import pairs_of
 from flo.cli.output import EXIT_FAILED, need_server
 from flo.cli.settings import Settings, check_host, config_option, option_of
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.config import ConfigError, NodeConfig
 
 STOP_TIMEOUT_S = 10.0
-NODE_TABLES = ("node", "limits", "wal")
+NODE_TABLES = ("node", "limits", "wal", "redis")
 _STDIN = 0
 
 _C = TypeVar("_C", bound=Callable[..., object])
@@ -103,9 +104,11 @@ def build_config(
     limits = cast("Callable[..., Limits]", Limits)
     wal = cast("Callable[..., WalConfig]", WalConfig)
     node = cast("Callable[..., NodeConfig]", NodeConfig)
+    (databases,) = settings_of(["redis"])
     try:
         return node(
             **_parameters(chosen, "node"),
+            redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
             secret=secret,
             repair=repair,
             limits=limits(**_parameters(chosen, "limits")),
@@ -131,7 +134,7 @@ def _effective(chosen: Configuration, config: "NodeConfig") -> dict[str, Value |
     """The values in use, including those of settings that were not given."""
     parts = {"node": config, "limits": config.limits, "wal": config.wal}
     found: dict[str, Value | None] = {}
-    for row in settings_of(NODE_TABLES):
+    for row in settings_of(parts):
         value = getattr(parts[row.table], row.field, chosen[row.place].value)
         if row.field == "members":
             value = ",".join(

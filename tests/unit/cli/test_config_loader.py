@@ -83,7 +83,10 @@ def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> N
         ('listen = "a:1"', "line 1: unknown setting listen: did you mean node.listen?"),
         ('[node]\nsecret = "x"', "did you mean node.secret_file?"),
         ("[node]\nquite_else = 1", "unknown setting node.quite_else: `flo node --print-config`"),
-        ("[shop]\nid = 1", "unknown table [shop]: there are [node], [limits], [wal], [client]"),
+        (
+            "[shop]\nid = 1",
+            "unknown table [shop]: there are [node], [limits], [wal], [redis], [client]",
+        ),
         ("[nodes]\nid = 1", "line 1: unknown table [nodes]: did you mean [node]?"),
         ("node = 1", "line 1: node is a table: write [node]"),
         ("[[node]]\nid = 1", "line 1: node is a table: write [node]"),

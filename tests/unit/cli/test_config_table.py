@@ -64,7 +64,7 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     # Repairing is done once; it is no setting that stays.
     for other in ("secret", "repair", "limits", "wal"):
         del parameters[other]
-    settings = {setting.field: setting for setting in rows("node")}
+    settings = {setting.field: setting for setting in rows("node") + rows("redis")}
     del settings["secret_file"]
     assert set(settings) == set(parameters)
     for name, setting in settings.items():
