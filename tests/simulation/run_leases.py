@@ -110,7 +110,8 @@ def _answered(story: Story, taken: Taken) -> Iterator[tuple[RunCall, bool]]:
 
 def _may_be_over(story: Story, taken: Taken, by: Moment, times: LogTimes) -> bool:
     summary = story.details.summary if story.details else None
-    if summary is None or story.orders(Order.RETRY):
+    # A summary with another time is of a later run, which got the id after this one was removed.
+    if summary is None or summary.created_ms != taken.task.created_ms or story.orders(Order.RETRY):
         if story.called or story.orders(Order.CANCEL):
             return True  # Nothing shows any more whether it was cancelled.
     elif summary.state == RunState.CANCELLED and summary.ended_ms <= by.ms:
