@@ -117,6 +117,10 @@ class _CountedRead:
         self._counts["seeks"] += 1
         return self._counted(self._txn.scan(table, start))
 
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        self._counts["seeks"] += 1
+        return self._counted(self._txn.scan_back(table, start))
+
     def _counted(self, rows: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
         for row in rows:
             self._counts["moves"] += 1

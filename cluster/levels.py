@@ -12,7 +12,7 @@ the old behaviour stays in the code. The numbers continue those of the peer prot
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 
 class Level(NamedTuple):
@@ -42,6 +42,7 @@ LEVELS: tuple[Level, ...] = (
         " paths of JSON documents have names in quotes; queues can be deleted.",
     ),
     Level(7, "0.5.0", "Functions, runs, posts and their tables; system keys; commits with posts."),
+    Level(8, "0.6.0", "Redis commands: keys without history, sorted sets, numbered databases."),
 )
 """All levels that this program knows, in order."""
 
@@ -53,6 +54,9 @@ BOUNDED = 6
 
 RUNS = 7
 """From this level on there are runs and posts."""
+
+REDIS: Final = 8
+"""From this level on there are Redis commands."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

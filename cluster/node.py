@@ -14,6 +14,8 @@ from cluster.control.topology import Topology
 from cluster.data import NodeData
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway
+from cluster.doors.resp.client import Server
+from cluster.doors.resp.door import FIRST_BYTE, RespDoor
 from cluster.errors import DataDamagedError, NodeFailedError, StartError
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
@@ -152,8 +154,15 @@ class NodeCore:
             is_new=data.is_new,
         )
         self._reports = handler.reports
-        new_door = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
-        self._gateway = Gateway(self.router, config.limits, self._loop, new_door=new_door)
+        self._gateway = self._new_gateway()
+
+    def _new_gateway(self) -> Gateway:
+        config = self.config
+        flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
+        resp = partial(RespDoor, Server(config, self._clock, SystemRandom()))
+        return Gateway(
+            self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}
+        )
 
     async def _listen(self) -> None:
         listen = self.config.listen

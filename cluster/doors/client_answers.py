@@ -122,8 +122,9 @@ class _Slot:
 
 def _may_be_refused(received: "Received", answer: "Answer") -> bool:
     """Whether the request changed nothing, so that a refusal may replace its answer."""
-    is_write = OP_OF_REQUEST[type(received.body)].kind == "write"
-    return not (is_write or type(answer) is Refusal or type(answer) in _SMALL)
+    if received.minds_room or type(answer) is Refusal or type(answer) in _SMALL:
+        return False
+    return OP_OF_REQUEST[type(received.body)].kind != "write"
 
 
 class ClientAnswers:

@@ -3,10 +3,10 @@
 import asyncio
 import logging
 import socket
-from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.doors.client_answers import AnswerOwner, ClientAnswers
+from cluster.doors.client_requests import ClientRequests
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
 from flo._keepalive import keep_alive
@@ -15,21 +15,19 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config import Limits
-    from cluster.doors.door import Door
+    from cluster.doors.door import Door, Link, SerialDoor
     from cluster.doors.intake import Intake
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")
 
-_PORTION_BYTES: Final = 4 << 10
-"""Received bytes are parsed in portions, as requests take several times as much memory."""
-_REQUEST_BYTES: Final = 512
-"""Estimated overhead of a parsed request."""
 _SYSTEM_BYTES: Final = 128 << 10
 """Size of the kernel's receive buffer. Left to itself, it grows to megabytes per connection, and
 the node would be busy with leftover requests after many clients have disconnected."""
 _UNREAD_S: Final = 30
 """How much longer than `connection_stall_s` the kernel waits for a client to confirm data."""
+_FIRST_BYTE_S: Final = 0.1
+"""How long a refused connection has to show its protocol."""
 
 
 class ConnectionOwner(AnswerOwner, Protocol):
@@ -45,6 +43,9 @@ class ConnectionOwner(AnswerOwner, Protocol):
     def new_door(self) -> "Callable[[Limits], Door]":
         """Creates the protocol's side of a connection."""
         ...
+
+    @property
+    def serial_doors(self) -> "dict[int, Callable[[Link], SerialDoor]]": ...
 
     def admit(self, connection: "ClientConnection") -> "Refusal | None":
         """Counts the connection, or returns why it is refused."""
@@ -63,36 +64,36 @@ class ClientConnection(asyncio.BufferedProtocol):
     """One client connection. It runs requests at once, or queues in `Intake` if there are too many.
 
     It stops reading while the client has too many unanswered requests or does not read its answers.
-    A client that reads nothing for too long is disconnected. Implements `Sender`.
+    A client that reads nothing for too long is disconnected. Implements `Sender` and `Link`.
     """
 
     __slots__ = (
         "_answers",
         "_closing",
-        "_door",
         "_gateway",
-        "_held",
+        "_has_sent",
+        "_is_new",
         "_is_starved",
         "_linger_timer",
         "_lost",
         "_read_paused",
+        "_refusal",
         "_refused",
+        "_requests",
         "_transport",
-        "_unread",
-        "_unread_at",
         "_waits",
     )
 
     def __init__(self, gateway: ConnectionOwner) -> None:
         self._gateway = gateway
-        self._door = gateway.new_door(gateway.limits)
+        self._requests = ClientRequests(gateway.new_door(gateway.limits))
+        self._is_new = True
+        self._has_sent = False
+        """Since the stall time began."""
+        self._refusal: Refusal | None = None
+        """Why the connection is refused, until the client is told."""
         self._transport: asyncio.Transport
         self._answers: ClientAnswers
-        self._unread = b""
-        self._unread_at = 0
-        """Received bytes, and how many of them are parsed."""
-        self._held: deque[Received | Replied] = deque()
-        """Parsed requests that have not run yet."""
         self._waits = False
         """True while this connection is queued in `Intake`."""
         self._is_starved = False
@@ -116,12 +117,23 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._gateway,
             self._transport,
             on_flush=self._flushed,
-            on_stall=lambda: self._cut_off("read no answer for too long"),
+            on_stall=self._stalled,
             on_silence=self._fell_silent,
         )
-        refusal = self._gateway.admit(self)
-        if refusal is not None:
-            self._transport.write(self._door.refuse(refusal))
+        self._refusal = self._gateway.admit(self)
+        if (
+            self._refusal is not None
+            and self._gateway.serial_doors
+            and self._gateway.may_linger(self)
+        ):
+            self._gateway.loop.call_later(_FIRST_BYTE_S, self._tell_refusal)
+        else:
+            self._tell_refusal()
+
+    def _tell_refusal(self) -> None:
+        refusal, self._refusal = self._refusal, None
+        if refusal is not None and not self._transport.is_closing():
+            self._transport.write(self._requests.door.refuse(refusal))
             self._closing = self._refused = True
             self._end()
 
@@ -144,14 +156,25 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def received(self, data: bytes) -> None:
         """Handles bytes from the client."""
-        self._unread = self._unread[self._unread_at :] + data if self._unread else data
-        self._unread_at = 0
+        if self._is_new and data:
+            self._is_new = False
+            new_door = self._gateway.serial_doors.get(data[0])
+            if new_door is not None:
+                self._requests.door = self._requests.serial = new_door(self)
+            if self._refusal is not None:
+                self._tell_refusal()
+                return
+        serial = self._requests.serial
+        if serial is not None and not self._answers.unanswered and not self._requests.are_pending:
+            serial.begin_anew()
+        self._has_sent = True
+        self._requests.add(data)
         self._go_on()
 
     def eof_received(self) -> bool:
         """Keeps the connection until everything is answered: the client may only have stopped
         writing."""
-        if not self._answers.unanswered and not self._has_requests:
+        if not self._answers.unanswered and not self._requests.are_pending:
             return False
         # Or it has disconnected: no request may take anything for it any more.
         self._answers.leave()
@@ -159,6 +182,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         return True
 
     def pause_writing(self) -> None:
+        self._has_sent = False
         self._answers.pause()
         self._settle()
 
@@ -169,18 +193,21 @@ class ClientConnection(asyncio.BufferedProtocol):
     # --- requests ---
 
     @property
-    def _has_requests(self) -> bool:
-        return len(self._held) > 0 or len(self._unread) > 0
-
-    @property
     def _may_run(self) -> bool:
         """False while the client has too many unanswered requests, or does not read answers."""
-        answers = self._answers
         most = self._gateway.limits.connection_requests_max
-        return not answers.is_paused and answers.unanswered < most and not self._lost
+        return not self._is_clogged and self._answers.unanswered < most and not self._lost
+
+    @property
+    def _is_clogged(self) -> bool:
+        """Whether the client must read first."""
+        if not self._answers.is_paused:
+            return False
+        spare = self._gateway.limits.connection_unsent_bytes_max // 2
+        return self._requests.serial is None or not self._answers.has_room(spare)
 
     def _can_run(self) -> bool:
-        return self._has_requests and self._may_run
+        return self._requests.are_pending and not self._requests.must_wait and self._may_run
 
     def run_more(self) -> bool:
         """Runs a portion of the requests when it is this connection's turn; true if there are
@@ -213,11 +240,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._settle()
 
     def _run_portion(self) -> None:
-        if not self._held and self._unread:
-            self._parse()
+        if self._requests.parse():
+            self._gateway.intake.forget(self)
         if not self._may_run:
             return
-        held, router, answers = self._held, self._gateway.router, self._answers
+        held, router, answers = self._requests.parsed, self._gateway.router, self._answers
         # No answer is written during this loop, so every request that it runs stays unanswered.
         room = self._gateway.limits.connection_requests_max - answers.unanswered
         while held and room > 0:
@@ -228,30 +255,16 @@ class ClientConnection(asyncio.BufferedProtocol):
             else:
                 self._reply(cast(Replied, item))
 
-    def _parse(self) -> None:
-        """Parses a portion of the received bytes."""
-        at, end = self._unread_at, len(self._unread)
-        if not self._door.buffered_bytes:
-            end = min(end, at + _PORTION_BYTES)
-        items = self._door.receive(self._unread[at:end])
-        if end == len(self._unread):
-            self._unread, self._unread_at = b"", 0
-        else:
-            self._unread_at = end
-        if items:
-            self._held.extend(items)
-            self._gateway.intake.forget(self)
-
     def _reply(self, item: Replied) -> None:
         self._answers.reply(item.answer)
         if item.close is not None:
             self._closing = self._refused = True
             self._drop_requests()
-            logger.info("client %s: %s", self._name, item.close)
+        if item.close:
+            logger.info("client %s: %s", self.address(), item.close)
 
     def _drop_requests(self) -> None:
-        self._held.clear()
-        self._unread, self._unread_at = b"", 0
+        self._requests.drop()
         self._gateway.intake.forget(self)
 
     def _settle(self) -> None:
@@ -259,13 +272,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._lost:
             return
         if self._closing:
-            if not self._has_requests and not self._answers.unanswered:
+            if not self._requests.are_pending and not self._answers.unanswered:
                 self._end()
             return
-        waiting = len(self._unread) - self._unread_at + _REQUEST_BYTES * len(self._held)
-        if not self._gateway.intake.hold(self, waiting + self._door.buffered_bytes):
+        if not self._gateway.intake.hold(self, self._requests.nbytes):
             self._is_starved = True
-        if waiting or self._answers.is_paused or self._is_starved:
+        if self._requests.are_enough or self._is_clogged or self._is_starved:
             self._pause_reading()
         else:
             self._resume_reading()
@@ -283,14 +295,22 @@ class ClientConnection(asyncio.BufferedProtocol):
     # --- answers, and the end ---
 
     def _flushed(self) -> None:
-        if self._has_requests:
+        if self._requests.are_pending:
             self._go_on()
         elif self._closing:
             self._settle()
 
-    @property
-    def _name(self) -> str:
-        name = cast("tuple[object, ...] | None", self._transport.get_extra_info("peername"))
+    def _stalled(self) -> None:
+        if self._has_sent and not self._is_clogged:
+            self.pause_writing()  # It is still writing its pipeline.
+        else:
+            self._cut_off("read no answer for too long")
+
+    def has_room(self, nbytes: int) -> bool:
+        return self._answers.has_room(nbytes)
+
+    def address(self, end: str = "peername") -> str:
+        name = cast("tuple[object, ...] | None", self._transport.get_extra_info(end))
         return f"{name[0]}:{name[1]}" if name else "unknown"
 
     def close(self) -> None:
@@ -298,11 +318,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._drop_requests()
         self._pause_reading()
         self._closing = True
-        if not self._answers.unanswered:
+        if not self._answers.unanswered and not self._requests.are_pending:
             self._close_transport()
 
     def abort(self) -> None:
-        """Disconnects at once when the node stops."""
+        """Disconnects at once."""
         self._transport.abort()
 
     def _end(self) -> None:
@@ -336,5 +356,5 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _cut_off(self, why: str) -> None:
         if not self._lost:
-            logger.warning("client %s disconnected: it %s", self._name, why)
+            logger.warning("client %s disconnected: it %s", self.address(), why)
             self._transport.abort()

@@ -3,6 +3,7 @@ the I/O and enforce the limits for all protocols."""
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.gate.ask import Ask
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 class Received(Ask):
     """One request of a client, and how its answer is sent."""
 
-    __slots__ = ("encode", "in_order", "request_id")
+    __slots__ = ("encode", "in_order", "minds_room", "request_id")
 
     def __init__(
         self,
@@ -30,6 +31,7 @@ class Received(Ask):
         *,
         in_order: bool = True,
         request_id: int = 0,
+        minds_room: bool = False,
     ) -> None:
         # Assigned here: one call less for each request.
         self.body = body
@@ -40,6 +42,9 @@ class Received(Ask):
         """True if the answer must follow those of all earlier requests."""
         self.request_id = request_id
         """Identifies the request for a later `CancelWait` on this connection."""
+        self.minds_room = minds_room
+        """True if `encode` itself refuses a read while too much is unread. Otherwise it may be
+        called a second time, with that refusal."""
 
 
 class Replied(NamedTuple):
@@ -48,7 +53,7 @@ class Replied(NamedTuple):
     answer: bytes
     """Sent in order, like the answer to a request."""
     close: str | None = None
-    """Why the connection is closed afterwards; None if it stays open."""
+    """Why the connection is closed afterwards, for the log unless empty; None if it stays open."""
 
 
 class Door(Protocol):
@@ -72,3 +77,42 @@ class Door(Protocol):
     def refuse(self, refusal: Refusal) -> bytes:
         """The bytes that tell a client why its connection is refused before its first request."""
         ...
+
+
+class Link(Protocol):
+    """What a `SerialDoor` may ask of its connection."""
+
+    def address(self, end: str) -> str:
+        """Host and port of "peername" or "sockname"."""
+        ...
+
+    def has_room(self, nbytes: int) -> bool:
+        """Whether an answer of this length may be buffered until the client reads it."""
+        ...
+
+    def abort(self) -> None: ...
+
+
+class SerialDoor(Door):
+    """A protocol whose requests run one after another. The door keeps those that must wait, and
+    `receive(b"")` returns the next ones.
+
+    Its clients write a whole pipeline before they read, so their requests run on while there is
+    room for the unread answers.
+    """
+
+    awaited = 0
+    """Its requests without an answer; `receive` is called only while there are none."""
+
+    @property
+    @abstractmethod
+    def has_backlog(self) -> bool:
+        """Whether it keeps requests."""
+
+    @abstractmethod
+    def begin_anew(self) -> None:
+        """Called when bytes arrive after everything was answered."""
+
+    @abstractmethod
+    def drop(self) -> None:
+        """Forgets the requests that have not begun, as the connection ends."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from cluster.config import Limits
     from cluster.doors.client_answers import ClientAnswers
-    from cluster.doors.door import Door
+    from cluster.doors.door import Door, Link, SerialDoor
     from cluster.doors.runner import RequestRunner
     from flo.wire.status import Refusal
 
@@ -34,7 +34,10 @@ class Gateway:
         loop: asyncio.AbstractEventLoop,
         *,
         new_door: "Callable[[Limits], Door]" = FloDoor,
+        serial_doors: "dict[int, Callable[[Link], SerialDoor]] | None" = None,
     ) -> None:
+        """`serial_doors`: further protocols, by the first byte that their clients send."""
+        self.serial_doors = serial_doors or {}
         self.router = router
         self.new_door = new_door
         self.limits = limits
@@ -110,7 +113,7 @@ class Gateway:
 
     def may_linger(self, connection: ClientConnection) -> bool:
         """Whether to wait until this refused client has read the reason."""
-        if len(self._lingering) >= _LINGERING_MAX:
+        if len(self._lingering) >= _LINGERING_MAX and connection not in self._lingering:
             return False
         self._lingering.add(connection)
         return True

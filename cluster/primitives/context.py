@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
 from cluster.primitives.kv.expiry import ExpiryIndex
+from cluster.primitives.kv.flushes import first_mark
 from cluster.primitives.kv.history import Graves
+from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import Objects
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.rows import Queue, decode_queue
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 
 LETTERS_BYTES_MAX: Final = 4 << 20
 """Approximate limit of dead letters that one log entry copies."""
+_CLEANUP_WORK_MAX: Final = 8192
+"""Cleanup grows with the work of Redis commands up to this; later entries do the rest."""
 
 
 class Context(BaseContext):
@@ -41,11 +45,13 @@ class Context(BaseContext):
         "functions",
         "graves",
         "groups",
+        "is_sweeping",
         "letters_room",
         "one_revision",
         "outcomes",
         "posts",
         "queues",
+        "redis_work",
         "streams",
     )
 
@@ -75,9 +81,15 @@ class Context(BaseContext):
         """Full keys written or removed during a commit, in order."""
         self.letters_room = LETTERS_BYTES_MAX
         """Bytes of dead letters that the current log entry may still copy."""
+        self.redis_work = 0
+        """Keys and elements that the Redis commands of the current log entry have touched."""
+        self.is_sweeping = False
+        """Whether keys of a flushed database may be left."""
 
     @property
     def due_ms(self) -> int:
+        if self.is_sweeping:
+            return 0
         return min(super().due_ms, self.expiry.earliest_ms, self.graves.due_ms)
 
     @property
@@ -95,6 +107,7 @@ class Context(BaseContext):
         self.bounds.load(txn)
         self.graves.load(txn, buried)
         self.outcomes.load(txn)
+        self.is_sweeping = first_mark(txn) is not None
 
     def found(self, txn: WriteTransaction) -> None:
         self.bounds.found(txn, is_empty=not self.stamp_ms)
@@ -104,15 +117,19 @@ class Context(BaseContext):
         self.posts.begin_entry()
         self.bounds.room = COUNTED_BYTES_MAX
         self.letters_room = LETTERS_BYTES_MAX
+        self.redis_work = 0
 
     def end_entry(
         self, commands: Sequence[DecodedCommand], rows_of: Callable[[DecodedCommand], int]
     ) -> None:
         super().end_entry(commands, rows_of)
-        self.expiry.purge(self, len(commands))
+        written = len(commands) + min(self.redis_work, _CLEANUP_WORK_MAX)
+        self.expiry.purge(self, written)
+        if self.is_sweeping:
+            self.is_sweeping = sweep(self, written)
         self.graves.collect(self.txn, self.stamp_ms)
         if self.garbage.pending:
-            self.garbage.collect(self.txn, len(commands) + sum(map(rows_of, commands)))
+            self.garbage.collect(self.txn, written + sum(map(rows_of, commands)))
         self.outcomes.purge(self.txn, self.stamp_ms, len(commands))
         self.recent.last = self.revision
         if self.listening and self.recent.have_moved():

@@ -20,6 +20,7 @@ from cluster.primitives.queue.dedup import dedup_due
 from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
+from cluster.primitives.redis.operations import REDIS_OPERATIONS
 from cluster.primitives.runs.operations import RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
@@ -52,6 +53,7 @@ OPERATIONS: Final = (
     *STREAM_OPERATIONS,
     *GROUP_OPERATIONS,
     *RUN_OPERATIONS,
+    *REDIS_OPERATIONS,
     *TRANSFER_OPERATIONS,
 )
 

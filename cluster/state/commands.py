@@ -46,6 +46,8 @@ GROUP_LOCKED: Final = 1004
 """The exclusive group has its maximum of standby consumers."""
 CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
+REPLIES: Final = b"replies"
+"""Marks a result with the replies of Redis commands, which may be long too."""
 
 _Entry: TypeAlias = tuple[int, int, tuple[DecodedCommand, ...]]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from contextlib import contextmanager
 from heapq import merge
 from typing import TYPE_CHECKING, cast
@@ -32,6 +32,11 @@ class _Rows:
             key = self.keys[position]
             yield key, self.values[key]
 
+    def scan_back(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        for position in reversed(range(bisect_right(self.keys, start))):
+            key = self.keys[position]
+            yield key, self.values[key]
+
     def change(self, key: bytes, value: bytes | None) -> None:
         if value is not None:
             if key not in self.values:
@@ -55,6 +60,9 @@ class MemoryReadTransaction:
     def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
         return self._tables[table].scan(start)
 
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return self._tables[table].scan_back(start)
+
 
 class MemoryWriteTransaction:
     """Collects changes above a committed state; None marks a deleted key."""
@@ -76,6 +84,14 @@ class MemoryWriteTransaction:
         )
         kept = (row for row in self._tables[table].scan(start) if row[0] not in changes)
         return merge(changed, kept)
+
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        changes = self.changes[table]
+        changed = sorted(
+            (key, value) for key, value in changes.items() if value is not None and key <= start
+        )
+        kept = (row for row in self._tables[table].scan_back(start) if row[0] not in changes)
+        return merge(reversed(changed), kept, reverse=True)
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"

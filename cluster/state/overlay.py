@@ -6,7 +6,7 @@ so that rows which change often are rarely written to the store.
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 _ROW_BYTES: Final = 160
 """Approximate memory of a change beside its key and value."""
 
+_UNSCANNED_MAX: Final = 16_384
+"""After so many changes without a scan, sorting anew is cheaper than keeping the order."""
+
 _TABLES: Final = list(Table)
 
 _Changes = dict[bytes, bytes | None]
@@ -31,7 +34,7 @@ class Overlay(WriteTransaction):
     `below` must not change meanwhile, since the changes are only valid for that state.
     """
 
-    __slots__ = ("_below", "_changes", "_keys", "_new", "_skips", "nbytes")
+    __slots__ = ("_below", "_changes", "_keys", "_new", "_skips", "_unscanned", "nbytes")
 
     def __init__(self, below: ReadTransaction) -> None:
         self.begin_anew(below)
@@ -47,9 +50,12 @@ class Overlay(WriteTransaction):
         deleted again, no trace is left."""
         self._keys: list[list[bytes] | None] = [None] * len(_TABLES)
         """Sorted keys of all rows here; created by the first scan of a table."""
-        self._skips: list[dict[bytes, bytes | None]] = [{} for _ in _TABLES]
-        """Runs of changed keys in `below`: from the first key to the next unchanged one, or None at
-        the end. They let scans skip deleted rows, which a queue has at its front."""
+        self._unscanned = 0
+        """Changes of these lists since the last scan."""
+        self._skips: dict[tuple[Table, int], dict[bytes, bytes | None]] = {}
+        """Runs of changed keys in `below`, by table and direction: from the first key to the next
+        unchanged one, or None at the end. They let scans skip deleted rows, which a queue has at
+        its front."""
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         new = self._new[table]
@@ -59,19 +65,17 @@ class Overlay(WriteTransaction):
         return changes[key] if key in changes else self._below.get(table, key)
 
     def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        changes, new = self._changes[table], self._new[table]
-        if not changes and not new:
+        if not self._changes[table] and not self._new[table]:
             return self._below.scan(table, start)
-        keys = self._keys[table]
-        if keys is None:
-            keys = [key for key, value in changes.items() if value is not None]
-            keys += new
-            keys.sort()
-            self._keys[table] = keys
+        keys = self._sorted_keys(table)
         at = bisect_left(keys, start)
         if at == len(keys):
-            return self._unchanged(table, start)
-        return self._merged(table, start, keys, at)
+            return self._unchanged(table, start, 1)
+        return self._merged(table, start, keys, at, 1)
+
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        keys = self._sorted_keys(table)
+        return self._merged(table, start, keys, bisect_right(keys, start) - 1, -1)
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
@@ -85,7 +89,7 @@ class Overlay(WriteTransaction):
             self.nbytes += len(value)
             if key not in changes:
                 self.nbytes += len(key) + _ROW_BYTES
-            keys = self._keys[table]
+            keys = self._keys_to_update(table)
             if keys is not None:
                 insort(keys, key)
         changes[key] = value
@@ -94,7 +98,7 @@ class Overlay(WriteTransaction):
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
         self._new[table][key] = value
         self.nbytes += len(key) + len(value) + _ROW_BYTES
-        keys = self._keys[table]
+        keys = self._keys_to_update(table)
         if keys is not None:
             insort(keys, key)
 
@@ -141,38 +145,57 @@ class Overlay(WriteTransaction):
         """Reads from another transaction, which must show the same state."""
         self._below = below
 
-    def _forget_place(self, table: Table, key: bytes) -> None:
+    def _sorted_keys(self, table: Table) -> list[bytes]:
+        self._unscanned = 0
         keys = self._keys[table]
+        if keys is None:
+            keys = [key for key, value in self._changes[table].items() if value is not None]
+            keys += self._new[table]
+            keys.sort()
+            self._keys[table] = keys
+        return keys
+
+    def _keys_to_update(self, table: Table) -> list[bytes] | None:
+        keys = self._keys[table]
+        if keys is not None:
+            self._unscanned += 1
+            if self._unscanned > _UNSCANNED_MAX:
+                keys = self._keys[table] = None
+        return keys
+
+    def _forget_place(self, table: Table, key: bytes) -> None:
+        keys = self._keys_to_update(table)
         if keys is not None:
             del keys[bisect_left(keys, key)]
 
     def _merged(
-        self, table: Table, start: bytes, keys: list[bytes], at: int
+        self, table: Table, start: bytes, keys: list[bytes], at: int, step: int
     ) -> Iterator[tuple[bytes, bytes]]:
         changes, new = self._changes[table], self._new[table]
-        unchanged = self._unchanged(table, start)
+        unchanged = self._unchanged(table, start, step)
         row = next(unchanged, None)
-        while at < len(keys):
+        while 0 <= at < len(keys):
             key = keys[at]
-            while row is not None and row[0] < key:
+            while row is not None and (row[0] < key if step > 0 else row[0] > key):
                 yield row
                 row = next(unchanged, None)
             value = new[key] if key in new else changes[key]
             assert value is not None, "the keys in order are of rows that are there"
             yield key, value
-            at += 1
+            at += step
         while row is not None:
             yield row
             row = next(unchanged, None)
 
-    def _unchanged(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Unchanged rows of `below`, beginning with `start`."""
-        changes, skips = self._changes[table], self._skips[table]
+    def _unchanged(self, table: Table, start: bytes, step: int) -> Iterator[tuple[bytes, bytes]]:
+        """Unchanged rows of `below`, beginning with `start`; backwards if `step` is -1."""
+        changes, skips = self._changes[table], self._skips.setdefault((table, step), {})
         run: bytes | None = None  # first key of the run of changed rows that ends here
         at: bytes | None = start
         while at is not None:
             begin, at = at, None
-            for row in self._below.scan(table, begin):
+            below = self._below
+            for row in below.scan(table, begin) if step > 0 else below.scan_back(table, begin):
                 key = row[0]
                 if key not in changes:
                     if run is not None:

@@ -18,7 +18,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.state.checksum import corrupt, seal, unseal
-from cluster.state.commands import BELOW_FLOOR, CONSUMED, SESSION_UNKNOWN
+from cluster.state.commands import BELOW_FLOOR, CONSUMED, REPLIES, SESSION_UNKNOWN
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.status import Reason
@@ -34,7 +34,7 @@ SESSION_IDLE_MS: Final = 600_000
 SESSIONS_MAX: Final = 100_000
 RESULTS_MAX: Final = 65_536
 RESULTS_BYTES_MAX = 16 << 20
-"""Limits per session: number of stored results, and bytes of consumed messages in them. Beyond
+"""Limits per session: number of stored results, and bytes of messages or replies in them. Beyond
 either, new commands of the session are refused."""
 PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
@@ -243,9 +243,14 @@ class Sessions:
 
 
 def _bytes_in(result: Result) -> int:
-    """Size of consumed messages in a result. Other results are small, and limited by their
-    number."""
-    if len(result) < 3 or type(result[1]) is not bytes or result[1] != CONSUMED:
+    """Size of consumed messages or Redis replies in a result. Other results are small, and limited
+    by their number."""
+    mark = result[1] if len(result) > 2 else None
+    if type(mark) is not bytes:
+        return 0
+    if mark == REPLIES:
+        return sum(len(reply) for reply in cast("tuple[bytes, ...]", result[2]))
+    if mark != CONSUMED:
         return 0
     messages = cast("Iterable[tuple[int, bytes, int, int, int]]", result[2])
     return sum(len(message[1]) for message in messages)

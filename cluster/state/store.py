@@ -46,6 +46,7 @@ class Table(IntEnum):
     LINES = 23
     LISTED = 24
     POSTS = 25
+    ELEMENTS = 26
 
 
 LATER_TABLES: Final = frozenset(table for table in Table if table > Table.TXNS)
@@ -67,6 +68,10 @@ class ReadTransaction(Protocol):
 
         Do not continue an iterator after a put or delete in its table.
         """
+        ...
+
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Like `scan`, from `start` (inclusive, not empty) down to the first key."""
         ...
 
 

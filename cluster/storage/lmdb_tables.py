@@ -71,6 +71,14 @@ class LmdbReadTransaction(ReadTransaction):
         cursor = self._txn.cursor(database)
         return cursor.iternext() if cursor.set_range(start) else iter(())
 
+    def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        database = self._databases[table]
+        if database is None:
+            return iter(())
+        cursor = self._txn.cursor(database)
+        is_placed = cursor.prev() if cursor.set_range(start + b"\x00") else cursor.last()
+        return cursor.iterprev() if is_placed else iter(())
+
     def _open_cursor(self, table: Table) -> lmdb.Cursor[bytes]:
         database = self._databases[table]
         assert database is not None, "tables are created before a write begins"

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.levels import BOUNDED
 from cluster.primitives.kv import history, keyspace
+from cluster.primitives.kv.databases import account
+from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.layouts import IF_ABSENT, IF_PRESENT
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
@@ -42,6 +44,10 @@ TTL_TOO_LONG: Result = (
     b"the time to live is too long: the key would expire after the year 2554",
 )
 _WRONG_TYPE: Result = (int(Reason.WRONG_TYPE),)
+IS_COLLECTION: Result = (
+    int(Reason.WRONG_TYPE),
+    b"the key holds a collection of Redis: use a Redis client, or delete the key first",
+)
 _IS_TEXT: Result = (
     int(Reason.WRONG_TYPE),
     b"the value is text of 8 bytes, not a counter: count under another key, or delete this one"
@@ -55,6 +61,8 @@ def put(context: Context, command: PutCommand) -> Result:
     _, _, _, _, namespace, key, value, ttl_ms, flags, cas = command
     full = namespace + b"\x00" + key
     stored = keyspace.get(context.txn, full)
+    if stored is not None and stored.head and live(stored, context.stamp_ms) is not None:
+        return IS_COLLECTION
     if cas is not None or flags:
         refusal = _check_conditions(_version_at(stored, context.stamp_ms), flags, cas)
         if refusal is not None:
@@ -89,6 +97,8 @@ def incr(context: Context, command: IncrCommand) -> Result:
     record = live(stored, context.stamp_ms)
     if record is None:
         total, expires_at_ms = delta, 0
+    elif record.head:
+        return IS_COLLECTION
     elif len(record.value) != COUNTER_BYTES:
         return _WRONG_TYPE
     elif context.level >= BOUNDED and not record.counter and is_text(record.value):
@@ -117,7 +127,9 @@ def expire(context: Context, command: ExpireCommand) -> Result:
     if expires_at_ms > EXPIRES_AT_MS_MAX:
         return TTL_TOO_LONG
     context.expiry.move(context.txn, full, old_ms=record.expires_at_ms, new_ms=expires_at_ms)
-    keyspace.put(context.txn, full, replace(record, expires_at_ms=expires_at_ms))
+    renewed = replace(record, expires_at_ms=expires_at_ms)
+    account(context, full, record, renewed)
+    keyspace.put(context.txn, full, renewed)
     return (0,)
 
 
@@ -130,7 +142,10 @@ def kv_history(
     `CorruptState`.
     """
     full = namespace + b"\x00" + key
-    return history.read_versions(txn, full, keyspace.get(txn, full), limit, max_bytes)
+    stored = keyspace.get(txn, full)
+    if stored is not None and stored.kind and (stored.head or stored.flushed):
+        return []
+    return history.read_versions(txn, full, stored, limit, max_bytes)
 
 
 def kv_get(txn: ReadTransaction, stamp_ms: int, namespace: bytes, key: bytes) -> Record | None:
@@ -198,8 +213,8 @@ def kv_scan(
 
 
 def live(record: Record | None, stamp_ms: int) -> Record | None:
-    """The record, or None if it has expired."""
-    if record is None or 0 < record.expires_at_ms <= stamp_ms:
+    """The record, or None if it has expired or its database was flushed."""
+    if record is None or record.flushed or 0 < record.expires_at_ms <= stamp_ms:
         return None
     return record
 
@@ -225,9 +240,10 @@ def store(
     value: bytes,
     *,
     counter: bool = False,
+    kind: int = 0,
 ) -> int:
     """Writes a key under the next revision, which it returns. `stored` is the key's present record,
-    even if that has expired."""
+    even if that has expired. For a collection, `value` is its head."""
     old_ms = 0 if stored is None else stored.expires_at_ms
     if old_ms or expires_at_ms:
         context.expiry.move(context.txn, full, old_ms=old_ms, new_ms=expires_at_ms)
@@ -235,6 +251,8 @@ def store(
     kept: Kept | None = None
     if context.one_revision:
         context.changed[full] = None
+    elif kind:
+        history.erase(context, full, stored)
     elif stored is not None:
         kept = history.keep(context, full, stored)
     elif context.graves.count:
@@ -247,12 +265,17 @@ def store(
     record = Record(
         revision, expires_at_ms, value, context.stamp_ms, writes + 1, counter=counter, kept=kept
     )
+    record.kind = kind
+    if kind > STRING:
+        record.head, record.value = value, b""
+    account(context, full, stored, record)
     keyspace.put(context.txn, full, record)
     return revision
 
 
 def remove(context: Context, full: bytes, record: Record) -> None:
     """Deletes an existing key; this change has a revision of its own."""
+    account(context, full, record, None)
     keyspace.delete(context.txn, full)
     context.expiry.move(context.txn, full, old_ms=record.expires_at_ms, new_ms=0)
     if context.one_revision:

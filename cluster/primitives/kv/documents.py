@@ -30,6 +30,8 @@ def json_get(record: Record | None, path: bytes) -> Result:
         steps = json_path.parse_path(path)
         if record is None:
             return _NOT_FOUND
+        if record.head:
+            return kv.IS_COLLECTION
         part = json_path.get(json_path.without_mark(record.value), steps)
     except JsonError as error:
         return error.answer
@@ -42,6 +44,8 @@ def json_set(context: Context, command: JsonSetCommand) -> Result:
     full = namespace + b"\x00" + key
     stored = keyspace.get(context.txn, full)
     record = kv.live(stored, context.stamp_ms)
+    if record is not None and record.head:
+        return kv.IS_COLLECTION
     try:
         steps = json_path.parse_path(path, quotes=context.level >= _QUOTES_LEVEL)
         text = json_path.read_document(document)
@@ -75,6 +79,8 @@ def json_delete(context: Context, command: JsonDeleteCommand) -> Result:
         steps = json_path.parse_path(path, quotes=context.level >= _QUOTES_LEVEL)
         if record is None:
             return _NOT_FOUND
+        if record.head:
+            return kv.IS_COLLECTION
         if not steps:
             kv.remove(context, full, record)
             return 0, None

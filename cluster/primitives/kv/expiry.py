@@ -10,6 +10,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from cluster.primitives.kv import history, keyspace
+from cluster.primitives.kv.databases import account
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
 
@@ -74,6 +75,7 @@ class ExpiryIndex:
             record = keyspace.get(txn, full)
             if record is None or record.expires_at_ms != _time_of(key):
                 raise corrupt(Table.EXPIRY, key, f"key {full!r} does not expire at that time")
+            account(context, full, record, None)
             keyspace.delete(txn, full)
             txn.delete(Table.EXPIRY, key)
             history.bury(context, full, record, expired=True)

@@ -41,6 +41,7 @@ from cluster.primitives.kv.past import (
     Head,
     earlier_of,
     excess_at,
+    forget,
     missing,
     pack_version,
     put_head,
@@ -75,6 +76,8 @@ def keep(context: Context, full: bytes, record: Record) -> Kept | None:
     versions the key has then."""
     if is_system(full):
         return NOTHING
+    if record.kind:
+        return None
     value, writes, kept = record.value, record.writes, record.kept
     bounds = context.bounds
     limit = bounds.limit_of(full) if bounds.named else bounds.default
@@ -101,7 +104,7 @@ def keep(context: Context, full: bytes, record: Record) -> Kept | None:
 def bury(context: Context, full: bytes, record: Record, *, expired: bool = False) -> None:
     """Moves the last record of a deleted key to the history. Where that is bounded, an expired key
     keeps no value."""
-    if is_system(full):
+    if is_system(full) or record.kind:
         return
     digest = digest_of(full)
     value, writes, kept = record.value, record.writes, record.kept
@@ -141,6 +144,19 @@ def revive(context: Context, full: bytes) -> tuple[int, Kept | None]:
     return writes, keep(
         context, full, Record(version, 0, value, created_ms, writes, counter=counter, kept=kept)
     )
+
+
+def erase(context: Context, full: bytes, stored: Record | None) -> None:
+    """Deletes the history of a key that keeps none from now on; `stored` is its present record."""
+    if stored is not None:
+        writes, kept = stored.writes, stored.kept
+    elif context.graves.count:
+        writes, kept = revive(context, full)
+        writes += 1
+    else:
+        return
+    if writes > 1:
+        forget(context.txn, digest_of(full), writes, earlier_of(writes, kept))
 
 
 def read_versions(

@@ -1,6 +1,6 @@
-"""What is known of a key beside its value: whether that is a counter, and how much history it has.
+"""What is known of a key beside its value: its kind, whether it is a counter, and its history.
 
-Both are in the upper bits of the key's number of writes, so that a row without either is as short
+These are in the upper bits of the key's number of writes, so that a row without any is as short
 as in the first releases.
 """
 
@@ -26,6 +26,12 @@ _HAS_LARGE: Final = 1 << 61
 _NUMBER_AT: Final = 48
 _NUMBER_MASK: Final = 127
 WRITES_MAX: Final = (1 << _NUMBER_AT) - 1
+
+KIND_AT: Final = 55
+KIND_MASK: Final = 15
+STRING: Final = 1
+ZSET: Final = 2
+"""Kinds of keys that Redis clients write; all above `STRING` are collections. Other keys have 0."""
 
 _LARGE: Final = Struct("<Q")
 

@@ -16,7 +16,16 @@ from dataclasses import dataclass
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.kv.kept import WRITES_MAX, add_marks, take_marks
+from cluster.primitives.kv.flushes import database_of, flushed_at
+from cluster.primitives.kv.kept import (
+    COUNTER,
+    KIND_AT,
+    KIND_MASK,
+    STRING,
+    WRITES_MAX,
+    add_marks,
+    take_marks,
+)
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
 from flo.wire.crc import crc32
@@ -52,6 +61,9 @@ class Record:
 
     `counter` marks a value that `incr` has written. `kept` tells which earlier versions there are;
     None: the last 64.
+
+    A key with a `kind` was written by a Redis client; it has no history, and its `writes` are 0. A
+    collection has a `head` in place of a value. `flushed` is not stored: see `flushes`.
     """
 
     version: int
@@ -61,6 +73,9 @@ class Record:
     writes: int
     counter: bool
     kept: Kept | None
+    kind: int
+    head: bytes
+    flushed: bool
 
     def __init__(
         self,
@@ -72,6 +87,9 @@ class Record:
         *,
         counter: bool = False,
         kept: Kept | None = None,
+        kind: int = 0,
+        head: bytes = b"",
+        flushed: bool = False,
     ) -> None:
         self.version = version
         self.expires_at_ms = expires_at_ms
@@ -80,17 +98,22 @@ class Record:
         self.writes = writes
         self.counter = counter
         self.kept = kept
+        self.kind = kind
+        self.head = head
+        self.flushed = flushed
 
 
 def get(txn: ReadTransaction, full: bytes) -> Record | None:
     """The record of a full key, even if it has expired. Raises `CorruptState`."""
     row = txn.get(_KV, full) if len(full) < PIECE_BYTES else _get_long(txn, full)
-    return None if row is None else _decode(full, row)
+    return None if row is None else _read(txn, full, row)
 
 
 def put(txn: WriteTransaction, full: bytes, record: Record) -> None:
     """Sets the record of a full key."""
     writes, value = record.writes, record.value
+    if record.kind:
+        writes, value = record.kind << KIND_AT, record.head or value
     if record.counter or record.kept is not None:
         writes, value = add_marks(writes, value, record.kept, counter=record.counter)
     body = _pack_body(record.version, record.expires_at_ms, record.created_ms, writes) + value
@@ -126,7 +149,15 @@ def scan(txn: ReadTransaction, prefix: bytes, after: bytes) -> Iterator[tuple[by
     for full, row in _walk(txn, _KV, b"", b"", start):
         if not full.startswith(prefix):
             return
-        yield full, _decode(full, row)
+        yield full, _read(txn, full, row)
+
+
+def _read(txn: ReadTransaction, full: bytes, row: bytes) -> Record:
+    record = _decode(full, row)
+    database = database_of(full)
+    if database:
+        record.flushed = record.version <= flushed_at(txn, database)
+    return record
 
 
 def _decode(full: bytes, row: bytes) -> Record:
@@ -138,6 +169,12 @@ def _decode(full: bytes, row: bytes) -> Record:
         raise corrupt(_table_of(full), full, "the checksum does not match")
     if writes <= WRITES_MAX:
         return Record(version, expires_at_ms, row[_HEADER_BYTES:], created_ms, writes)
+    kind = writes >> KIND_AT & KIND_MASK
+    if kind > STRING:
+        return Record(version, expires_at_ms, b"", created_ms, kind=kind, head=row[_HEADER_BYTES:])
+    if kind:
+        value, counter = row[_HEADER_BYTES:], writes >= COUNTER
+        return Record(version, expires_at_ms, value, created_ms, counter=counter, kind=kind)
     writes, value, kept, counter = take_marks(writes, row[_HEADER_BYTES:])
     return Record(version, expires_at_ms, value, created_ms, writes, counter=counter, kept=kept)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
-from cluster.primitives.kv.commands import kv_get, kv_history, kv_scan
+from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history, kv_scan
 from cluster.primitives.kv.documents import json_get
 from cluster.primitives.kv.kept import COUNTER
 from cluster.state.commands import EMPTY
@@ -45,6 +45,8 @@ def get(view: View, args: Sequence[object]) -> Result:
     record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
     if record is None:
         return (Reason.NOT_FOUND,)
+    if record.head:
+        return IS_COLLECTION
     return 0, marked(record.version, counter=record.counter), record.value
 
 
@@ -61,6 +63,8 @@ def wait_get(view: View, args: Sequence[object]) -> Result:
         return EMPTY, (namespace, key, True, 0 if record is None else record.version)
     if record is None or (for_change and record.version <= before):
         return (EMPTY,)
+    if record.head:
+        return IS_COLLECTION
     return 0, marked(record.version, counter=record.counter), record.value
 
 
@@ -85,7 +89,7 @@ def mget(view: View, args: Sequence[object]) -> Result:
     found: list[tuple[bool, int, bytes]] = []
     for key in cast(Sequence[bytes], args[1]):
         record = find(view, namespace, key)
-        if record is None:
+        if record is None or record.head:
             found.append((False, 0, b""))
             continue
         room -= len(record.value)

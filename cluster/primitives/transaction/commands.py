@@ -86,13 +86,13 @@ def _change(context: Context, operations: Operations) -> Result | None:
             if result[0] != 0:
                 return result  # The skipped revision is harmless.
         for full in context.changed:
-            _keep_history(context, full, only if overlay is None else keyspace.get(below, full))
+            keep_history(context, full, only if overlay is None else keyspace.get(below, full))
     if overlay is not None:
         overlay.write_to(below)
     return None
 
 
-def _keep_history(context: Context, full: bytes, before: keyspace.Record | None) -> None:
+def keep_history(context: Context, full: bytes, before: keyspace.Record | None) -> None:
     """Keeps the version that was visible before the commit, not those that the commit itself wrote
     and replaced."""
     after = keyspace.get(context.txn, full)
@@ -101,6 +101,9 @@ def _keep_history(context: Context, full: bytes, before: keyspace.Record | None)
     if after is None:
         if before is not None:
             history.bury(context, full, before)
+        return
+    if after.kind:
+        history.erase(context, full, before)
         return
     writes = 0 if before is None else before.writes
     kept: Kept | None = None

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, cast
 from cluster.levels import RUNS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import live
+from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.history import Version
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.transfer.import_queues import import_queue
@@ -94,6 +95,7 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     )
     old_ms = 0 if stored is None else stored.expires_at_ms
     context.expiry.move(context.txn, full, old_ms=old_ms, new_ms=expires_at_ms)
+    account(context, full, stored, record)
     keyspace.put(context.txn, full, record)
     context.recent.written.add(context.revision, full)
     if context.listening:

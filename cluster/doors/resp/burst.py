@@ -1,0 +1,52 @@
+"""Decides whether a client may send its pipeline again after a refusal."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.doors.resp.errors import refused, will_pass
+from flo.wire.status import Ran, Reason, Refusal
+
+if TYPE_CHECKING:
+    from cluster.clock import Clock
+
+_STANDS_S: Final = 1.0
+_ONE_PIECE_BYTES: Final = 4096
+"""Clients write a shorter pipeline at once, so none of it is still on its way."""
+_AFTER_UNKNOWN: Final = Refusal(
+    Reason.LEADER_UNKNOWN, Ran.NO, "the outcome of an earlier command of this pipeline is unknown"
+)
+
+
+class Burst:
+    """What a client has sent since it had all its replies: RESP does not mark pipelines."""
+
+    __slots__ = ("_clock", "_may_repeat", "_refusal", "_until", "has_written", "nbytes")
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._until = 0.0
+        self._may_repeat = False
+        self.begin()
+
+    def begin(self) -> None:
+        self.nbytes = 0
+        self.has_written = False
+        self._refusal: Refusal | None = None
+
+    def standing_refusal(self) -> Refusal | None:
+        """For the commands behind a refused one. They must not run if the client repeats them, and
+        should not each wait for a leader."""
+        if self._refusal is not None and self._clock.monotonic() > self._until:
+            self._refusal = None  # The client never pauses.
+        return self._refusal
+
+    def refuse(self, refusal: Refusal, *, is_alone: bool) -> bytes:
+        """`is_alone`: it concerns one command or transaction, and nothing follows."""
+        if self._refusal is None and will_pass(refusal):
+            self.has_written = self.has_written or refusal.ran != Ran.NO
+            is_whole = is_alone or self.nbytes <= _ONE_PIECE_BYTES
+            self._may_repeat = is_whole and not self.has_written
+            self._refusal = refusal if refusal.ran == Ran.NO else _AFTER_UNKNOWN
+            self._until = self._clock.monotonic() + _STANDS_S
+        return refused(refusal, may_repeat=self._may_repeat)

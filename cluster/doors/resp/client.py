@@ -1,0 +1,134 @@
+"""What a node knows of its Redis clients, and of each one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.doors.resp.cursors import Cursors
+from cluster.primitives.redis.operations import homes
+from cluster.primitives.redis.replies import CommandError, shown
+from flo.wire.redis_messages import DATABASES, RESP3, TAGGED
+from flo.wire.routing import partition_of
+
+if TYPE_CHECKING:
+    from random import Random
+
+    from cluster.clock import Clock
+    from cluster.config import NodeConfig
+    from cluster.doors.door import Link
+    from cluster.primitives.redis.command import Command, Words
+
+SPREAD: Final = -1
+
+
+class Space:
+    """A numbered database with its partition, or another namespace, whose keys are `SPREAD`."""
+
+    __slots__ = ("flags", "is_tagged", "namespace", "partition", "partition_count")
+
+    def __init__(self, namespace: bytes, partition_count: int) -> None:
+        self.namespace = namespace
+        self.partition_count = partition_count
+        self.partition = homes(partition_count).get(namespace, SPREAD)
+        self.is_tagged = self.partition != SPREAD
+        self.flags = TAGGED if self.is_tagged else 0
+
+    @property
+    def partitions(self) -> list[int]:
+        return [self.partition] if self.is_tagged else list(range(self.partition_count))
+
+    def home_of(self, key: bytes) -> int:
+        if self.is_tagged:
+            return self.partition
+        return partition_of(self.namespace, key, self.partition_count)
+
+    def common_home(self, keys: Words) -> int:
+        """Raises `CommandError` unless all keys live in one partition."""
+        home = self.home_of(keys[0] if keys else b"")
+        for key in () if self.is_tagged else keys[1:]:
+            if self.home_of(key) != home:
+                one, other = shown(keys[0]), shown(key)
+                raise CommandError(
+                    f"CROSSSLOT '{one}' and '{other}' live in different partitions: give them one"
+                    f" tag, as {{x}}{one} and {{x}}{other}"
+                )
+        return home
+
+
+class Server:
+    def __init__(self, config: NodeConfig, clock: Clock, rng: Random) -> None:
+        self.config = config
+        self.clock = clock
+        self.rng = rng
+        self.cursors = Cursors(config.node_id, clock, rng)
+        named = {number: name.encode() for number, name in config.redis_databases}
+        self.databases = [
+            Space(named.get(number, namespace), config.partition_count)
+            for number, namespace in enumerate(DATABASES)
+        ]
+        self.clients: dict[int, Client] = {}
+        self.started_at = clock.monotonic()
+        self.connections = 0
+        self.commands = 0
+        """Both since the start."""
+
+
+class Transaction:
+    """From the first WATCH or MULTI to its end."""
+
+    __slots__ = (
+        "is_open",
+        "is_refused",
+        "is_spoiled",
+        "nbytes",
+        "queued",
+        "space",
+        "watched",
+        "watched_bytes",
+        "words",
+    )
+
+    def __init__(self, space: Space) -> None:
+        self.space = space
+        self.watched: dict[bytes, int] = {}
+        self.watched_bytes = 0
+        self.is_spoiled = False
+        """A WATCH has failed, so nobody knows whether its keys change."""
+        self.is_open = False
+        self.queued: list[tuple[Command, Words]] = []
+        self.words = 0
+        self.nbytes = 0
+        self.is_refused = False
+        """A command could not be queued."""
+
+
+class Client:
+    def __init__(self, server: Server, link: Link) -> None:
+        server.connections += 1
+        self.id = server.connections
+        self.server = server
+        self.link = link
+        self.connected_at = self.heard_at = server.clock.monotonic()
+        self.library = {b"lib-name": b"", b"lib-ver": b""}
+        self.is_leaving = False
+        self.reset()
+        server.clients[self.id] = self
+
+    def reset(self) -> None:
+        self.name = b""
+        self.number = 0
+        """Of the database; -1 for a namespace that was selected by its name."""
+        self.space = self.server.databases[0]
+        self.resp3 = False
+        self.transaction: Transaction | None = None
+        self.is_silent = False
+        self.skips = 0
+        """CLIENT REPLY: no reply is sent, or the next ones are not."""
+
+    @property
+    def flags(self) -> int:
+        return self.space.flags | RESP3 if self.resp3 else self.space.flags
+
+    @property
+    def is_queueing(self) -> bool:
+        return self.transaction is not None and self.transaction.is_open

@@ -1,0 +1,266 @@
+"""RESP2 and RESP3. A client's commands take effect in their order, so one request is under way at a
+time; it carries all the commands that follow each other for one partition."""
+
+from __future__ import annotations
+
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.doors.door import Received, Replied, SerialDoor
+from cluster.doors.resp import transactions
+from cluster.doors.resp.burst import Burst
+from cluster.doors.resp.client import Client
+from cluster.doors.resp.errors import refused
+from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
+from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
+from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
+from cluster.doors.resp.table import find, why_not
+from cluster.gate.refusals import UNREAD_FULL
+from cluster.primitives.redis.replies import CommandError, error
+from cluster.state.packing import pack
+from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from cluster.doors.door import Link
+    from cluster.doors.resp.client import Server
+    from cluster.doors.resp.steps import Outcome, Serve, Steps
+    from cluster.gate.ask import Ask
+    from cluster.primitives.redis.command import Command, Words
+
+FIRST_BYTE: Final = 42
+"""A star."""
+BATCH_COMMANDS_MAX: Final = 512
+BATCH_BYTES_MAX: Final = 256 << 10
+"""Of one request, unless it has a single command."""
+_REPLIED_BYTES_MAX: Final = 16 << 10
+"""After so many bytes of the node's own replies, other connections have their turn."""
+
+_AT_NODE: Final = -1
+_IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
+_new_tuple: Final = tuple.__new__
+
+
+class RespDoor(SerialDoor):
+    def __init__(self, server: Server, link: Link) -> None:
+        self.awaited = 0
+        self._client = Client(server, link)
+        self._queue: deque[Words | Fault] = deque()
+        self._reader = Reader(self._queue, server.config.limits.value_bytes_max)
+        self._burst = Burst(server.clock)
+        self._batch: list[Words] = []
+        self._batch_max = BATCH_COMMANDS_MAX
+        self._writes = False
+        """Of the request under way."""
+        self._steps: Steps[bytes] | None = None
+        self._asks: list[Ask] = []
+        """The requests of its next step."""
+        self._outcomes: dict[int, Outcome] = {}
+        self._is_dropped = False
+
+    @property
+    def buffered_bytes(self) -> int:
+        open_one = self._client.transaction
+        if open_one is None:
+            return self._reader.buffered_bytes
+        words = WORD_MEMORY * (open_one.words + len(open_one.watched))
+        return self._reader.buffered_bytes + open_one.nbytes + open_one.watched_bytes + words
+
+    @property
+    def has_backlog(self) -> bool:
+        if self._is_dropped:
+            return len(self._asks) > 0
+        return len(self._asks) > 0 or len(self._queue) > 0 or self._client.is_leaving
+
+    def receive(self, data: bytes) -> list[Received | Replied]:
+        client = self._client
+        if data:
+            client.heard_at = client.server.clock.monotonic()
+            self._burst.nbytes += len(data)
+            self._reader.feed(data)
+        items: list[Received | Replied] = []
+        replied = b""
+        while not self.awaited and self.has_backlog and len(replied) < _REPLIED_BYTES_MAX:
+            if self._asks:
+                replied += self._send_step(items)
+            elif client.is_leaving:
+                return [Replied(replied, close="")]
+            else:
+                replied += self._take_next(items)
+        if replied:
+            items.insert(0, Replied(replied))
+        return items
+
+    def refuse(self, refusal: Refusal) -> bytes:
+        return refused(refusal, may_repeat=True)
+
+    def begin_anew(self) -> None:
+        if not self._reader.buffered_bytes:
+            self._burst.begin()
+
+    def drop(self) -> None:
+        self._is_dropped = True
+        self._queue.clear()
+        self._client.server.clients.pop(self._client.id, None)
+
+    def _say(self, reply: bytes) -> bytes:
+        client = self._client
+        client.server.commands += 1
+        if client.skips:
+            client.skips -= 1
+            return b""
+        return b"" if client.is_silent else reply
+
+    def _take_next(self, items: list[Received | Replied]) -> bytes:
+        """Begins the next command; returns its reply if that is there at once."""
+        client, item = self._client, self._queue.popleft()
+        if type(item) is Fault:
+            client.is_leaving = item.is_fatal
+            return self._say(transactions.refuse(client, item.text))
+        words = cast("Words", item)
+        row = find(words)
+        if row is None:
+            return self._say(transactions.refuse(client, why_not(words)))
+        mistake = row.mistake_in(words, client.space.namespace, client.space.is_tagged)
+        if mistake is not None:
+            return self._say(transactions.refuse(client, mistake, row))
+        if client.is_queueing and row.name not in transactions.NEVER_QUEUED:
+            return self._say(transactions.queue(client, row, words))
+        home = self._home_of(row, words)
+        if home != _AT_NODE:
+            return self._send_batch(items, row, words, home)
+        try:
+            served = self._server_of(row, words)(client, words)
+        except CommandError as failure:
+            served = error(str(failure))
+        if isinstance(served, bytes):
+            return self._say(served)
+        self._steps = served
+        return self._step(None)
+
+    def _home_of(self, row: Command, words: Words) -> int:
+        """The partition that runs the whole command."""
+        space = self._client.space
+        if row.run is None or row.name in _IN_STEPS:
+            return _AT_NODE
+        if space.is_tagged:
+            return space.partition
+        try:
+            return _AT_NODE if row.name in WHOLE else space.common_home(row.keys_in(words))
+        except CommandError:
+            return _AT_NODE
+
+    def _server_of(self, row: Command, words: Words) -> Serve:
+        if isinstance(row, NodeCommand):
+            return row.serve
+        serve = _IN_STEPS.get(row.name) or WHOLE.get(row.name) or SPLIT.get(row.name)
+        if serve is None:
+            self._client.space.common_home(row.keys_in(words))
+            raise AssertionError("the keys of this command are in several partitions")
+        return serve
+
+    # --- commands for one partition ---
+
+    def _send_batch(
+        self, items: list[Received | Replied], row: Command, words: Words, home: int
+    ) -> bytes:
+        self._batch, self._writes = [words], row.is_write
+        if self._queue:
+            self._extend_batch(home)
+        self.awaited = 1
+        refusal = self._burst.standing_refusal()
+        if refusal is not None:
+            return self._end_batch(refusal)
+        client, packed = self._client, pack(self._batch)
+        namespace, flags = client.space.namespace, client.flags
+        body: RedisRead | RedisWrite
+        if self._writes:
+            body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))
+        else:
+            body = _new_tuple(RedisRead, (namespace, home, flags, packed))
+        items.append(Received(body, None, ASKER, self._end_batch, minds_room=True))
+        return b""
+
+    def _extend_batch(self, home: int) -> None:
+        queue, batch, space = self._queue, self._batch, self._client.space
+        nbytes = bytes_in(batch[0])
+        while queue and len(batch) < self._batch_max and type(queue[0]) is not Fault:
+            words = cast("Words", queue[0])
+            row = find(words)
+            nbytes += bytes_in(words)
+            if row is None or nbytes > BATCH_BYTES_MAX or self._home_of(row, words) != home:
+                return
+            if row.mistake_in(words, space.namespace, space.is_tagged) is not None:
+                return
+            self._writes = self._writes or row.is_write
+            batch.append(words)
+            queue.popleft()
+
+    def _end_batch(self, answer: object) -> bytes:
+        batch, self._batch = self._batch, []
+        outcome = self._accept(answer)
+        if isinstance(outcome, Refusal):
+            reply = self._refuse(outcome, len(batch))
+            return b"".join([self._say(reply) for _ in batch])
+        replies = outcome.replies
+        if len(replies) < len(batch):
+            self._queue.extendleft(reversed(batch[len(replies) :]))
+            # What a partition puts off has taken room in its log nevertheless.
+            self._batch_max = max(1, len(replies))
+        else:
+            self._batch_max = min(BATCH_COMMANDS_MAX, 2 * self._batch_max)
+        if len(replies) == 1:
+            return self._say(replies[0])
+        return b"".join([self._say(reply) for reply in replies])
+
+    def _accept(self, answer: object) -> Outcome:
+        self.awaited -= 1
+        if type(answer) is not RedisReplies:
+            return cast(Refusal, answer)
+        if self._writes:
+            self._burst.has_written = self._burst.has_written or len(answer.replies) > 0
+        elif not self._client.link.has_room(bytes_in(answer.replies)):
+            return UNREAD_FULL
+        return answer
+
+    def _refuse(self, refusal: Refusal, commands: int) -> bytes:
+        is_alone = commands == 1 and not self._queue and not self._reader.buffered_bytes
+        return self._burst.refuse(refusal, is_alone=is_alone)
+
+    # --- commands in steps ---
+
+    def _send_step(self, items: list[Received | Replied]) -> bytes:
+        asks, self._asks = self._asks, []
+        refusal = self._burst.standing_refusal()
+        if refusal is not None:
+            return self._step([refusal for _ in asks])
+        self.awaited, self._writes = len(asks), type(asks[0].body) is RedisWrite
+        for place, ask in enumerate(asks):
+            encode = partial(self._end_part, place)
+            items.append(Received(ask.body, ask.context, ASKER, encode, minds_room=True))
+        return b""
+
+    def _end_part(self, place: int, answer: object) -> bytes:
+        self._outcomes[place] = self._accept(answer)
+        if self.awaited:
+            return b""
+        outcomes, self._outcomes = self._outcomes, {}
+        return self._step([outcomes[each] for each in range(len(outcomes))])
+
+    def _step(self, outcomes: list[Outcome] | None) -> bytes:
+        """Goes on to the next step, or returns the reply."""
+        steps = self._steps
+        assert steps is not None, "no command is under way"
+        try:
+            # Compiled, `next` would drop the value of the end.
+            self._asks = steps.__next__() if outcomes is None else steps.send(outcomes)
+            return b""
+        except StopIteration as end:
+            reply: bytes = end.value
+        except CommandError as failure:
+            reply = error(str(failure))
+        except RefusedError as refusal:
+            reply = self._refuse(refusal.args[0], 1)
+        self._steps = None
+        return self._say(reply)

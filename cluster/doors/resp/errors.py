@@ -1,0 +1,102 @@
+"""Errors of the door. Their first word is chosen for what clients do with it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.redis.replies import error, shown
+from flo.wire.status import Ran, Reason, Status
+
+if TYPE_CHECKING:
+    from cluster.primitives.redis.command import Words
+    from flo.wire.status import Refusal
+
+_SHOWN_CHARACTERS: Final = 128
+_INSTEAD: Final = {
+    "this release has no scripts; use WATCH and MULTI": (
+        "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO MODULE"
+    ),
+    "this release has no hashes; use a key for each field, or JSON in a string": (
+        "HSET HSETNX HMSET HGET HMGET HGETALL HDEL HEXISTS HLEN HKEYS HVALS HSTRLEN HINCRBY"
+        " HINCRBYFLOAT HRANDFIELD HSCAN"
+    ),
+    "this release has no sets; use a sorted set": (
+        "SADD SREM SMEMBERS SISMEMBER SMISMEMBER SCARD SPOP SRANDMEMBER SMOVE SSCAN SINTER SUNION"
+        " SDIFF SINTERSTORE SUNIONSTORE SDIFFSTORE SINTERCARD"
+    ),
+    "this release has no lists; use a sorted set, or the queues of Flo's own client": (
+        "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LLEN LRANGE LINDEX LSET LINSERT LREM LTRIM LPOS LMOVE"
+        " RPOPLPUSH LMPOP BLPOP BRPOP BLMOVE BRPOPLPUSH BLMPOP"
+    ),
+    "use ZPOPMIN or ZPOPMAX": "BZPOPMIN BZPOPMAX BZMPOP ZMPOP",
+    "read the values, and compute this in the client": (
+        "ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZINTERCARD SORT SORT_RO LCS"
+    ),
+    "use the streams of Flo's own client": (
+        "SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE PUBLISH PUBSUB SSUBSCRIBE SUNSUBSCRIBE"
+        " SPUBLISH XADD XLEN XRANGE XREVRANGE XREAD XTRIM XINFO XGROUP XREADGROUP XACK XPENDING"
+        " XCLAIM XAUTOCLAIM XDEL XSETID"
+    ),
+    "every write is on disk before its reply": "SAVE BGSAVE BGREWRITEAOF LASTSAVE WAITAOF",
+    "nodes replicate by themselves; connect to any node as to a single Redis": (
+        "REPLICAOF SLAVEOF FAILOVER PSYNC SYNC REPLCONF ROLE CLUSTER SENTINEL ASKING READONLY"
+        " READWRITE"
+    ),
+    "use flo cluster status": "MONITOR SLOWLOG LATENCY DEBUG OBJECT MEMORY LOLWUT",
+    "send the node SIGTERM": "SHUTDOWN",
+    "this release has no users; keep the port in a private network": "ACL",
+    "copy keys with flo import redis, or with flo export and flo import": (
+        "DUMP RESTORE RESTORE-ASKING MIGRATE MOVE SWAPDB"
+    ),
+    "use GETRANGE and SETRANGE": "SUBSTR SETBIT GETBIT BITCOUNT BITOP BITPOS BITFIELD BITFIELD_RO",
+    "use a sorted set": (
+        "PFADD PFCOUNT PFMERGE PFDEBUG PFSELFTEST GEOADD GEODIST GEOHASH GEOPOS GEORADIUS"
+        " GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO GEOSEARCH GEOSEARCHSTORE TS."
+    ),
+    "use the JSON documents of Flo's own client": "JSON.",
+    "keep an index in a sorted set": "FT.",
+    "settings are in flo.toml": "CONFIG|SET CONFIG|RESETSTAT CONFIG|REWRITE",
+    "turn client-side caching off": (
+        "CLIENT|TRACKING CLIENT|TRACKINGINFO CLIENT|CACHING CLIENT|GETREDIR"
+    ),
+    "use CLIENT KILL": "CLIENT|PAUSE CLIENT|UNPAUSE CLIENT|UNBLOCK",
+}
+"""What to do instead, for the commands of Redis that are not served; with a dot, for a module's."""
+_REMEDIES: Final = {name: text for text, names in _INSTEAD.items() for name in names.split()}
+
+
+def not_served(words: Words) -> str | None:
+    """The error for a command that Redis knows."""
+    for name in (shown(b"|".join(words[:2]).upper()), shown(words[0].upper())):
+        remedy = _REMEDIES.get(name)
+        if remedy is None and "|" not in name:
+            remedy = _REMEDIES.get(name[: name.find(".") + 1])
+        if remedy is not None:
+            return f"ERR '{name.replace('|', ' ')}' is not served by Flo: {remedy}"
+    return None
+
+
+def unknown(words: Words) -> str:
+    """In the words of Redis, which clients look for."""
+    args = ""
+    for word in words[1:]:
+        if len(args) >= _SHOWN_CHARACTERS:
+            break
+        args += f"'{shown(word[: _SHOWN_CHARACTERS - len(args)])}' "
+    return f"ERR unknown command '{shown(words[0])}', with args beginning with: {args}"
+
+
+def will_pass(refusal: Refusal) -> bool:
+    """Whether the cause is a missing leader or overload."""
+    is_busy = refusal.status in (Status.UNAVAILABLE, Status.OVERLOADED)
+    return is_busy and refusal.reason != Reason.WRITES_STOPPED
+
+
+def refused(refusal: Refusal, *, may_repeat: bool) -> bytes:
+    """After LOADING, redis-py sends its whole pipeline again: `may_repeat` allows that."""
+    if refusal.ran != Ran.NO:
+        return error(f"ERR outcome unknown: it may have been applied: {refusal.message}")
+    word = "MISCONF" if refusal.reason == Reason.WRITES_STOPPED else "ERR"
+    if will_pass(refusal):
+        word = "LOADING" if may_repeat else "TRYAGAIN"
+    return error(f"{word} not run: {refusal.message}")

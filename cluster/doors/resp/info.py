@@ -1,0 +1,161 @@
+"""Commands that describe the server."""
+
+from __future__ import annotations
+
+import os
+import resource
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from cluster.doors.resp.spread import flush_all
+from cluster.doors.resp.steps import NodeCommand, request, run_all
+from cluster.primitives.redis.numbers import to_int
+from cluster.primitives.redis.patterns import PATTERN_BYTES_MAX, Pattern
+from cluster.primitives.redis.replies import (
+    EMPTY_ARRAY,
+    OK,
+    CommandError,
+    bulk,
+    bulks,
+    integer,
+    mapping,
+    verbatim,
+)
+from flo._version import __version__
+from flo.wire.messages import CallContext
+from flo.wire.resp import decode_reply
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from cluster.doors.resp.client import Client, Server
+    from cluster.doors.resp.steps import Steps
+    from cluster.primitives.redis.command import Command, Words
+
+REDIS_VERSION: Final = "7.2.0"
+_BRIEFLY: Final = CallContext(deadline_ms=300)
+
+
+def _info(client: Client, words: Words) -> Steps[bytes]:
+    wanted = {word.lower() for word in words[1:]}
+    wants_all = not wanted or not wanted.isdisjoint((b"all", b"default", b"everything"))
+    sections = _sections(client)
+    if wants_all or b"keyspace" in wanted:
+        keyspace = yield from _keyspace(client.server)
+        sections["Keyspace"] = keyspace
+    texts = [
+        f"# {title}\r\n" + "".join([f"{name}:{value}\r\n" for name, value in fields.items()])
+        for title, fields in sections.items()
+        if wants_all or title.lower().encode() in wanted
+    ]
+    return verbatim("\r\n".join(texts).encode(), client.resp3)
+
+
+def _sections(client: Client) -> dict[str, dict[str, object]]:
+    server, memory = client.server, _resident_bytes()
+    return {
+        "Server": {
+            "redis_version": REDIS_VERSION,
+            "redis_mode": "standalone",
+            "arch_bits": 64,
+            "process_id": os.getpid(),
+            "tcp_port": client.link.address("sockname").rpartition(":")[2],
+            "uptime_in_seconds": int(server.clock.monotonic() - server.started_at),
+            "flo_version": __version__,
+            "flo_node": server.config.node_id,
+        },
+        "Clients": {
+            "connected_clients": len(server.clients),
+            "maxclients": server.config.limits.connections_max,
+            "blocked_clients": 0,
+        },
+        "Memory": {
+            "used_memory": memory,
+            "used_memory_human": f"{memory / 2**20:.2f}M",
+            "maxmemory": 0,
+            "maxmemory_policy": "noeviction",
+        },
+        "Persistence": {"loading": 0, "aof_enabled": 1},
+        "Stats": {
+            "total_connections_received": server.connections,
+            "total_commands_processed": server.commands,
+            "evicted_keys": 0,
+        },
+        "Replication": {"role": "master", "connected_slaves": 0},
+        "Cluster": {"cluster_enabled": 0},
+    }
+
+
+def _resident_bytes() -> int:
+    try:
+        return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+    except OSError:
+        return 0
+
+
+def _keyspace(server: Server) -> Steps[dict[str, object]]:
+    """Leaves out a database without a leader: after an error ioredis would disconnect."""
+    spaces = {number: each for number, each in enumerate(server.databases) if each.is_tagged}
+    asks = [request(each, each.partition, (b"flo.counts",)) for each in spaces.values()]
+    for ask in asks:
+        ask.context = _BRIEFLY
+    outcomes = yield from run_all(asks)
+    fields: dict[str, object] = {}
+    for number, outcome in zip(spaces, outcomes, strict=True):
+        counts = None if isinstance(outcome, Refusal) else decode_reply(outcome.replies[0])
+        if isinstance(counts, list) and counts[0]:
+            fields[f"db{number}"] = f"keys={counts[0]},expires={counts[1]},avg_ttl=0"
+    return fields
+
+
+def _config(client: Client, words: Words) -> bytes:
+    limits = client.server.config.limits
+    settings = {
+        b"appendonly": b"yes",
+        b"appendfsync": b"always",
+        b"save": b"",
+        b"databases": b"%d" % len(client.server.databases),
+        b"maxclients": b"%d" % limits.connections_max,
+        b"maxmemory": b"0",
+        b"maxmemory-policy": b"noeviction",
+        b"notify-keyspace-events": b"",
+        b"proto-max-bulk-len": b"%d" % limits.value_bytes_max,
+        b"timeout": b"0",
+    }
+    if sum(len(word) + 1 for word in words[2:]) > PATTERN_BYTES_MAX:
+        raise CommandError(f"ERR the patterns have more than {PATTERN_BYTES_MAX} bytes")
+    patterns = [Pattern(word.lower()) for word in words[2:]]
+    names = [name for name in settings if any(each.matches(name) for each in patterns)]
+    return mapping({name: bulk(settings[name]) for name in names}, client.resp3)
+
+
+def _time(client: Client, _words: Words) -> bytes:
+    seconds, ms = divmod(client.server.clock.wall_ms(), 1000)
+    return bulks([b"%d" % seconds, b"%d" % (1000 * ms)])
+
+
+def _wait(client: Client, words: Words) -> bytes:
+    """A majority had each write before its reply."""
+    to_int(words[1])
+    if to_int(words[2], "ERR timeout is not an integer or out of range") < 0:
+        raise CommandError("ERR timeout is negative")
+    return integer(client.server.config.replication // 2)
+
+
+def _none(_client: Client, _words: Words) -> bytes:
+    return EMPTY_ARRAY
+
+
+def _done(_client: Client, _words: Words) -> bytes:
+    return OK
+
+
+SERVER_COMMANDS: Final[list[Command]] = [
+    NodeCommand("INFO [section ...]", -1, _info, "Describes this node."),
+    NodeCommand("TIME", 1, _time, "Returns the time of this node."),
+    NodeCommand("WAIT replicas timeout", 3, _wait, "Tells at once how many followers have it."),
+    NodeCommand("FLUSHALL [ASYNC|SYNC]", -1, flush_all, "Empties all databases.", "write admin"),
+    NodeCommand("CONFIG|GET pattern [pattern ...]", -3, _config, "Returns settings.", "admin"),
+    NodeCommand("SLOWLOG|GET [count]", -2, _none, "Returns an empty list.", "admin"),
+    NodeCommand("MODULE|LIST", 2, _none, "Returns an empty list.", "admin"),
+    NodeCommand("FUNCTION|FLUSH [ASYNC|SYNC]", -2, _done, "Has no effect."),
+]

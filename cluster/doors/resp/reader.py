@@ -1,0 +1,185 @@
+"""Parses RESP requests: arrays of bulk strings."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from cluster.primitives.redis.database import ELEMENTS_MAX, TOO_MANY
+from cluster.primitives.redis.replies import shown, too_long
+
+if TYPE_CHECKING:
+    from collections import deque
+
+    from cluster.primitives.redis.command import Words
+
+ARRAY_MAX: Final = 1 << 20
+BULK_BYTES_MAX: Final = 512 << 20
+"""A request that announces more is a protocol error."""
+WORDS_MAX: Final = 2 * ELEMENTS_MAX + 8
+COMMAND_BYTES_MAX: Final = 3 << 20
+"""A larger command would not fit in a log entry. It is refused at once, and its rest skipped."""
+WORD_BYTES: Final = 5
+"""What a word takes in the log beside its content."""
+WORD_MEMORY: Final = 48
+"""And in memory."""
+
+_SHORT_BYTES: Final = 8192
+"""A shorter word may be a key or a pattern, so the limit of values is left to the partition."""
+_LINE_BYTES_MAX: Final = 24
+_STAR: Final = 42
+_DOLLAR: Final = 36
+_CR: Final = 13
+_LF: Final = 10
+
+
+class Fault(NamedTuple):
+    """A refused request. After a fatal one the connection ends."""
+
+    text: str
+    is_fatal: bool
+
+
+class _ProtocolError(Exception):
+    pass
+
+
+class Reader:
+    """Appends requests to `found`, however their bytes are split."""
+
+    __slots__ = (
+        "_found",
+        "_is_over",
+        "_is_refused",
+        "_left",
+        "_length",
+        "_nbytes",
+        "_number",
+        "_rest",
+        "_value_bytes_max",
+        "_words",
+    )
+
+    def __init__(self, found: deque[Words | Fault], value_bytes_max: int) -> None:
+        self._found = found
+        self._value_bytes_max = value_bytes_max
+        self._rest: bytearray | None = None
+        """The beginning of a line or a word."""
+        self._words: list[bytes] = []
+        self._nbytes = 0
+        self._left = 0
+        """Words that the present command lacks."""
+        self._length = -1
+        """Of the word that comes next; -1 before its line."""
+        self._number = 0
+        self._is_refused = False
+        self._is_over = False
+
+    @property
+    def buffered_bytes(self) -> int:
+        rest = 0 if self._rest is None else len(self._rest)
+        return rest + self._nbytes + WORD_MEMORY * len(self._words)
+
+    def feed(self, data: bytes) -> None:
+        if self._is_over:
+            return
+        if self._rest is not None:
+            self._rest.extend(data)
+            if len(self._rest) < self._length + 2:
+                return
+            data, self._rest = bytes(self._rest), None
+        try:
+            at = self._parse(data)
+        except _ProtocolError as error:
+            self._is_over = True
+            self._words, self._nbytes = [], 0
+            self._found.append(Fault(f"ERR Protocol error: {error}", True))
+            return
+        if at < len(data):
+            self._rest = bytearray(data[at:])
+
+    def _parse(self, data: bytes) -> int:
+        """Returns where an incomplete line or word begins."""
+        at, size = 0, len(data)
+        while at < size:
+            if self._length >= 0:
+                end = at + self._length
+                if end + 2 > size:
+                    skipped = min(end, size) - at if self._is_refused else 0
+                    self._length -= skipped
+                    return at + skipped
+                if data[end] != _CR or data[end + 1] != _LF:
+                    raise _ProtocolError("a bulk string does not end after its length")
+                self._end_word(data[at:end])
+                at = end + 2
+            elif not self._left and (data[at] == _CR or data[at] == _LF):
+                at += 1  # `redis-cli --pipe` sends an empty line.
+            else:
+                end = self._read_line(data, at)
+                if not end:
+                    return at
+                at = end
+                if self._left:
+                    self._begin_word(self._number)
+                else:
+                    self._begin_command(self._number)
+        return at
+
+    def _read_line(self, data: bytes, start: int) -> int:
+        """Sets `_number`; returns where the line ends, or 0 if it is incomplete."""
+        expected = _DOLLAR if self._left else _STAR
+        if data[start] != expected:
+            got = shown(data[start : start + 1])
+            raise _ProtocolError(f"expected '{chr(expected)}', got '{got}'")
+        at, size, number = start + 1, len(data), 0
+        is_negative = not self._left and at < size and data[at] == 45
+        first = at = at + 1 if is_negative else at
+        while at < size and 48 <= data[at] <= 57 and at - start < _LINE_BYTES_MAX:
+            number = number * 10 + data[at] - 48
+            at += 1
+        if at == size or (at + 1 == size and data[at] == _CR):
+            return 0
+        most = BULK_BYTES_MAX if self._left else ARRAY_MAX
+        if at == first or data[at] != _CR or data[at + 1] != _LF or number > most:
+            raise _ProtocolError(
+                "invalid bulk length" if self._left else "invalid multibulk length"
+            )
+        self._number = 0 if is_negative else number
+        return at + 2
+
+    def _begin_command(self, count: int) -> None:
+        self._left = count
+        self._is_refused = False
+        if count > WORDS_MAX:
+            self._refuse(TOO_MANY)
+
+    def _begin_word(self, length: int) -> None:
+        self._length = length
+        if self._is_refused:
+            return
+        if length > self._value_bytes_max and length > _SHORT_BYTES:
+            self._refuse(too_long(length, self._value_bytes_max))
+        elif self._nbytes + length > COMMAND_BYTES_MAX:
+            self._refuse(f"ERR the command has more than {COMMAND_BYTES_MAX} bytes: split it")
+
+    def _end_word(self, word: bytes) -> None:
+        self._length = -1
+        self._left -= 1
+        if not self._is_refused:
+            self._words.append(word)
+            self._nbytes += len(word) + WORD_BYTES
+            if not self._left:
+                self._found.append(tuple(self._words))
+                self._words, self._nbytes = [], 0
+
+    def _refuse(self, text: str) -> None:
+        self._is_refused = True
+        self._words, self._nbytes = [], 0
+        self._found.append(Fault(text, False))
+
+
+def bytes_in(words: Words) -> int:
+    """At most the size of a command in the log."""
+    nbytes = WORD_BYTES
+    for word in words:
+        nbytes += len(word) + WORD_BYTES
+    return nbytes

@@ -1,0 +1,78 @@
+"""Commands that the node serves itself, at once or by asking partitions in several steps."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from cluster.gate.ask import Ask, Asker
+from cluster.gate.refusals import answer_lost
+from cluster.primitives.redis.command import NO_KEYS, Command
+from cluster.primitives.redis.replies import CommandError
+from cluster.state.packing import pack
+from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.resp import ReplyError, decode_reply
+from flo.wire.status import Ran, Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator
+
+    from cluster.doors.resp.client import Client, Space
+    from cluster.primitives.redis.command import Words
+
+T = TypeVar("T")
+Outcome: TypeAlias = "RedisReplies | Refusal"
+Steps: TypeAlias = "Generator[list[Ask], list[Outcome], T]"
+"""Yields requests that run at the same time, and gets their outcomes."""
+Serve: TypeAlias = "Callable[[Client, Words], bytes | Steps[bytes]]"
+
+ASKER: Final = Asker()
+
+
+class NodeCommand(Command):
+    __slots__ = ("serve",)
+
+    def __init__(self, usage: str, arity: int, serve: Serve, summary: str, flags: str = "") -> None:
+        super().__init__(usage, arity, flags, None, summary, keys=NO_KEYS)
+        self.serve = serve
+
+
+class RefusedError(Exception):
+    """A partition did not reply; the argument is the `Refusal`."""
+
+
+def request(space: Space, partition: int, words: Words, *, writes: bool = False) -> Ask:
+    """One command, whose reply the node decodes."""
+    fields = (space.namespace, partition, space.flags, pack((words,)))
+    return Ask(RedisWrite(*fields) if writes else RedisRead(*fields), None, ASKER)
+
+
+def run_all(asks: list[Ask]) -> Steps[list[Outcome]]:
+    """Runs single commands or transactions, again while a partition puts them off."""
+    outcomes: list[Outcome] = [RedisReplies(()) for _ in asks]
+    places = list(range(len(asks)))
+    while places:
+        answers = yield [asks[place] for place in places]
+        for at, place in enumerate(places):
+            outcomes[place] = answers[at]
+        places = [place for place in places if outcomes[place] == RedisReplies(())]
+    return outcomes
+
+
+def values_of(asks: list[Ask]) -> Steps[list[object]]:
+    """The decoded replies of `request`s. Raises `RefusedError` or `CommandError` for the first
+    failure."""
+    outcomes = yield from run_all(asks)
+    values: list[object] = []
+    for outcome in outcomes:
+        if isinstance(outcome, Refusal):
+            none_ran = all(isinstance(each, Refusal) and each.ran == Ran.NO for each in outcomes)
+            if none_ran or len(asks) == 1 or isinstance(asks[0].body, RedisRead):
+                raise RefusedError(outcome)
+            raise RefusedError(
+                answer_lost(f"some partitions may have their part: {outcome.message}")
+            )
+        value = decode_reply(outcome.replies[0])
+        if isinstance(value, ReplyError):
+            raise CommandError(value.message)
+        values.append(value)
+    return values

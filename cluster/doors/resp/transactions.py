@@ -1,0 +1,180 @@
+"""WATCH, MULTI and EXEC. The node collects a transaction, and sends it as one log command."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.doors.resp.client import Transaction
+from cluster.doors.resp.reader import bytes_in
+from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
+from cluster.gate.ask import Ask
+from cluster.primitives.redis.database import REPLY_TOO_LONG
+from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array
+from cluster.state.packing import pack
+from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, RedisRead, RedisWrite
+from flo.wire.status import Reason, Refusal
+
+if TYPE_CHECKING:
+    from cluster.doors.resp.client import Client
+    from cluster.doors.resp.steps import Steps
+    from cluster.primitives.redis.command import Command, Words
+
+BYTES_MAX: Final = 1 << 20
+"""Of the commands, if `value_bytes_max` is not more, and of the watched keys."""
+_SPARE_BYTES: Final = 16 << 10
+"""So that the longest value fits, with its key and a few short commands."""
+_NODE_BYTES_MAX: Final = 2 << 20
+"""Of the replies that the node adds itself."""
+
+NEVER_QUEUED: Final = frozenset(("multi", "exec", "discard", "watch", "quit", "reset"))
+_OTHER_DATABASE: Final = "CROSSSLOT a transaction stays in one database, from WATCH to EXEC"
+
+
+def watch(client: Client, words: Words) -> Steps[bytes]:
+    if client.is_queueing:
+        raise CommandError("ERR WATCH inside MULTI is not allowed")
+    transaction = client.transaction = client.transaction or Transaction(client.space)
+    was_spoiled, transaction.is_spoiled = transaction.is_spoiled, True
+    if transaction.space.namespace != client.space.namespace:
+        raise CommandError(_OTHER_DATABASE)
+    watched = transaction.watched
+    new = tuple([key for key in dict.fromkeys(words[1:]) if key not in watched])
+    nbytes = transaction.watched_bytes + bytes_in(new)
+    if len(watched) + len(new) > COMMANDS_MAX or nbytes > BYTES_MAX:
+        raise CommandError(
+            f"ERR too many watched keys: at most {COMMANDS_MAX}, of {BYTES_MAX} bytes"
+        )
+    if new:
+        home = client.space.common_home((next(iter(watched), new[0]), *new))
+        values = yield from values_of([request(client.space, home, (words[0], *new))])
+        watched.update(zip(new, cast("list[int]", values[0]), strict=True))
+        transaction.watched_bytes = nbytes
+    transaction.is_spoiled = was_spoiled
+    return OK
+
+
+def _unwatch(client: Client, _words: Words) -> bytes:
+    client.transaction = None
+    return OK
+
+
+def _multi(client: Client, _words: Words) -> bytes:
+    if client.is_queueing:
+        raise CommandError("ERR MULTI calls can not be nested")
+    client.transaction = client.transaction or Transaction(client.space)
+    client.transaction.is_open = True
+    return OK
+
+
+def _discard(client: Client, words: Words) -> bytes:
+    if not client.is_queueing:
+        raise CommandError("ERR DISCARD without MULTI")
+    return _unwatch(client, words)
+
+
+def queue(client: Client, row: Command, words: Words) -> bytes:
+    transaction = client.transaction
+    assert transaction is not None, "MULTI comes first"
+    if row.name == "flushall" or (row.name == "select" and words[1] != b"%d" % client.number):
+        return refuse(client, _OTHER_DATABASE)
+    if row.name in ("hello", "client|reply"):
+        return refuse(client, "ERR Command not allowed inside a transaction")
+    if row.run is not None and not row.keys[0] and not client.space.is_tagged:
+        return refuse(client, f"CROSSSLOT '{row.name}' needs all partitions: send it outside MULTI")
+    if not _is_too_large(client, transaction):
+        transaction.queued.append((row, words))
+        transaction.words += len(words)
+        transaction.nbytes += bytes_in(words)
+    return b"+QUEUED\r\n"
+
+
+def refuse(client: Client, text: str, row: Command | None = None) -> bytes:
+    """The reply to a command with a mistake, after which EXEC runs nothing."""
+    name = "" if row is None else row.name
+    if name == "exec":
+        client.transaction = None
+        return error(f"EXECABORT Transaction discarded because of: {text.removeprefix('ERR ')}")
+    if client.transaction is not None and client.transaction.is_open:
+        client.transaction.is_refused = True
+    return error(text)
+
+
+def _bytes_max(client: Client) -> int:
+    return max(BYTES_MAX, client.server.config.limits.value_bytes_max)
+
+
+def _is_too_large(client: Client, transaction: Transaction) -> bool:
+    is_too_long = transaction.nbytes > _bytes_max(client) + _SPARE_BYTES
+    return is_too_long or len(transaction.queued) > COMMANDS_MAX
+
+
+def _exec(client: Client, _words: Words) -> Steps[bytes]:
+    transaction = client.transaction
+    if transaction is None or not transaction.is_open:
+        raise CommandError("ERR EXEC without MULTI")
+    client.transaction = None
+    _check(client, transaction)
+    if transaction.is_spoiled:
+        return null_array(client.resp3)
+    replies: tuple[bytes, ...] = ()
+    outcomes = yield from run_all(_requests(client, transaction))
+    for outcome in outcomes:
+        if not isinstance(outcome, Refusal):
+            replies = outcome.replies
+        elif outcome.reason == Reason.CAS_MISMATCH:
+            return null_array(client.resp3)
+        else:
+            raise RefusedError(outcome)
+    items: list[bytes] = []
+    of_partition, room = iter(replies), _NODE_BYTES_MAX
+    for row, words in transaction.queued:
+        if not isinstance(row, NodeCommand):
+            items.append(next(of_partition))
+            continue
+        served = _serve(client, row, words) if room > 0 else error(REPLY_TOO_LONG)
+        item = served if isinstance(served, bytes) else (yield from served)
+        items.append(item)
+        room -= len(item)
+    return array(items)
+
+
+def _check(client: Client, transaction: Transaction) -> None:
+    if transaction.is_refused:
+        raise CommandError("EXECABORT Transaction discarded because of previous errors.")
+    if _is_too_large(client, transaction):
+        raise CommandError(
+            f"ERR not run: a transaction has at most {COMMANDS_MAX} commands and"
+            f" {_bytes_max(client)} bytes; split it, or use a pipeline without MULTI"
+        )
+    if transaction.space.namespace != client.space.namespace:
+        raise CommandError(_OTHER_DATABASE)
+
+
+def _requests(client: Client, transaction: Transaction) -> list[Ask]:
+    """One, or none if nothing concerns a partition."""
+    space, watched, flags = client.space, transaction.watched, client.flags | ATOMIC
+    commands = [words for row, words in transaction.queued if row.run is not None]
+    keys = [key for row, words in transaction.queued for key in row.keys_in(words)]
+    home = space.common_home((*watched, *keys))
+    if watched or any(row.is_write for row, _ in transaction.queued):
+        # No replies would mean that it was put off, so there is always a command.
+        packed = pack(commands or [(b"type", next(iter(watched)))])
+        write = RedisWrite(space.namespace, home, flags, packed, tuple(watched.items()))
+        return [Ask(write, None, ASKER)]
+    read = RedisRead(space.namespace, home, flags, pack(commands))
+    return [Ask(read, None, ASKER)] if commands else []
+
+
+def _serve(client: Client, row: NodeCommand, words: Words) -> bytes | Steps[bytes]:
+    try:
+        return row.serve(client, words)
+    except CommandError as failure:
+        return error(str(failure))
+
+
+TRANSACTION_COMMANDS: Final[list[Command]] = [
+    NodeCommand("UNWATCH", 1, _unwatch, "Forgets the watched keys."),
+    NodeCommand("MULTI", 1, _multi, "Begins a transaction."),
+    NodeCommand("EXEC", 1, _exec, "Runs the transaction."),
+    NodeCommand("DISCARD", 1, _discard, "Drops the transaction."),
+]

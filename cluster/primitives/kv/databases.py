@@ -1,0 +1,61 @@
+"""What Redis needs beside the record of a key: the counts of its database, and its elements.
+
+Clients of any protocol change these keys, so every change of a key passes `account`.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import TYPE_CHECKING, Final
+
+from cluster.levels import REDIS
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.flushes import database_of
+from cluster.state.checksum import seal, unseal
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.primitives.kv.keyspace import Record
+    from cluster.state.context import BaseContext
+    from cluster.state.store import ReadTransaction, WriteTransaction
+
+ID_BYTES: Final = 8
+"""The head of a collection begins with its id, as do the keys of its rows in ELEMENTS."""
+
+_ROW: Final = b"database\x00"
+_COUNTS: Final = Struct("<QQ")
+
+
+def account(context: BaseContext, full: bytes, old: Record | None, new: Record | None) -> None:
+    """Call this before the stored record `old` is replaced; None stands for no record."""
+    if old is not None and old.head and (new is None or new.head[:ID_BYTES] != old.head[:ID_BYTES]):
+        context.garbage.add(context.txn, Table.ELEMENTS, old.head[:ID_BYTES])
+    database = database_of(full)
+    if not database or context.level < REDIS:
+        return
+    keys = expiring = 0
+    if new is not None:
+        keys, expiring = 1, 1 if new.expires_at_ms else 0
+    if old is not None and not old.flushed:
+        keys, expiring = keys - 1, expiring - (1 if old.expires_at_ms else 0)
+    if keys or expiring:
+        before = counts_of(context.txn, database)
+        put_counts(context.txn, database, before[0] + keys, before[1] + expiring)
+
+
+def counts_of(txn: ReadTransaction, database: bytes) -> tuple[int, int]:
+    """The keys of a database, and those with a time to live. As in Redis, expired keys count until
+    they are deleted."""
+    key = _ROW + database
+    row = txn.get(Table.META, key)
+    if row is not None:
+        counts: tuple[int, int] = _COUNTS.unpack(unseal(Table.META, key, row))
+        return counts
+    # Lower levels may have left keys with such names.
+    times = [record.expires_at_ms for _, record in keyspace.scan(txn, database, b"")]
+    return len(times), len(times) - times.count(0)
+
+
+def put_counts(txn: WriteTransaction, database: bytes, keys: int, expiring: int) -> None:
+    key = _ROW + database
+    txn.put(Table.META, key, seal(key, _COUNTS.pack(keys, expiring)))

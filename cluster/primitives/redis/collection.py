@@ -1,0 +1,96 @@
+"""What all collections share: a head under their key, and rows in ELEMENTS behind their id."""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv.databases import ID_BYTES
+from cluster.primitives.kv.kept import STRING, ZSET
+from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
+from cluster.state.checksum import seal, unseal
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from cluster.primitives.kv.keyspace import Record
+    from cluster.primitives.redis.database import Database
+
+TYPE_NAMES: Final = {0: b"string", STRING: b"string", ZSET: b"zset"}
+
+_HEAD: Final = Struct("<8sQQ")  # id, elements, bytes of the elements
+_ELEMENTS: Final = Table.ELEMENTS
+
+
+class Collection:
+    """An empty collection has no key. A *place* is the key of a row without the id.
+
+    Whoever changes rows keeps `count` and `nbytes` true, and calls `save`.
+    """
+
+    __slots__ = ("_id", "_is_changed", "count", "db", "expires_at_ms", "key", "kind", "nbytes")
+
+    def __init__(self, db: Database, key: bytes, kind: int, record: Record | None) -> None:
+        """Without a `record`, it is a new one that replaces whatever the key holds."""
+        if record is not None and record.kind != kind:
+            raise CommandError(WRONG_TYPE)
+        head: tuple[bytes, int, int] = (b"", 0, 0) if record is None else _HEAD.unpack(record.head)
+        self.db = db
+        self.key = key
+        self.kind = kind
+        self._id = head[0]
+        self.count = head[1]
+        self.nbytes = head[2]
+        self.expires_at_ms = 0 if record is None else record.expires_at_ms
+        self._is_changed = False
+
+    def get(self, place: bytes) -> bytes | None:
+        key = self._id + place
+        row = self.db.txn.get(_ELEMENTS, key) if self._id else None
+        return None if row is None else unseal(_ELEMENTS, key, row)
+
+    def rows(
+        self, first: bytes, last: bytes, *, back: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Places from `first` to `last`, both included, with their values."""
+        if not self._id:
+            return
+        low, high, txn = self._id + first, self._id + last, self.db.txn
+        for key, row in txn.scan_back(_ELEMENTS, high) if back else txn.scan(_ELEMENTS, low):
+            if key < low if back else key > high:
+                return
+            self.db.spend(0, len(row))
+            yield key[ID_BYTES:], unseal(_ELEMENTS, key, row)
+
+    def put(self, place: bytes, value: bytes, *, is_new: bool) -> None:
+        context = self.db.writing()
+        if not self._id:
+            self._id = context.new_id().to_bytes(ID_BYTES, "big")
+        key = self._id + place
+        if is_new:
+            context.txn.insert(_ELEMENTS, key, seal(key, value))
+        else:
+            context.txn.put(_ELEMENTS, key, seal(key, value))
+        self._is_changed = True
+
+    def delete(self, place: bytes) -> None:
+        self.db.writing().txn.delete(_ELEMENTS, self._id + place)
+        self._is_changed = True
+
+    def save(self) -> None:
+        """Gives the key a new version, if a row has changed."""
+        if self._is_changed and self.count:
+            head = _HEAD.pack(self._id, self.count, self.nbytes)
+            self.db.put(self.key, head, self.expires_at_ms, self.kind)
+        elif self._is_changed:
+            self.db.delete(self.key, with_elements=False)
+
+    def copy_to(self, key: bytes) -> None:
+        self.db.spend(self.count, WRITE_COST * self.nbytes)
+        copy = Collection(self.db, key, self.kind, None)
+        copy.count, copy.nbytes, copy.expires_at_ms = self.count, self.nbytes, self.expires_at_ms
+        for place, value in list(self.rows(b"", b"\xff")):
+            copy.put(place, value, is_new=True)
+        copy.save()

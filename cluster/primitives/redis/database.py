@@ -1,0 +1,199 @@
+"""The keys that a Redis command sees, in a read or in a log entry, and the limits of its work."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv import commands as kv
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.kept import STRING
+from cluster.primitives.redis import replies
+from cluster.primitives.redis.patterns import Pattern
+from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
+from cluster.primitives.view import ClockBehindError
+from flo.wire.redis_messages import ATOMIC, RESP3, TAG, TAGGED
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.kv.keyspace import Record
+    from cluster.state.store import ReadTransaction
+
+ELEMENTS_MAX: Final = 100_000
+REPLY_BYTES_MAX: Final = 8 << 20
+READ_BYTES_MAX: Final = 256 << 20
+WRITE_COST: Final = 8
+"""Limits of one command or transaction. A written byte counts as `WRITE_COST` bytes read."""
+_PATTERN_COST: Final = 2048
+"""Compiling takes for each byte of a pattern as long as reading so many."""
+
+TOO_MANY: Final = f"ERR too many elements: at most {ELEMENTS_MAX} at once; work in smaller parts"
+REPLY_TOO_LONG: Final = f"ERR the reply has more than {REPLY_BYTES_MAX} bytes: ask for less at once"
+_TOO_MANY_BYTES: Final = (
+    f"ERR too much data: at most {READ_BYTES_MAX >> 20} MiB are read at once, or"
+    f" {READ_BYTES_MAX // WRITE_COST >> 20} MiB written; work in smaller parts"
+)
+
+
+class Database:
+    """A command raises its errors before its first change, `TooMuchError` too: after a change,
+    limits hold only in a transaction, which can be undone."""
+
+    __slots__ = (
+        "_context",
+        "_has_written",
+        "_last_key",
+        "_last_stored",
+        "_stamp_ms",
+        "elements",
+        "is_atomic",
+        "is_tagged",
+        "namespace",
+        "nbytes",
+        "now_ms",
+        "prefix",
+        "resp3",
+        "txn",
+        "value_bytes_max",
+    )
+
+    def __init__(
+        self, txn: ReadTransaction, namespace: bytes, flags: int, stamp_ms: int, now_ms: int
+    ) -> None:
+        self.txn = txn
+        self.namespace = namespace
+        self.is_tagged = flags & TAGGED != 0
+        self.is_atomic = flags & ATOMIC != 0
+        self.resp3 = flags & RESP3 != 0
+        self.prefix = namespace + b"\x00" + TAG if flags & TAGGED else namespace + b"\x00"
+        self.now_ms = now_ms
+        self.value_bytes_max = 0
+        self.elements = 0
+        self.nbytes = 0
+        self._stamp_ms = stamp_ms
+        self._context: Context | None = None
+        self._has_written = False
+        self._last_key: bytes | None = None
+        self._last_stored: Record | None = None
+
+    def write_in(self, context: Context, value_bytes_max: int) -> None:
+        self._context = context
+        self.txn = context.txn
+        self.value_bytes_max = value_bytes_max
+
+    def writing(self) -> Context:
+        """The context for a change."""
+        assert self._context is not None, "a read changes nothing"
+        self._has_written = True
+        return self._context
+
+    # --- limits ---
+
+    def spend(self, elements: int, nbytes: int) -> None:
+        self.elements += elements
+        self.nbytes += nbytes
+        if self.is_atomic or not self._has_written:
+            if self.elements > ELEMENTS_MAX:
+                raise TooMuchError(TOO_MANY)
+            if self.nbytes > READ_BYTES_MAX:
+                raise TooMuchError(_TOO_MANY_BYTES)
+
+    def take_work(self) -> int:
+        """Starts the limits anew; returns the work so far, in elements."""
+        work = self.elements + (self.nbytes >> 12)
+        self.elements = self.nbytes = 0
+        self._has_written = False
+        return work
+
+    def check_value(self, nbytes: int) -> None:
+        if nbytes > self.value_bytes_max:
+            raise CommandError(replies.too_long(nbytes, self.value_bytes_max))
+
+    # --- keys ---
+
+    def live(self, stored: Record | None) -> Record | None:
+        """Raises `ClockBehindError` in a read, as `View.check_time` does."""
+        record = kv.live(stored, self._stamp_ms)
+        if record is not None and 0 < record.expires_at_ms <= self.now_ms:
+            raise ClockBehindError
+        return record
+
+    def find(self, key: bytes) -> Record | None:
+        return self.live(self._stored(key))
+
+    def string(self, key: bytes) -> Record | None:
+        record = self.find(key)
+        if record is not None and record.head:
+            raise CommandError(WRONG_TYPE)
+        return record
+
+    def put(
+        self,
+        key: bytes,
+        value: bytes,
+        expires_at_ms: int,
+        kind: int = STRING,
+        *,
+        counter: bool = False,
+    ) -> None:
+        """Sets a string, or the head of a collection."""
+        stored = self._stored(key)
+        context = self.writing()
+        self.spend(0, WRITE_COST * len(value))
+        if kind <= STRING:  # Other namespaces keep the history that they are set to.
+            kind = STRING if self.is_tagged else 0
+        self.forget()
+        kv.store(
+            context, self.prefix + key, stored, expires_at_ms, value, counter=counter, kind=kind
+        )
+
+    def put_like(self, key: bytes, record: Record, expires_at_ms: int) -> None:
+        content = record.head or record.value
+        self.put(key, content, expires_at_ms, record.kind, counter=record.counter)
+
+    def delete(self, key: bytes, *, with_elements: bool = True) -> bool:
+        record = self.find(key)
+        if record is None:
+            return False
+        if not with_elements:
+            record.head = b""
+        self.forget()
+        kv.remove(self.writing(), self.prefix + key, record)
+        return True
+
+    def forget(self) -> None:
+        """Drops the record that was read last, which most commands need twice."""
+        self._last_key = None
+
+    def _stored(self, key: bytes) -> Record | None:
+        if key is not self._last_key:
+            self._last_key, self._last_stored = key, keyspace.get(self.txn, self.prefix + key)
+        stored = self._last_stored
+        if stored is not None:
+            self.spend(0, len(stored.value))
+        return stored
+
+    # --- for replies ---
+
+    def value_of(self, record: Record | None) -> bytes:
+        return replies.null(self.resp3) if record is None else replies.bulk(record.value)
+
+    def pattern(self, glob: bytes) -> Pattern:
+        pattern = Pattern(glob)
+        self.spend(0, _PATTERN_COST * len(glob))
+        return pattern
+
+    def matches(self, pattern: Pattern, text: bytes) -> bool:
+        self.spend(0, pattern.effort * len(text))
+        return pattern.matches(text)
+
+    def dice(self) -> Random:
+        """In a log entry all replicas draw the same. Use only `random()`, whose sequence is the
+        same in all versions of Python."""
+        context = self._context
+        return Random() if context is None else Random(self.now_ms << 64 | context.new_id())
+
+
+def check_reply(nbytes: int) -> None:
+    if nbytes > REPLY_BYTES_MAX:
+        raise TooMuchError(REPLY_TOO_LONG)

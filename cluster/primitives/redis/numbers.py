@@ -1,0 +1,94 @@
+"""Numbers as Redis reads and writes them."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+from fractions import Fraction
+from math import inf, isinf
+from typing import Final
+
+from cluster.primitives.redis.replies import CommandError
+
+INT_MIN: Final = -(2**63)
+INT_MAX: Final = 2**63 - 1
+NO_INTEGER: Final = "ERR value is not an integer or out of range"
+NO_FLOAT: Final = "ERR value is not a valid float"
+
+_FLOAT_BYTES_MAX: Final = 5119
+_FLOAT: Final = re.compile(
+    rb"[+-]?(?:(?P<decimal>\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d{1,9})?"
+    rb"|0x(?P<hex>[\da-f]+(?:\.[\da-f]*)?|\.[\da-f]+)(?:p[+-]?\d{1,9})?|inf(?:inity)?)",
+    re.IGNORECASE,
+)
+"""What C's `strtod` reads, without NaN."""
+
+# The `long double` of x86, in which Redis adds for INCRBYFLOAT.
+_LONG_BITS: Final = 64
+_LONG_END: Final = Fraction(2) ** 16384
+_LONG_EXPONENT_MAX: Final = 4950
+_PLACES: Final = 17
+
+
+def to_int(text: bytes, problem: str = NO_INTEGER) -> int:
+    """A signed 64-bit integer in its shortest spelling."""
+    digits = text[1:] if text.startswith(b"-") else text
+    if len(digits) < 20 and digits.isdigit() and (digits[0] != 48 or len(text) == 1):
+        number = int(text)
+        if len(digits) < 19 or INT_MIN <= number <= INT_MAX:
+            return number
+    raise CommandError(problem)
+
+
+def to_float(text: bytes, problem: str = NO_FLOAT, *, saturates: bool = False) -> float:
+    """A double. Unless it `saturates`, a number that is too large or too small is an error."""
+    if len(text) < 20 and text.isdigit():
+        return float(text)
+    found = _FLOAT.fullmatch(text) if len(text) <= _FLOAT_BYTES_MAX else None
+    if found is None:
+        raise CommandError(problem)
+    try:
+        number = float.fromhex(text.decode()) if found.group("hex") else float(text)
+    except OverflowError:
+        number = -inf if text.startswith(b"-") else inf
+    digits = found.group("decimal") or found.group("hex") or b""
+    if not saturates and digits.strip(b"0.") and (isinf(number) or not number):
+        raise CommandError(problem)
+    return number or 0.0  # never -0
+
+
+def add_decimals(value: bytes, increment: bytes) -> bytes:
+    """The sum for INCRBYFLOAT. Fractions make it the same on every processor."""
+    first, second = _to_long(value), _to_long(increment)
+    total = None if first is None or second is None else _rounded(first + second)
+    if total is None or abs(total) >= _LONG_END:
+        raise CommandError("ERR increment would produce NaN or Infinity")
+    scaled: int = round(total * 10**_PLACES)
+    digits = str(Decimal(abs(scaled))).zfill(_PLACES + 1)
+    text = f"{digits[:-_PLACES]}.{digits[-_PLACES:]}".rstrip("0").rstrip(".")
+    return (f"-{text}" if scaled < 0 else text).encode()
+
+
+def _to_long(text: bytes) -> Fraction | None:
+    """None for an infinity."""
+    found = _FLOAT.fullmatch(text) if len(text) <= _FLOAT_BYTES_MAX else None
+    if found is None:
+        raise CommandError(NO_FLOAT)
+    if not found.group("decimal"):
+        return Fraction(to_float(text)) if found.group("hex") else None
+    decimal = Decimal(text.decode())
+    if not decimal:
+        return Fraction(0)
+    if abs(decimal.adjusted()) <= _LONG_EXPONENT_MAX:
+        number = _rounded(Fraction(decimal))
+        if abs(number) < _LONG_END:
+            return number
+    raise CommandError(NO_FLOAT)
+
+
+def _rounded(number: Fraction) -> Fraction:
+    exponent = number.numerator.bit_length() - number.denominator.bit_length()
+    if abs(number) >= Fraction(2) ** exponent:
+        exponent += 1
+    unit = Fraction(2) ** (exponent - _LONG_BITS)
+    return unit * round(number / unit)

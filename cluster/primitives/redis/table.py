@@ -1,0 +1,39 @@
+"""All Redis commands that run in a partition. The door adds those of the connection."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.redis.expiring import EXPIRY_COMMANDS
+from cluster.primitives.redis.keys import KEY_COMMANDS, WATCH
+from cluster.primitives.redis.listing import LISTING_COMMANDS
+from cluster.primitives.redis.strings import STRING_COMMANDS
+from cluster.primitives.redis.zset_reads import ZSET_READS
+from cluster.primitives.redis.zset_writes import ZSET_WRITES
+
+if TYPE_CHECKING:
+    from cluster.primitives.redis.command import Command, Words
+
+GROUPS: Final = {
+    "string": STRING_COMMANDS,
+    "generic": KEY_COMMANDS + EXPIRY_COMMANDS + LISTING_COMMANDS,
+    "sorted-set": ZSET_WRITES + ZSET_READS,
+    "transactions": [WATCH],
+}
+"""By the names of groups in `COMMAND DOCS`."""
+
+
+def by_name(groups: list[list[Command]]) -> dict[bytes, Command]:
+    """In lower and in upper case, as clients send them."""
+    lower = {command.name.encode(): command for group in groups for command in group}
+    return lower | {name.upper(): command for name, command in lower.items()}
+
+
+def look_up(commands: dict[bytes, Command], words: Words) -> Command | None:
+    """The row of a command, or of a subcommand, whose name is such as "client|id"."""
+    found = commands.get(words[0])
+    if found is None:
+        found = commands.get(words[0].lower())
+    if found is not None:
+        return None if found.is_sub else found
+    return commands.get(b"|".join(words[:2]).lower())
