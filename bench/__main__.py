@@ -6,6 +6,7 @@ from bench.commands.costs import client_cost, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.peers import peers
+from bench.commands.redis import redis
 from bench.commands.run import run
 from bench.commands.runs import runs, sleepers
 from bench.commands.scaling import scaling
@@ -42,6 +43,7 @@ for _command in (
     compare,
     plot,
     peers,
+    redis,
     runs,
     sleepers,
     counters,

@@ -123,7 +123,7 @@ class _Round:
                     row(
                         self.system.name,
                         case.operation,
-                        "leaders",
+                        self.system.clients,
                         case.outstanding,
                         samples,
                         value_bytes=self._plan.value_bytes,

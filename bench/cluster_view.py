@@ -8,6 +8,8 @@ from typing import TypedDict, cast
 from bench.local_cluster import LocalCluster
 from flo.wire.connection import ClientConnection
 from flo.wire.messages import Body, ClusterStatus, ClusterStatusRequest, Result
+from flo.wire.redis_messages import DATABASES, TAG
+from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
 
 
@@ -91,3 +93,9 @@ async def wait_until_settled(cluster: LocalCluster) -> None:
             preferred[row["partition"]] = row["replicas"][0]
     while await leaders_of(cluster) != preferred:
         await asyncio.sleep(0.1)
+
+
+async def leader_of_database(cluster: LocalCluster, database: int) -> int:
+    """The node that leads a numbered Redis database, once leadership has settled."""
+    await wait_until_settled(cluster)
+    return (await leaders_of(cluster))[partition_of(DATABASES[database], TAG, cluster.partitions)]

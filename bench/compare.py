@@ -70,7 +70,7 @@ def comparison(first: Sequence[Row], second: Sequence[Row]) -> str:
     """A table of ratios, and which rows only one of them has."""
     firsts, seconds = ({_key(row): row for row in rows} for rows in (first, second))
     lines = [
-        f"{'':<46} {'ops/s':>20} {'ratio':>6} {'p50':>6} {'p99':>6} {'server CPU':>10}"
+        f"{'':<47} {'ops/s':>20} {'ratio':>6} {'p50':>6} {'p99':>6} {'server CPU':>10}"
         f" {'units':>6}   (second / first)"
     ]
     lines += [_line(Compared(key, firsts[key], seconds[key])) for key in firsts if key in seconds]
@@ -104,7 +104,7 @@ def _key(row: Row) -> Key:
 
 def _name(key: Key) -> str:
     system, operation, clients, outstanding, value_bytes = key
-    return f"{system:<9} {operation:<10} {clients:<8} {outstanding:>6} {value_bytes:>7} B"
+    return f"{system:<10} {operation:<10} {clients:<8} {outstanding:>6} {value_bytes:>7} B"
 
 
 def _line(compared: Compared) -> str:
@@ -112,7 +112,7 @@ def _line(compared: Compared) -> str:
     shown = [f"{ratios[name]:.2f}" if name in ratios else "-" for name in _FIGURES]
     speeds = f"{compared.first['ops_s']:,.0f} > {compared.second['ops_s']:,.0f}"
     line = (
-        f"{_name(compared.key):<46} {speeds:>20} {shown[0]:>6} {shown[1]:>6} {shown[2]:>6}"
+        f"{_name(compared.key):<47} {speeds:>20} {shown[0]:>6} {shown[1]:>6} {shown[2]:>6}"
         f" {shown[3]:>10} {shown[4]:>6}"
     )
     if not (marks := compared.differing()):

@@ -2,15 +2,15 @@
 
 import statistics
 from collections.abc import Callable, Sequence
-from typing import Literal, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from bench.window import Sample
 
 VALUE_BYTES = 128
 """Default size of values and payloads."""
 
-Clients = Literal["leaders", "spread"]
-"""Whether requests go to the leader of their partition, or to all nodes equally."""
+Clients = Literal["leaders", "spread", "follower"]
+"""Whether requests go to the leader of their partition, to all nodes equally, or to a follower."""
 
 
 class Row(TypedDict):
@@ -41,6 +41,8 @@ class Row(TypedDict):
     """Average number of cores used by other processes."""
     by_second: list[list[int]]
     """For each repetition, the number of operations that ended in each full second."""
+    redis_benchmark_ops_s: NotRequired[float]
+    """What that program reached with the same commands."""
 
 
 def row(
@@ -82,7 +84,7 @@ def row(
 def title() -> str:
     """The first line of a table of rows."""
     return (
-        f"{'system':<9} {'operation':<10} {'clients':<8} {'outstanding':>11} {'bytes':>6}"
+        f"{'system':<10} {'operation':<10} {'clients':<8} {'outstanding':>11} {'bytes':>6}"
         f" {'ops/s':>9} {'p50 ms':>8} {'p99 ms':>8} {'errors':>6} {'server':>8}"
         f" {'units':>7} {'unit s':>6} {'client':>8} {'others':>7}"
     )
@@ -91,7 +93,7 @@ def title() -> str:
 def line(row: Row) -> str:
     """The line of a table below `title`."""
     return (
-        f"{row['system']:<9} {row['operation']:<10} {row['clients']:<8} {row['outstanding']:>11}"
+        f"{row['system']:<10} {row['operation']:<10} {row['clients']:<8} {row['outstanding']:>11}"
         f" {row['value_bytes']:>6} {row['ops_s']:>9,.0f} {row['p50_ms']:>8.2f}"
         f" {row['p99_ms']:>8.2f} {row['errors']:>6} {row['server_cpu_s_per_kop']:>8.3f}"
         f" {row['server_units_per_kop']:>7.2f} {row['unit_s']:>6.2f}"

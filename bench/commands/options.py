@@ -20,6 +20,7 @@ _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]
 
 OUTSTANDING_MAX = 4_096
 VALUE_BYTES_MAX = 64 << 10
+_WINDOW = Window()
 
 
 def numbers(least: int, most: int) -> _Check:
@@ -166,13 +167,13 @@ def place_options(command: _C) -> _C:
     return command
 
 
-def window_options(command: _C) -> _C:
+def window_options(command: _C, default: Window = _WINDOW) -> _C:
     """The options that `window_of` needs, and --repetitions."""
     options = (
         click.option(
             "--seconds",
             type=click.FloatRange(0, min_open=True),
-            default=Window.seconds,
+            default=default.seconds,
             metavar="S",
             help="Of a measured window.",
         ),
@@ -180,7 +181,7 @@ def window_options(command: _C) -> _C:
         click.option(
             "--warmup",
             type=click.FloatRange(0),
-            default=1.0,
+            default=default.warmup_s,
             metavar="S",
             help="Seconds of load before it.",
         ),

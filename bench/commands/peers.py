@@ -17,7 +17,7 @@ from bench.commands.options import (
     window_of,
     window_options,
 )
-from bench.peers import PEERS
+from bench.peers import PEERS, Peer
 
 
 @click.command("peers")
@@ -67,7 +67,7 @@ def peers(
     its most durable form, and stopped again; bench/peers/README.md says how. Redis is a single
     node, which replicates nothing: an upper bound.
     """
-    present = [PEERS[name] for name in systems if _is_installed(name)]
+    present = [PEERS[name] for name in systems if is_installed(PEERS[name])]
     plan = BesidePlan(
         (flo(nodes, partitions, setting), *present),
         tuple(Case(*each) for each in product(operations, outstanding)),
@@ -77,15 +77,16 @@ def peers(
         directory,
     )
     with told_in_a_sentence():
-        keep(json, run_beside(plan, _complain))
+        keep(json, run_beside(plan, complain))
 
 
-def _is_installed(name: str) -> bool:
-    reason = PEERS[name].missing()
+def is_installed(peer: Peer) -> bool:
+    """Says why, if it is not."""
+    reason = peer.missing()
     if reason:
-        _complain(f"left out: {name}: {reason}")
+        complain(f"left out: {peer.name}: {reason}")
     return reason is None
 
 
-def _complain(text: str) -> None:
+def complain(text: str) -> None:
     click.echo(text, err=True)

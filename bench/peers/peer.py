@@ -10,6 +10,7 @@ from random import Random
 from typing import NamedTuple, Protocol
 
 from bench.dialogues import RanDryError
+from bench.rows import Clients
 from bench.window import Sample, Window
 
 KEYS = 100_000
@@ -73,6 +74,7 @@ class Peer:
     """Why it cannot be started here and what to install, or None."""
     start: Callable[[Path | None], AbstractContextManager[PeerCluster]]
     """Starts its servers in a temporary directory, below the given one if there is one."""
+    clients: Clients = "leaders"
 
 
 class Stock:

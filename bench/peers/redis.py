@@ -21,6 +21,21 @@ _RATE_MAX = 100_000
 _LIST, _STREAM, _GROUP = b"list", b"stream", b"group"
 
 
+def start_redis(servers: Servers, label: str, *options: str) -> int:
+    """Starts a Redis that syncs every write, and returns its port."""
+    port = free_ports(1)[0]
+    directory = servers.directory / label
+    directory.mkdir()
+    servers.start(
+        label,
+        *("redis-server", "--port", str(port), "--bind", "127.0.0.1"),
+        *("--dir", str(directory), "--save", "", "--auto-aof-rewrite-percentage", "0"),
+        *("--appendonly", "yes", "--appendfsync", "always", *options),
+    )
+    servers.wait_for_port(label, port)
+    return port
+
+
 class RedisNode:
     """A single node: acknowledged writes are on one disk."""
 
@@ -29,14 +44,7 @@ class RedisNode:
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self._stock = Stock(_RATE_MAX)
         self._loaded_bytes: int | None = None
-        self.port = free_ports(1)[0]
-        servers.start(
-            "redis",
-            *("redis-server", "--port", str(self.port), "--bind", "127.0.0.1"),
-            *("--dir", str(servers.directory), "--save", "", "--auto-aof-rewrite-percentage", "0"),
-            *("--appendonly", "yes", "--appendfsync", "always"),
-        )
-        servers.wait_for_port("redis", self.port)
+        self.port = start_redis(servers, "redis")
 
     async def sample(self, operation: str, load: Load) -> Sample:
         if operation in ("dequeue", "group"):

@@ -1,0 +1,94 @@
+"""`python -m bench redis`."""
+
+import shutil
+from functools import partial
+from itertools import product
+from pathlib import Path
+
+import click
+
+from bench.beside import BesidePlan, Case, run_beside
+from bench.commands.options import (
+    chosen,
+    keep,
+    numbers,
+    place_options,
+    told_in_a_sentence,
+    value_bytes_option,
+    window_of,
+    window_options,
+)
+from bench.commands.peers import complain, is_installed
+from bench.resp.cross_check import cross_check
+from bench.resp.load import OPERATIONS, PIPELINE
+from bench.resp.systems import systems as all_systems
+from bench.window import Window
+
+_CONNECTIONS_MAX = 1_000
+"""Below the usual limit of open files."""
+
+
+@click.command("redis")
+@click.option(
+    "--systems",
+    default="all",
+    metavar="NAME,...",
+    callback=chosen(list(all_systems())),
+    help=f"Some of {', '.join(all_systems())}; flo is always measured.",
+)
+@click.option(
+    "--operations",
+    default="all",
+    metavar="NAME,...",
+    callback=chosen(list(OPERATIONS)),
+    help=f"Some of {', '.join(OPERATIONS)}; the last is {OPERATIONS['pipeline']}.",
+)
+@click.option(
+    "--outstanding",
+    default="1,64,512",
+    metavar="N,...",
+    callback=numbers(1, _CONNECTIONS_MAX),
+    help=f"Commands under way at a time, 1 to {_CONNECTIONS_MAX}; a row for each.",
+)
+@value_bytes_option
+@partial(window_options, default=Window(seconds=1.25, warmup_s=0.25))
+@place_options
+def redis(
+    *,
+    systems: tuple[str, ...],
+    operations: tuple[str, ...],
+    outstanding: tuple[int, ...],
+    value_bytes: int,
+    seconds: float,
+    count: int | None,
+    warmup: float,
+    repetitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure Redis commands on Flo and on Redis.
+
+    Three nodes of Flo, one Redis that syncs every write, and a Redis with a replica and WAIT 1 take
+    turns. Each outstanding command has its own connection, except in pipelines. About 6 minutes.
+    """
+    cases = tuple(
+        Case(operation, number)
+        for operation, number in product(operations, outstanding)
+        if operation != "pipeline" or number >= PIPELINE
+    )
+    if not cases:
+        raise click.UsageError(f"a pipeline needs --outstanding {PIPELINE} or more")
+    wanted = [each for name, each in all_systems(setting).items() if name in ("flo", *systems)]
+    present = tuple(filter(is_installed, wanted))
+    window = window_of(seconds, count, warmup)
+    plan = BesidePlan(present, cases, value_bytes, repetitions, window, directory)
+    with told_in_a_sentence():
+        rows = run_beside(plan, complain)
+        try:
+            if not shutil.which("redis-benchmark"):
+                complain("left out: redis-benchmark (Debian: apt-get install redis-tools)")
+            elif any(row["system"] == "redis" for row in rows):
+                cross_check(rows, window, directory)
+        finally:
+            keep(json, rows)

@@ -1,0 +1,1 @@
+"""Redis commands on Flo and on Redis, from one load generator."""

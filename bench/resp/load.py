@@ -1,0 +1,142 @@
+"""The load generator: each connection sends a request, and waits for its replies."""
+
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import cycle, islice
+from random import Random
+
+from bench.peers.closed_loop import Link, connect, drive, send_all
+from bench.peers.peer import Load
+from bench.peers.redis_links import CommandLink
+from bench.peers.resp import RefusedError, cut_replies, encode
+from bench.window import Sample
+
+KEYS = 10_000
+PIPELINE = 16
+OPERATIONS = {
+    "set": "SET",
+    "get": "GET",
+    "incr": "INCR",
+    "zadd": "ZADD of a new score, in one sorted set",
+    "pipeline": f"SET in pipelines of {PIPELINE}",
+}
+
+_WAIT = encode(b"WAIT", b"1", b"0")
+_FILL_OUTSTANDING = 256
+
+
+class RequestLink(Link):
+    """A request is one command, or a pipeline of as many as `begin` is given."""
+
+    def __init__(
+        self, sample: Sample, commands: Iterator[bytes], usual: bytes, *, waits: bool
+    ) -> None:
+        """usual: a successful reply, which is recognised without parsing.
+
+        waits: each request ends with `WAIT 1`, and fails unless a replica has it.
+        """
+        super().__init__(sample)
+        self._commands = commands
+        self._usual = usual
+        self._waits = waits
+        self._count = 0
+        self._begun = 0.0
+
+    def greet(self) -> None:
+        self.welcome()
+
+    def begin(self, count: int) -> None:
+        self._count = count
+        self._usual = self._usual * count + b":1\r\n" * self._waits
+        self._send()
+
+    def take(self, data: bytes) -> None:
+        failed = 0 if data == self._usual else self._failures(data)
+        if failed is None:
+            self.rest = data
+            return
+        self.rest = b""
+        self.sample.errors += failed
+        self.sample.latencies += [time.perf_counter() - self._begun] * (self._count - failed)
+        self._send()
+
+    def _send(self) -> None:
+        request = b"".join(islice(self._commands, self._count))
+        self._begun = time.perf_counter()
+        self.transport.write(request + _WAIT if self._waits else request)
+
+    def _failures(self, data: bytes) -> int | None:
+        """How many commands failed; None while replies are missing."""
+        replies, _ = cut_replies(data)
+        if len(replies) < self._count + self._waits:
+            return None
+        if self._waits and replies.pop() != 1:
+            return self._count
+        failed = 0
+        for reply in replies:
+            failed += reply is None or isinstance(reply, RefusedError)
+        return failed
+
+
+class Endpoint:
+    """A port that speaks RESP, with the interface of a peer."""
+
+    def __init__(
+        self, version: str, port: int, cpu_seconds: Callable[[], float], *, waits: bool = False
+    ) -> None:
+        self.version = version
+        self.cpu_seconds = cpu_seconds
+        self._port = port
+        self._waits = waits
+        self._commands: dict[str, Iterator[bytes]] = {}
+
+    async def sample(self, operation: str, load: Load) -> Sample:
+        commands = await self.prepare(operation, load.value)
+        usual = {"get": b"$%d\r\n%s\r\n" % (load.value_bytes, load.value), "zadd": b":0\r\n"}
+        make = partial(
+            RequestLink, Sample(), commands, usual.get(operation, b"+OK\r\n"), waits=self._waits
+        )
+        links = await connect(self._port, [make] * connections(operation, load.outstanding))
+        return await drive(links, load.outstanding, load.window, self.cpu_seconds)
+
+    async def prepare(self, operation: str, value: bytes) -> Iterator[bytes]:
+        """The endless commands of an operation. The first call writes all of its keys."""
+        if operation == "pipeline":
+            operation = "set"
+        if operation not in self._commands:
+            commands = self._commands[operation] = cycle(_commands(operation, value))
+            if operation == "get":
+                await self.prepare("set", value)
+            else:
+                fill = partial(CommandLink, Sample(), islice(commands, KEYS))
+                await send_all(await connect(self._port, [fill]), KEYS, _FILL_OUTSTANDING)
+        return self._commands[operation]
+
+
+def connections(operation: str, outstanding: int) -> int:
+    """How many connections keep so many commands outstanding."""
+    return -(-outstanding // PIPELINE) if operation == "pipeline" else outstanding
+
+
+def words(operation: str, value: bytes, *, key: bytes, score: bytes) -> tuple[bytes, ...]:
+    """One command of an operation."""
+    if operation == "get":
+        return b"GET", b"key-" + key
+    if operation == "incr":
+        return b"INCR", b"counter-" + key
+    if operation == "zadd":
+        return b"ZADD", b"scores", score, b"member-" + key
+    return b"SET", b"key-" + key, value
+
+
+def _commands(operation: str, value: bytes) -> list[bytes]:
+    random = Random(1)
+    keys = random.sample(range(KEYS), KEYS)
+    # A member alternates between two scores: Redis does not log a ZADD that changes nothing.
+    keys *= 2 if operation == "zadd" else 1
+    scores = random.sample(range(len(keys)), len(keys))
+    return [
+        encode(*words(operation, value, key=b"%012d" % key, score=b"%d" % score))
+        for key, score in zip(keys, scores, strict=True)
+    ]

@@ -1,0 +1,68 @@
+"""The servers that are compared."""
+
+import asyncio
+from collections.abc import Generator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from bench.cluster_view import leader_of_database
+from bench.measured_cluster import MeasuredCluster
+from bench.peers.peer import Peer, version_of
+from bench.peers.redis import REDIS, start_redis
+from bench.peers.servers import Servers
+from bench.resp.load import OPERATIONS, Endpoint
+from flo import __version__
+
+
+def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
+    """All of them by name; `settings` are for Flo's nodes."""
+    found = (
+        Peer(
+            "flo",
+            "three nodes, clients at the database's leader; a write is synced by a majority",
+            OPERATIONS,
+            lambda: None,
+            partial(_flo, settings, at_leader=True),
+        ),
+        Peer(
+            "flo-other",
+            "the same, clients at a node that forwards to the leader",
+            {name: OPERATIONS[name] for name in ("set", "get")},
+            lambda: None,
+            partial(_flo, settings, at_leader=False),
+            clients="follower",
+        ),
+        Peer("redis", REDIS.about, OPERATIONS, REDIS.missing, partial(_redis, replicated=False)),
+        Peer(
+            "redis-wait",
+            "a primary and a replica, both appendfsync always; WAIT 1 follows each write",
+            {name: text for name, text in OPERATIONS.items() if name != "get"},
+            REDIS.missing,
+            partial(_redis, replicated=True),
+        ),
+    )
+    return {each.name: each for each in found}
+
+
+@contextmanager
+def _flo(
+    settings: tuple[str, ...], directory: Path | None, *, at_leader: bool
+) -> Generator[Endpoint]:
+    with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
+        leader = asyncio.run(leader_of_database(cluster, 0))
+        node = leader if at_leader else leader % 3 + 1
+        yield Endpoint(__version__, cluster.client_ports[node], cluster.cpu_seconds)
+
+
+@contextmanager
+def _redis(directory: Path | None, *, replicated: bool) -> Generator[Endpoint]:
+    with Servers("redis", directory) as servers:
+        # A diskless first copy would begin after five seconds.
+        port = start_redis(servers, "primary", "--repl-diskless-sync", "no")
+        if replicated:
+            start_redis(servers, "replica", "--replicaof", "127.0.0.1", str(port))
+            # Until then the replica does not sync what it receives.
+            servers.wait_for_text("replica", "AOF rewrite finished successfully")
+        version = version_of("redis-server", "--version")
+        yield Endpoint(version, port, servers.cpu_seconds, waits=replicated)
