@@ -12,6 +12,7 @@ from pathlib import Path
 from bench.apart import NotInstalledError, installed_from_npm
 from tests.compat.kit import required
 
+# They work on Node.js 18, which Debian 12 has, although ioredis 6 and node-redis 6 ask for 20.
 PACKAGES = (
     "ioredis@6.2.0",
     "ioredis5@npm:ioredis@5.11.1",
