@@ -27,7 +27,7 @@ _LOOPBACK = ("localhost", "127.", "::1")
 def with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]]) -> NoReturn:
     """Connects, runs `work`, and exits with its exit code, or with that of its error."""
     try:
-        code = asyncio.run(_with_client(settings, work))
+        code = asyncio.run(run_with_client(settings, work))
         sys.stdout.flush()
     except KeyboardInterrupt:
         code = EXIT_INTERRUPTED
@@ -40,7 +40,8 @@ def with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]])
     raise SystemExit(code)
 
 
-async def _with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]]) -> int:
+async def run_with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]]) -> int:
+    """Connects, and returns the exit code of `work`, or prints its error."""
     contact = _FirstContact(settings)
     try:
         client = FloClient(

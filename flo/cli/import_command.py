@@ -1,5 +1,7 @@
-"""`flo import`: imports an exported file into a cluster."""
+"""`flo import`: imports an exported file, or the keys of a Redis server, into a cluster."""
 
+import os
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -23,25 +25,76 @@ _STEP = 1_000
 
 @click.command("import")
 @click.argument("file", type=click.Path(path_type=Path), default=STDIN)
+@click.argument("url", nargs=-1, metavar="[URL]")
 @click.option("--prefix", default="", metavar="TEXT", help="Only names that begin with this text.")
-@click.option("--overwrite", is_flag=True, help="Replace existing objects, except runs.")
+@click.option(
+    "--overwrite", "--replace", is_flag=True, help="Replace existing objects, except runs."
+)
 @click.option("--partial", is_flag=True, help="Accept an incomplete file.")
+@click.option(
+    "--db",
+    type=click.IntRange(0, 2**31 - 1),
+    multiple=True,
+    metavar="N",
+    help="From Redis: only this database; may be repeated.",
+)
+@click.option("--match", metavar="PATTERN", help="From Redis: only keys that match, as in SCAN.")
+@click.option("--into", metavar="N|NAME", help="From Redis: another database or namespace in Flo.")
 @global_options
 @pass_settings
 def import_command(
-    settings: Settings, file: Path, *, prefix: str, overwrite: bool, partial: bool
+    settings: Settings,
+    file: Path,
+    *,
+    url: tuple[str, ...],
+    prefix: str,
+    overwrite: bool,
+    partial: bool,
+    db: tuple[int, ...],
+    match: str | None,
+    into: str | None,
 ) -> None:
-    """Import a file of flo export, or stdin; it may be compressed with gzip.
+    """Import a file of flo export, or stdin, or the keys of a Redis server.
 
-    Imports all namespaces, unless --namespace names one. Existing objects stay as they are, and
-    make the exit code 1. After an interruption, repeat the command: nothing is imported twice.
+    A file may be compressed with gzip. All its namespaces are imported, unless --namespace names
+    one. `flo import redis URL` copies strings and sorted sets, and compares them at the end. The
+    URL is redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS; the password may be in
+    REDISCLI_AUTH instead.
+
+    Existing objects stay as they are, and make the exit code 1. After an interruption, repeat the
+    command: nothing is imported twice.
 
     \b
     JSON: {"file", "written", "there", "existing", "left", "expired", "refused"}
+    From Redis: {"source", "written", "there", "existing", "expired",
+        "refused", "different", "problems"}
 
     \b
     Example: flo import backup.jsonl
     """
+    if str(file) == "redis" and len(url) == 1:
+        if partial or "client.namespace" in settings.flags:
+            raise click.UsageError("--partial and --namespace are for files: see --db and --into")
+        if "" in (match, into) or (prefix and match):
+            raise click.UsageError("give --match and --into a value, and no --prefix with --match")
+        if into and not into.isprintable():
+            raise click.UsageError("--into takes a number or the name of a namespace")
+        # Other commands start faster without redis-py.
+        from flo.cli.import_redis.command import Selection, import_redis
+
+        pattern = os.fsencode(match or re.sub(r"[][*?\\]", r"\\\g<0>", prefix) + "*")
+        raise SystemExit(import_redis(settings, url[0], Selection(db, pattern, into, overwrite)))
+    # The arguments are not quoted: one of them may hold a password.
+    if url or (re.match("redis$|(rediss?|unix):/", str(file)) and not os.path.exists(file)):
+        raise click.UsageError("give one existing file, or: flo import redis redis://HOST:PORT")
+    if db or match is not None or into is not None:
+        raise click.UsageError("--db, --match and --into are for `flo import redis URL`")
+    _import_file(settings, file, prefix, overwrite=overwrite, partial=partial)
+
+
+def _import_file(
+    settings: Settings, file: Path, prefix: str, *, overwrite: bool, partial: bool
+) -> None:
     scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
 
     async def work(client: FloClient) -> int:

@@ -19,10 +19,16 @@ class Progress:
     """
 
     def __init__(
-        self, what: str, count: int = 0, clock: Callable[[], float] = time.monotonic
+        self,
+        what: str,
+        count: int = 0,
+        clock: Callable[[], float] = time.monotonic,
+        *,
+        things: str = "objects",
     ) -> None:
         self.count = count
         self._what = what
+        self._things = things
         self._clock = clock
         self._in_place = output.is_terminal("stderr")
         self._next_s = clock() + (_SILENCE_S if self._in_place else _PLAIN_S)
@@ -34,7 +40,7 @@ class Progress:
         if now < self._next_s:
             return
         self._next_s = now + (_LINE_S if self._in_place else _PLAIN_S)
-        text = f"{self._what} {self.count:,} objects ..."
+        text = f"{self._what} {self.count:,} {self._things} ..."
         start = "\r" if self._in_place else "flo: "
         click.echo(start + text, err=True, nl=not self._in_place)
         self._written = True

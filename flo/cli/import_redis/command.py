@@ -1,0 +1,179 @@
+"""Checks source and target, copies and compares database by database, and prints the result."""
+
+import asyncio
+import os
+import re
+import sqlite3
+from contextlib import ExitStack, closing
+from itertools import chain
+from typing import NamedTuple, cast
+
+import click
+
+from flo._endpoints import parse_endpoints
+from flo.cli import output
+from flo.cli.connecting import run_with_client
+from flo.cli.display import escaped
+from flo.cli.import_redis.copying import Copier
+from flo.cli.import_redis.ledger import Ledger
+from flo.cli.import_redis.reading import Reader
+from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, Server, parse_url
+from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO, EXIT_OK
+from flo.cli.progress import Progress
+from flo.cli.settings import Settings
+from flo.client import FloClient
+from flo.export_types import PROBLEMS_MAX
+
+_DATABASE_MAX = 15
+_CAUSES_MAX = 100
+_NAMED_MAX = 1_000
+"""Keys that JSON names for each cause."""
+_SHOWN_BYTES_MAX = 100
+_WORDS = {
+    "there": "were there already",
+    "expired": "had expired",
+    "existing": "exist with other content",
+    "refused": "cannot be copied",
+    "different": "differ after the copy",
+}
+
+
+class Selection(NamedTuple):
+    """What to copy, and where to."""
+
+    databases: tuple[int, ...]
+    """Empty: the one in the URL, or else all."""
+    pattern: bytes
+    into: str | None
+    replace: bool
+
+
+def import_redis(settings: Settings, url: str, selection: Selection) -> int:
+    """Returns the exit code. Raises UsageError."""
+    address, in_url = parse_url(url)
+    if in_url is not None:
+        if selection.databases:
+            raise click.UsageError("name databases in the URL or with --db, not both")
+        selection = selection._replace(databases=(in_url,))
+    if address in settings.host.split(","):
+        raise click.UsageError(
+            f"{address} is both source and target: the URL names Redis, and --host names Flo"
+        )
+    timeout_s, password = settings.timeout_ms / 1000, os.environ.get(PASSWORD_VARIABLE) or None
+    try:
+        with ExitStack() as stack:
+            source = Server(f"Redis at {address}", [url], timeout_s, password)
+            stack.callback(source.close)
+            routes = _routes(source, selection)
+            target = Server(f"Flo at {settings.host}", _node_urls(settings), timeout_s)
+            stack.callback(target.close)
+            ledger = stack.enter_context(closing(Ledger()))
+            for comparing in (False, True):
+                _Pass(source, target, ledger, selection).run(routes, comparing=comparing)
+            return _print_result(settings, address, ledger)
+    except KeyboardInterrupt:
+        click.echo("flo: not all is imported: the same command goes on", err=True)
+        return EXIT_INTERRUPTED
+    except sqlite3.OperationalError as error:
+        code, message = "NO_TEMPORARY_FILE", f"cannot list the keys in TMPDIR: {error}"
+    except ImportFailedError as error:
+        code, message = error.code, str(error)
+    if settings.output_format == "json":
+        retryable = code == "CONNECTION_FAILED"
+        output.print_error_fields(code, message, outcome="unknown", retryable=retryable)
+    else:
+        click.echo(escaped(f"flo: {message}"), err=True)
+    return EXIT_FAILED
+
+
+def _routes(source: Server, selection: Selection) -> dict[int, str]:
+    """For each database of the source, what to select in the cluster."""
+    info = source.call("INFO", patient=False).decode(errors="replace")
+    if "flo_version:" in info:
+        raise click.UsageError(
+            "the URL names a Flo node, not Redis: --host names the target, and `flo export` copies"
+            " from Flo"
+        )
+    if "cluster_enabled:1" in info:
+        raise click.UsageError(
+            f"{source.name} is a node of a Redis Cluster, which has only a part of the keys: gather"
+            " them in a standalone Redis, and import that"
+        )
+    if "_mode:sentinel" in info:
+        raise click.UsageError(f"{source.name} is a Sentinel: name the server that it watches")
+    found = selection.databases or map(int, re.findall(r"^db(\d+):", info, re.MULTILINE))
+    routes = {number: selection.into or str(number) for number in sorted(found)}
+    if selection.into and len(routes) > 1:
+        raise click.UsageError(f"--into takes one database, not {list(routes)}: choose with --db")
+    for into in routes.values():
+        if re.fullmatch("-?[0-9]{1,18}", into) and not 0 <= int(into) <= _DATABASE_MAX:
+            raise click.UsageError(
+                f"Flo has the databases 0 to {_DATABASE_MAX}, not {into}: choose sources with --db,"
+                " and another number or a namespace with --into"
+            )
+    return routes
+
+
+def _node_urls(settings: Settings) -> list[str]:
+    """The given nodes, then the others of their cluster. Exits if none answers."""
+    addresses: list[object] = []
+
+    async def ask(client: FloClient) -> int:
+        nodes = cast("list[dict[str, object]]", (await client.cluster_status())["nodes"])
+        addresses.extend(map(str, parse_endpoints(settings.host)))
+        addresses.extend(node.get("client_address") for node in nodes)
+        return EXIT_OK
+
+    if code := asyncio.run(run_with_client(settings, ask)):
+        raise SystemExit(code)
+    return [f"redis://{each}" for each in dict.fromkeys(addresses) if each]
+
+
+class _Pass(NamedTuple):
+    """Goes through all keys once."""
+
+    source: Server
+    target: Server
+    ledger: Ledger
+    selection: Selection
+
+    def run(self, routes: dict[int, str], *, comparing: bool) -> None:
+        source, target, ledger, selection = self
+        _, value_bytes_max = target.call("CONFIG", "GET", "proto-max-bulk-len")
+        reader = Reader(source, selection.pattern, int(value_bytes_max))
+        copier = Copier(reader, target, replace=selection.replace)
+        work = copier.compare if comparing else copier.copy
+        progress = Progress("compared" if comparing else "copied", things="keys")
+        try:
+            for database, into in routes.items():
+                source.select(database)
+                target.select(into)
+                # The second scan finds keys that were created meanwhile.
+                new = (ledger.unknown(database, names) for names in reader.scan())
+                for names in chain(ledger.without_problem(database), new):
+                    for group in reader.read(names):
+                        ledger.note(database, work(group))
+                        progress.add(len(group))
+        finally:
+            progress.clear()
+
+
+def _print_result(settings: Settings, address: str, ledger: Ledger) -> int:
+    problems: list[dict[str, object]] = []
+    for database, cause, count in ledger.causes(_CAUSES_MAX):
+        keys = ledger.keys_with(database, cause, _NAMED_MAX)
+        named = [output.value_fields(key, "key") for key in keys]
+        problems.append({"database": database, "cause": cause, "count": count, "keys": named})
+        if settings.output_format == "text":
+            click.echo(escaped(f"flo: database {database}, {count:,} keys: {cause}"), err=True)
+            for key in keys[:PROBLEMS_MAX]:
+                cut = "..." * (len(key) > _SHOWN_BYTES_MAX)
+                click.echo(f"  '{escaped(key[:_SHOWN_BYTES_MAX])}{cut}'", err=True)
+            if count > PROBLEMS_MAX:
+                click.echo(f"  and {count - PROBLEMS_MAX:,} more", err=True)
+    counts = ledger.counts()
+    parts = [f"imported and compared {counts['written']:,} keys"]
+    parts += [f"{counts[name]:,} {words}" for name, words in _WORDS.items() if counts[name]]
+    document = {"source": address, **counts, "problems": problems}
+    output.print_result(document, ", ".join(parts), settings.output_format)
+    return EXIT_NO if problems else EXIT_OK

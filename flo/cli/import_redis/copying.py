@@ -1,0 +1,179 @@
+"""Writes keys into the cluster, and compares them with the source."""
+
+from collections.abc import Iterator, Sequence
+from hashlib import blake2b
+from itertools import islice
+
+from flo.cli.config_table import PARTITIONS_MAX
+from flo.cli.import_redis.key_types import STRING
+from flo.cli.import_redis.ledger import DIFFERENT, EXISTING, EXPIRED, REFUSED, THERE, WRITTEN, Entry
+from flo.cli.import_redis.reading import LASTING, MISSING, Key, Reader, Span, now_ms
+from flo.cli.import_redis.servers import Command, Reply, Server
+
+STAGING_PREFIX = b"flo:import:"
+_STAGING_TTL_MS = 3_600_000
+_STAGING_NAMES_MAX = 20 * PARTITIONS_MAX
+_TTL_TOLERANCE_MS = 5_000
+_ABSENT = "is missing"
+_OTHER_VALUE = "has another value"
+
+
+class Copier:
+    """Works on the databases that source and target have selected."""
+
+    def __init__(self, reader: Reader, target: Server, *, replace: bool) -> None:
+        self._reader = reader
+        self._target = target
+        self._replace = replace
+        # Keys expire at a time of the cluster's clock, which a repeated write does not postpone.
+        seconds, microseconds = map(int, target.call("TIME"))
+        self._clock_ahead_ms = seconds * 1000 + microseconds // 1000 - now_ms()
+
+    def copy(self, group: list[Key]) -> Iterator[Entry]:
+        """Yields the outcome of each key."""
+        keys: list[Key] = []
+        for key in group:
+            if key.problem or key.is_gone:
+                yield Entry(key.name, REFUSED if key.problem else EXPIRED, key.problem)
+            else:
+                keys.append(key)
+        are_new = not keys or self._target.send([("EXISTS", *(key.name for key in keys))]) == [0]
+        differences = [_ABSENT] * len(keys) if are_new else self._differences(keys, exact=True)
+        small: list[Key] = []
+        for key, difference in zip(keys, differences, strict=True):
+            if not difference:
+                yield Entry(key.name, THERE)
+            elif difference != _ABSENT and not self._replace:
+                yield Entry(key.name, EXISTING, f"{difference} in Flo, which --replace overwrites")
+            elif key.is_large:
+                yield _outcome(key, self._write_large(key))
+            else:
+                small.append(key)
+        yield from map(_outcome, small, self._send_each([self._writes(key) for key in small]))
+
+    def compare(self, group: list[Key]) -> Iterator[Entry]:
+        """Yields the keys that differ."""
+        yield from (Entry(key.name, REFUSED, key.problem) for key in group if key.problem)
+        keys = [key for key in group if not key.problem]
+        for key, difference in zip(keys, self._differences(keys, exact=False), strict=True):
+            if difference:
+                remedy = "delete it there" if key.is_gone else "repeat with --replace"
+                cause = f"{difference} in Flo after the copy: stop the writers, and {remedy}"
+                yield Entry(key.name, DIFFERENT, cause)
+
+    def _writes(self, key: Key) -> list[Command]:
+        write = key.type.write(key.name, key.pieces[0])
+        if key.type is STRING:
+            # The largest values do not fit into a transaction.
+            expiry = () if key.ttl_ms == LASTING else ("PXAT", self._expires_at_ms(key))
+            return [(*(write[:-1] if self._replace else write), *expiry)]
+        delete: list[Command] = [("DEL", key.name)] if self._replace else []
+        return _transaction(*delete, write, self._expire(key, key.name))
+
+    def _write_large(self, key: Key) -> list[Reply]:
+        """Builds the key under another name, so that an interruption leaves no half of it."""
+        staging = self._staging_name(key.name)
+        replies = self._target.send([("DEL", staging)])
+        for piece in self._reader.pieces(key):
+            if _refusal(replies):
+                break
+            keep = ("PEXPIRE", staging, _STAGING_TTL_MS)
+            replies = self._target.send([key.type.write(staging, piece), keep])
+        if not key.problem and not _refusal(replies):
+            rename = ("RENAME" if self._replace else "RENAMENX", staging, key.name)
+            replies = self._target.send(_transaction(self._expire(key, staging), rename))
+        self._target.send([("DEL", staging)])
+        # It has expired, or an attempt whose answer was lost has renamed it.
+        return [] if _refusal(replies) == "no such key" else replies
+
+    def _staging_name(self, name: bytes) -> bytes:
+        """A name in the key's partition, the same in each attempt."""
+        head = STAGING_PREFIX + blake2b(name, digest_size=16).hexdigest().encode()
+        for number in range(_STAGING_NAMES_MAX):
+            staging = b"%b{%d}" % (head, number)
+            probe = self._target.send(_transaction(("TYPE", name), ("TYPE", staging)))
+            if "different partitions" not in _refusal(probe):
+                break
+        return staging
+
+    def _expire(self, key: Key, name: bytes) -> Command:
+        if key.ttl_ms == LASTING:
+            return "PERSIST", name
+        return "PEXPIREAT", name, self._expires_at_ms(key)
+
+    def _expires_at_ms(self, key: Key) -> int:
+        return key.read.last_ms + key.ttl_ms + self._clock_ahead_ms
+
+    def _differences(self, keys: list[Key], *, exact: bool) -> list[str]:
+        """How each key differs in the cluster; empty if it does not. Unless `exact`, a key that is
+        about to expire may be gone."""
+        began_ms = now_ms()
+        answers = self._send_each([_questions(key) for key in keys])
+        span = Span(began_ms, now_ms())
+        found: list[str] = []
+        for key, replies in zip(keys, answers, strict=True):
+            difference = self._difference(key, replies, span)
+            left_ms = key.read.first_ms + key.ttl_ms - now_ms()
+            is_ending = key.ttl_ms >= 0 and left_ms <= _TTL_TOLERANCE_MS
+            found.append("" if difference == _ABSENT and is_ending and not exact else difference)
+        return found
+
+    def _difference(self, key: Key, replies: list[Reply], span: Span) -> str:
+        *content, ttl_ms = replies
+        # A name that the cluster refuses is refused again when it is written.
+        if ttl_ms == MISSING or isinstance(ttl_ms, Exception):
+            return "" if key.is_gone else _ABSENT
+        if key.is_gone:
+            return "" if 0 <= ttl_ms <= _TTL_TOLERANCE_MS else "is gone in Redis, but exists"
+        if _refusal(content) or (key.type is not STRING and content[0] != key.size):
+            return _OTHER_VALUE
+        if not key.is_large:
+            if not key.type.matches(content[-1], key.pieces[0]):
+                return _OTHER_VALUE
+        elif not self._has_all_pieces(key):
+            return _OTHER_VALUE if self._target.call("EXISTS", key.name) else _ABSENT
+        return "" if _same_expiry(key, ttl_ms, span) else "has another time to live"
+
+    def _has_all_pieces(self, key: Key) -> bool:
+        for piece in self._reader.pieces(key):
+            (reply,) = self._target.send([key.type.look_up(key.name, piece)])
+            if isinstance(reply, Exception) or not key.type.matches(reply, piece):
+                return False
+        return not key.problem
+
+    def _send_each(self, lists: Sequence[list[Command]]) -> list[list[Reply]]:
+        """Sends lists of commands in one pipeline."""
+        replies = iter(self._target.send([command for each in lists for command in each]))
+        return [list(islice(replies, len(each))) for each in lists]
+
+
+def _questions(key: Key) -> list[Command]:
+    """PTTL is the last, so it also tells of a key that expires between them."""
+    commands: list[Command] = [] if key.type is STRING else [(key.type.size, key.name)]
+    if not key.is_gone and not key.is_large:
+        commands.append(key.type.look_up(key.name, key.pieces[0]))
+    return [*commands, ("PTTL", key.name)]
+
+
+def _same_expiry(key: Key, ttl_ms: int, span: Span) -> bool:
+    if LASTING in (ttl_ms, key.ttl_ms):
+        return ttl_ms == key.ttl_ms
+    least_ms, most_ms = span.first_ms - key.read.last_ms, span.last_ms - key.read.first_ms
+    return least_ms - _TTL_TOLERANCE_MS <= key.ttl_ms - ttl_ms <= most_ms + _TTL_TOLERANCE_MS
+
+
+def _transaction(*commands: Command) -> list[Command]:
+    return [("MULTI",), *commands, ("EXEC",)]
+
+
+def _refusal(reply: Reply) -> str:
+    """The first error in replies, also in those of a transaction; empty if there is none."""
+    if isinstance(reply, list):
+        return next(filter(None, map(_refusal, reply)), "")
+    return str(reply) if isinstance(reply, Exception) else ""
+
+
+def _outcome(key: Key, replies: list[Reply]) -> Entry:
+    refusal = _refusal(replies)
+    cause = f"Flo refuses it: {refusal}" if refusal else key.problem
+    return Entry(key.name, REFUSED if cause else WRITTEN, cause)

@@ -1,0 +1,249 @@
+"""`flo import redis` from a real Redis."""
+
+import asyncio
+import json
+import signal
+import subprocess
+import sys
+import time
+from contextlib import closing, contextmanager
+
+import pytest
+from click.testing import CliRunner
+from redis import Redis
+
+from bench.cluster_view import wait_until_led
+from cluster.testing import HeldPorts
+from flo.cli import main
+from flo.cli.import_redis.copying import STAGING_PREFIX, Copier
+from tests.redis_server import redis_server
+
+PASSWORD = "s3cret"
+INFINITY = float("inf")
+
+
+class Move:
+    """Both sides, and the command between them."""
+
+    def __init__(self, port, endpoints):
+        self.address = f"127.0.0.1:{port}"
+        self.url = f"redis://:{PASSWORD}@{self.address}"
+        self.host, *_, other = endpoints.split(",")
+        self.source = Redis.from_url(self.url, protocol=2, socket_timeout=60)
+        self.target = Redis.from_url(f"redis://{other}", protocol=2, socket_timeout=60)
+
+    def close(self):
+        self.source.close()
+        self.target.close()
+
+    def run(self, *arguments, **environment):
+        ran = CliRunner().invoke(
+            main,
+            ["--host", self.host, "import", *arguments],
+            env=environment,
+            catch_exceptions=False,
+        )
+        assert PASSWORD not in ran.stdout + ran.stderr
+        return ran
+
+    def __call__(self, *options):
+        """The counts that are not 0. `causes` has the problems by key."""
+        ran = self.run("redis", self.url, "--format", "json", *options)
+        assert ran.stdout, ran.stderr
+        result = json.loads(ran.stdout)
+        problems = result.pop("problems")
+        self.causes = {key["key"]: each["cause"] for each in problems for key in each["keys"]}
+        assert (ran.exit_code, result.pop("source")) == (int(bool(problems)), self.address)
+        return {name: count for name, count in result.items() if count}
+
+    @contextmanager
+    def stopped_in_a_large_key(self):
+        self.source.zadd("large", {f"m{at}": at for at in range(12_000)})
+        command = [sys.executable, "-m", "flo", "--host", self.host, "import", "redis", self.url]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                while not self.target.keys(STAGING_PREFIX + b"*"):
+                    assert process.poll() is None
+                    time.sleep(0.002)
+                process.send_signal(signal.SIGSTOP)
+                yield process
+            finally:
+                process.kill()
+
+
+def content(client):
+    return {
+        key: client.get(key)
+        if client.type(key) == b"string"
+        else client.zrange(key, 0, -1, withscores=True)
+        for key in client.scan_iter(count=1000)
+    }
+
+
+@pytest.fixture
+def move(live_cluster):
+    with (
+        redis_server("--requirepass", PASSWORD, "--databases", "20") as port,
+        closing(Move(port, live_cluster.endpoints)) as both,
+    ):
+        both.target.flushall()
+        yield both
+
+
+def test_values_and_times_to_live_arrive_once(move):
+    source, target = move.source, move.target
+    source.mset({f"k{at}": at for at in range(600)})
+    source.mset({b"\xff\n": bytes(1 << 20), "k" * 4085: "", "": 1})
+    source.zadd("small", {"": -INFINITY, b"\0": 0.1, "c": 5e-324, "d": INFINITY})
+    source.zadd("large", {f"m{at}": at / 7 for at in range(2500)})
+    source.zadd("long", {bytes([at]) * (1 << 20): at for at in range(2)})
+    for key in ("k1", "small", "large"):
+        source.expire(key, 9000)
+    assert move() == {"written": 606}
+    assert content(target) == content(source)
+    for key in ("k1", "small", "large", "k2", "long"):
+        assert target.pexpiretime(key) == pytest.approx(source.pexpiretime(key), abs=5000)
+    again = move.run("redis", f"redis://{move.address}", REDISCLI_AUTH=PASSWORD)
+    assert again.stdout == "imported and compared 0 keys, 606 were there already\n"
+
+
+def test_other_content_stays_without_replace(move):
+    for score, side in enumerate((move.source, move.target)):
+        side.mset({"same": 1, "value": score, "ttl": 1, f"type{score}": 1})
+        side.zadd(f"type{1 - score}", {"a": 1})
+        side.zadd("more", dict.fromkeys(range(1 + score), 1))
+        side.zadd("large", dict.fromkeys(range(1500), 1) | {"one": score})
+    move.target.expire("ttl", 9000)
+    before = content(move.target)
+    assert move() == {"there": 1, "existing": 6}
+    assert "another time to live" in move.causes["ttl"]
+    assert content(move.target) == before
+    assert move("--replace") == {"there": 1, "written": 6}
+    assert (content(move.target), move.target.ttl("ttl")) == (content(move.source), -1)
+
+
+def test_keys_that_cannot_be_copied_are_named(move):
+    source, long = move.source, bytes((1 << 20) + 1)
+    source.mset({"good": 1, "k" * 4086: 1, "a\0": 1, "value": long})
+    source.zadd("member", dict.fromkeys([*range(3000), long], 1))
+    source.hset("hash", "a", 1)
+    source.rpush("list", 1)
+    source.sadd("set", 1)
+    source.xadd("stream", {"a": 1})
+    assert move() == {"written": 1, "refused": 8}
+    for kind in ("hash", "list", "set", "stream"):
+        assert move.causes[kind] == f"Flo does not serve the type {kind}"
+    assert "value_bytes_max" in move.causes["value"] == move.causes["member"]
+    assert content(move.target) == {b"good": b"1"}
+    assert "no NUL\n  'a\\x00'\n  'kkk" in move.run("redis", move.url).stderr
+
+
+def test_databases_and_keys_are_chosen(move):
+    for database in (1, 2, 19):
+        move.source.select(database)
+        move.source.mset({"a*": database, "ab": database})
+    move.source.zadd("large}", dict.fromkeys(range(1500), 1))
+    assert "0 to 15, not 19" in move.run("redis", move.url).stderr
+    assert "one database" in move.run("redis", move.url, "--into", "3").stderr
+    assert move("--db", "1", "--db", "2", "--prefix", "a*") == {"written": 2}
+    move.url += "/19"
+    assert move("--into", "2", "--match", "?b") == {"written": 1}
+    move.target.select(2)
+    assert content(move.target) == {b"a*": b"2", b"ab": b"19"}
+    assert move("--into", "spread") == {"written": 3}
+    move.target.select("spread")
+    assert content(move.target) == content(move.source)
+
+
+def test_changes_during_the_copy_are_found(move, monkeypatch):
+    move.source.mset({"changed": 1, "deleted": 1, "lost": 1, "same": 1})
+    copy = Copier.copy
+
+    def copy_and_change(copier, group):
+        yield from copy(copier, group)
+        move.source.mset({"changed": 2, "new": 1})
+        move.source.delete("deleted")
+        move.target.delete("lost")
+
+    monkeypatch.setattr(Copier, "copy", copy_and_change)
+    assert move() == {"written": 1, "different": 4}
+    assert set(move.causes) == {"changed", "deleted", "lost", "new"}
+
+
+def test_keys_that_expire_meanwhile_are_no_problem(move):
+    with move.source.pipeline() as pipeline:
+        for at in range(1, 600):
+            pipeline.set(f"k{at}", 1, px=at).zadd(f"z{at}", {"a": 1}).pexpire(f"z{at}", at)
+        pipeline.execute()
+    assert set(move()) <= {"written", "expired"}, move.causes
+
+
+def test_a_killed_import_leaves_no_half_key_and_is_repeated(move):
+    with move.stopped_in_a_large_key():
+        assert move.target.zcard("large") in (0, 12_000)
+    assert move() in ({"written": 1}, {"there": 1})
+    assert content(move.target) == content(move.source)
+
+
+def test_the_import_outlives_the_only_node_it_was_given(move, live_cluster):
+    with move.stopped_in_a_large_key() as process:
+        live_cluster.kill(1)
+        process.send_signal(signal.SIGCONT)
+        printed, _ = process.communicate()
+    live_cluster.start(1)
+    asyncio.run(wait_until_led(live_cluster))
+    assert (process.returncode, printed) == (0, "imported and compared 1 keys\n")
+    assert content(move.target) == content(move.source)
+
+
+def test_mistakes_are_named_without_the_password(move):
+    with (
+        HeldPorts(2) as held,
+        redis_server(
+            "--cluster-enabled", "yes", "--cluster-port", str(held.numbers[1])
+        ) as clustered,
+    ):
+        for arguments, code, words in [
+            (["redis", f"redis://:{PASSWORD}@127.0.0.1:{held.numbers[0]}"], 3, "does not answer"),
+            (["redis", f"redis://:{PASSWORD}x@{move.address}"], 3, "user and password"),
+            (["redis", f"redis://{move.address}"], 3, "user and password"),
+            (["redis", f"redis://127.0.0.1:{clustered}"], 2, "Redis Cluster"),
+            (["redis", f"redis://{move.host}"], 2, "both source and target"),
+            (["redis", f"redis://{move.host.replace('127.0.0.1', 'localhost')}"], 2, "a Flo node"),
+            (["redis", f"redis://:{PASSWORD}/x@{move.address}"], 2, "%2F"),
+            (["redis", f"{move.url}?decode_responses=1"], 2, "unknown option"),
+            (["redis", f"{move.url}/30", "--into", "1"], 3, "out of range"),
+            (["redis", move.url, "-n", "shop"], 2, "--into"),
+            (["redis", move.address], 2, "the URL must be"),
+            (["redis"], 2, "flo import redis redis://"),
+            ([move.url], 2, "flo import redis redis://"),
+            (["reddis", move.url], 2, "flo import redis redis://"),
+            (["-", "--db", "1"], 2, "are for `flo import redis URL`"),
+        ]:
+            ran = move.run(*arguments)
+            assert (ran.exit_code, words in ran.stderr) == (code, True), ran.stderr
+
+
+def test_a_read_only_user_over_tls(move, tmp_path):
+    key, certificate = str(tmp_path / "key"), str(tmp_path / "certificate")
+    request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -addext"
+    names = ["subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate]
+    subprocess.run([*request.split(), *names], check=True, capture_output=True)
+    move.source.set("a", 1)
+    move.source.execute_command("ACL SETUSER", "ro", "on", f">{PASSWORD}", "~*", "+@read", "+info")
+    with HeldPorts(1) as held:
+        files = ("tls-key-file", key, "tls-cert-file", certificate)
+        move.source.config_set(*files, "tls-auth-clients", "no", "tls-port", held.numbers[0])
+    url = f"rediss://ro:{PASSWORD}@127.0.0.1:{held.numbers[0]}"
+    assert "certificate verify failed" in move.run("redis", url).stderr
+    assert move.run("redis", f"{url}?ssl_ca_certs={certificate}").exit_code == 0
+    assert move.target.get("a") == b"1"
+
+
+def test_an_exported_file_may_be_named_redis(move, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    move.target.zadd("z", {"a": 1})
+    CliRunner().invoke(main, ["--host", move.host, "export", "redis", "-n", "redis0"])
+    move.target.flushdb()
+    assert move.run("redis").stdout == "imported 1 objects\n"
+    assert content(move.target) == {b"z": [(b"a", 1)]}
