@@ -18,7 +18,17 @@ from flo._export_runs import run_document
 from flo._names import encode_namespace, encode_prefix
 from flo.exceptions import ValidationError
 from flo.wire.export import unpack_rows
-from flo.wire.export_messages import RUNS, SECTIONS, ExportPage, ExportRead, Kind, Place, Row
+from flo.wire.export_messages import (
+    KNOWS_MEMBERS,
+    RUN_KINDS,
+    RUNS,
+    SECTIONS,
+    ExportPage,
+    ExportRead,
+    Kind,
+    Place,
+    Row,
+)
 from flo.wire.export_runs import BEFORE_FUNCTIONS
 
 _PAGES_BYTES = 16 << 20
@@ -38,7 +48,7 @@ async def export_objects(
     except Malformed as error:
         raise ValidationError(f"'after' is no exported object: {error}") from error
     has_runs = await await_posts(caller)
-    if not place or cast(int, place[0]) < Kind.FUNCTION:
+    if not place or place[0] not in RUN_KINDS:
         async for row in read_rows(caller, wanted, begins, place):
             yield to_document(row)
         place = BEFORE_FUNCTIONS
@@ -74,7 +84,7 @@ async def read_rows(
 ) -> AsyncGenerator[Row, None]:
     """Yields the rows after a place, of one namespace or of all (None). Raises FloError."""
     count = caller.partition_count
-    max_bytes = _PAGES_BYTES // count
+    max_bytes = _PAGES_BYTES // count | KNOWS_MEMBERS
     sources = [
         _Source(caller, ExportRead(partition, max_bytes, namespace, prefix, after))
         for partition in range(count)

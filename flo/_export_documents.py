@@ -15,10 +15,18 @@ from flo._export_fields import (
     Id,
     Malformed,
     Number,
+    Score,
     Text,
 )
 from flo._export_runs import FUNCTION_FIELDS, run_parts
-from flo.wire.export_messages import IMPORT_DELIVERIES_MAX, PLACE_FIELDS, Kind, Place, Row
+from flo.wire.export_messages import (
+    IMPORT_DELIVERIES_MAX,
+    PLACE_FIELDS,
+    Kind,
+    Place,
+    Row,
+    member_digest,
+)
 from flo.wire.export_runs import LAST_PART
 from flo.wire.limits import (
     GROUP_DELIVERIES_MAX,
@@ -35,6 +43,7 @@ from flo.wire.outcomes import Retries
 from flo.wire.run_ids import format_id
 
 _VALUE_BYTES_MAX = 1 << 31
+_SHOWN_BYTES_MAX = 60
 _U32_MAX = (1 << 32) - 1
 _NAMESPACE = Text("namespace", NAMESPACE_BYTES_MAX, is_name=True)
 _KEY, _QUEUE, _STREAM = (
@@ -43,11 +52,13 @@ _KEY, _QUEUE, _STREAM = (
 _GROUP = Text("group", GROUP_NAME_BYTES_MAX, is_name=True)
 _VALUE, _PAYLOAD = Text("value", _VALUE_BYTES_MAX), Text("payload", _VALUE_BYTES_MAX)
 
+_EXPIRES = Number("expires_at_ms", without=0, most=TTL_MS_MAX)
 _DELIVERIES = Number("delivery_count", most=IMPORT_DELIVERIES_MAX)
 
 _NAMES: dict[Kind, str] = {
     Kind.VERSION: "version",
     Kind.KEY: "key",
+    Kind.MEMBER: "member",
     Kind.QUEUE: "queue",
     Kind.MESSAGE: "message",
     Kind.DEDUP: "dedup",
@@ -61,10 +72,8 @@ _NAMES: dict[Kind, str] = {
 
 _FIELDS: dict[Kind, tuple[Field, ...]] = {
     Kind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
-    Kind.KEY: (
-        *(_NAMESPACE, _KEY, Number("version"), Number("at_ms")),
-        *(Number("expires_at_ms", without=0, most=TTL_MS_MAX), _VALUE),
-    ),
+    Kind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
+    Kind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, Score(), Text("member", _VALUE_BYTES_MAX)),
     Kind.QUEUE: (
         *(_NAMESPACE, _QUEUE, Choice("delivery", "lease", "consume")),
         Number("visibility_ms", least=1, most=LEASE_MS_MAX),
@@ -184,6 +193,8 @@ def place_of(row: Row) -> Place:
     """The place of a row, after which a read continues."""
     if row[0] == Kind.RUN_INPUT:
         return int(Kind.RUN), *row[1:5], LAST_PART
+    if row[0] == Kind.MEMBER:
+        return *row[:3], member_digest(cast(bytes, row[5]))
     return row[: PLACE_FIELDS[cast(int, row[0])]]
 
 
@@ -191,6 +202,9 @@ def describe(row: Row) -> str:
     """Describes a row in words: message seq 7 of queue 'mail'."""
     if row[0] == Kind.RUN_INPUT:
         return f"run {format_id(cast(bytes, row[4]))} of {describe((Kind.FUNCTION, *row[1:3]))}"
+    if row[0] == Kind.MEMBER:
+        member = cast(bytes, row[5])[:_SHOWN_BYTES_MAX].decode(errors="replace")
+        return f"{describe((Kind.KEY, *row[1:3]))} (for its member {member!r})"
     document = to_document(row)
     kind, fields = _BY_NUMBER[cast(int, row[0])]
     names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]

@@ -6,11 +6,13 @@ base64 in a field with another name. Fields with default values are omitted.
 
 import base64
 import binascii
+import math
 import re
+import sys
 from collections.abc import Sequence
 from typing import Protocol, cast
 
-from flo.wire.export_messages import IMPORT_NUMBER_MAX
+from flo.wire.export_messages import IMPORT_NUMBER_MAX, SCORE
 from flo.wire.export_messages import Field as Value
 
 U64_MAX = (1 << 64) - 1
@@ -155,6 +157,23 @@ class Number:
             wanted = f"an integer from {self._least} to {self._most} is expected"
             raise Malformed(f"{self._name!r} {wrong}: {wanted}")
         return given
+
+
+class Score:
+    """A floating-point number; the infinities are strings, since JSON has none."""
+
+    names = ("score",)
+
+    def write(self, document: Document, value: Value) -> None:
+        (score,) = SCORE.unpack(cast(bytes, value))
+        document["score"] = score if math.isfinite(score) else str(score)
+
+    def read(self, document: Document) -> bytes:
+        given = document.get("score")
+        is_finite = type(given) in (int, float) and abs(cast(float, given)) <= sys.float_info.max
+        if not is_finite and given not in ("inf", "-inf"):
+            raise Malformed("'score' must be a number, or the string 'inf' or '-inf'")
+        return SCORE.pack(float(cast("float | str", given)))
 
 
 class Choice:

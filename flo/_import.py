@@ -73,6 +73,7 @@ class _Import:
         self._lanes = [_Lane(self) for _ in range(caller.partition_count)]
         self._name: _Name = (KEYS, b"", b"")
         self._number = 0
+        self._in_members = False
         self._phase = STREAMS
         self._spread: set[Row] = set()
         self._counts = [0] * (REFUSED + 1)
@@ -123,7 +124,9 @@ class _Import:
         kind, namespace, name = cast(_Name, row[:3])
         section = SECTIONS[kind]
         of = (section, namespace, name)
-        if of == self._name:
+        # A key that became a sorted set during the export may have versions before its members.
+        was_member, self._in_members = self._in_members, kind == Kind.MEMBER
+        if of == self._name and was_member == self._in_members:
             self._number += 1
         elif section != KEYS and of < self._name:
             raise ValidationError(

@@ -243,7 +243,7 @@ class Call(WaitingWaiter):
 
 
 def answering(
-    answer: Callable[[Result], wire.Result], done: "DoneCallback"
+    answer: Callable[[Result], wire.Result | Refusal], done: "DoneCallback"
 ) -> Callable[[Outcome], None]:
     """The callback of a call: passes `done` the answer that `answer` makes of a success."""
 

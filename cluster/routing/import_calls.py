@@ -1,4 +1,4 @@
-"""Checks rows of an import before they are written to a log."""
+"""Checks rows of an import before they are written to a log, and pages for older clients."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.gate import refusals
 from cluster.primitives.table import is_command
-from cluster.primitives.transfer.layouts import IMPORT_COUNTERS, first_fields, import_code
+from cluster.primitives.transfer.layouts import IMPORT_MEMBERS, first_fields, import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from flo.wire.errors import ProtocolError
-from flo.wire.export_messages import SECTIONS, STREAMS, Kind
+from flo.wire.export import unpack_rows
+from flo.wire.export_messages import RUN_KINDS, SECTIONS, STREAMS, Kind
 from flo.wire.limits import check_key, check_length, check_namespace
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
 from flo.wire.run_ids import format_id, slot_of_id
@@ -28,7 +29,7 @@ def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> 
     partition, source, flags, rows = request
     if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
         return _refuse_runs(request, partition_count)
-    if not is_command((IMPORT_COUNTERS, 0, 0, 0, source, flags, rows)):
+    if not is_command((IMPORT_MEMBERS, 0, 0, 0, source, flags, rows)):
         return refusals.malformed("a row is malformed, or a number too large")
     for _, row in rows:
         namespace, name = cast("tuple[bytes, bytes]", row[1:3])
@@ -46,7 +47,19 @@ def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> 
 def code_of_import(request: ImportRows) -> int:
     """The command for a request that was not refused."""
     rows = request.rows
-    return IMPORT_RUNS if rows and cast(int, rows[0][1][0]) >= Kind.FUNCTION else import_code(rows)
+    return IMPORT_RUNS if rows and rows[0][1][0] in RUN_KINDS else import_code(rows)
+
+
+def refuse_members(packed: bytes) -> Refusal | None:
+    """Refuses a page to a client that cannot read it: a backup must not lack keys silently."""
+    for row in unpack_rows(packed):
+        if row[0] == Kind.MEMBER:
+            namespace = cast(bytes, row[1]).decode(errors="replace")
+            return refusals.malformed(
+                f"namespace {namespace!r} has sorted sets, which this client cannot export: use"
+                " Flo 0.6.0 or newer, or export another namespace"
+            )
+    return None
 
 
 def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:

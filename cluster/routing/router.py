@@ -14,7 +14,7 @@ from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.routing.action_calls import ActionCalls
 from cluster.routing.calls import Outcome, answering
 from cluster.routing.gather import Gather
-from cluster.routing.import_calls import code_of_import, refuse_import
+from cluster.routing.import_calls import code_of_import, refuse_import, refuse_members
 from cluster.routing.key_calls import KeyCalls
 from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
@@ -24,7 +24,14 @@ from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from flo.wire import messages as wire
 from flo.wire.export import pack_place, unpack_place
-from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows, Kind
+from flo.wire.export_messages import (
+    KNOWS_MEMBERS,
+    RUN_KINDS,
+    ExportPage,
+    ExportRead,
+    Imported,
+    ImportRows,
+)
 from flo.wire.kv_messages import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.kv_watch_messages import KvDeletePrefix, KvWatch
 from flo.wire.queue_messages import QueueList
@@ -250,16 +257,19 @@ class Router:
             done(self._no_such_partition(partition))
             return
 
-        def exported(result: "Result") -> wire.Result:
+        code = EXPORT_RUNS if after and after[0] in RUN_KINDS else EXPORT
+        is_older = code == EXPORT and not max_bytes & KNOWS_MEMBERS
+
+        def exported(result: "Result") -> wire.Result | Refusal:
             rows, last = cast("tuple[bytes, bytes | None]", result[1:])
-            return ExportPage(rows, None if last is None else unpack_place(last))
+            refusal = refuse_members(rows) if is_older else None
+            return refusal or ExportPage(rows, None if last is None else unpack_place(last))
 
         most = self._limits.scan_page_bytes_max
-        max_bytes = min(max_bytes or most, most)
+        max_bytes = min(max_bytes & ~KNOWS_MEMBERS or most, most)
         args: Arguments = (namespace or b"", prefix, pack_place(after), max_bytes)
-        code = EXPORT
-        if after and cast(int, after[0]) >= Kind.FUNCTION:
-            code, args = EXPORT_RUNS, (*args, partition, self._partition_count)
+        if code == EXPORT_RUNS:
+            args = (*args, partition, self._partition_count)
         self._dispatcher.read(partition, code, args, ask.context, answering(exported, done))
 
     def _import(self, ask: "Ask", done: "DoneCallback") -> None:

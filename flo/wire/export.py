@@ -15,7 +15,9 @@ from typing import cast
 from flo.wire.codec import Codec
 from flo.wire.errors import refused, unreadable
 from flo.wire.export_messages import (
+    MEMBER_DIGEST_BYTES,
     PLACE_FIELDS,
+    RUN_KINDS,
     ExportPage,
     ExportRead,
     Imported,
@@ -87,7 +89,10 @@ def is_place(place: object) -> bool:
     kind = fields[0]
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
-    if kind >= Kind.FUNCTION and not _is_among_runs(fields):
+    if kind == Kind.MEMBER:
+        are_bytes = all(type(field) is bytes for field in fields[1:])
+        return are_bytes and len(cast("bytes", fields[3])) == MEMBER_DIGEST_BYTES
+    if kind in RUN_KINDS and not _is_among_runs(fields):
         return False
     return all(map(_is_part, fields[1:]))
 

@@ -7,6 +7,8 @@ which is unique, and after which a read can continue on any node.
                [1: it is a counter]
     KEY        namespace, key | version, created_ms, expires_at_ms or 0, value
                [1: it is a counter]
+    MEMBER     namespace, key of a sorted set | expires_at_ms or 0, score as `SCORE`, member
+               Its place ends with the `member_digest`, which the row lacks.
     QUEUE      namespace, queue | delivery, visibility_ms, max_attempts, last sequence
                [first_ms, max_ms of its pauses]
     MESSAGE    namespace, queue, sequence | state, until_ms or 0, dead-letter number or 0,
@@ -32,6 +34,8 @@ one partition. `export_runs` has the rows of functions and runs.
 from __future__ import annotations
 
 from enum import IntEnum
+from hashlib import blake2b
+from struct import Struct
 from typing import NamedTuple, TypeAlias
 
 
@@ -55,6 +59,19 @@ class Kind(IntEnum):
     RUN_STEP = 15
     RUN_INPUT = 16
     POSTS = 17
+    MEMBER = 18
+
+
+RUN_KINDS = frozenset(range(Kind.FUNCTION, Kind.POSTS + 1))
+"""Those that `export_runs` describes."""
+
+SCORE = Struct(">d")
+MEMBER_DIGEST_BYTES = 16
+
+
+def member_digest(member: bytes) -> bytes:
+    """Orders the members of a sorted set."""
+    return blake2b(member, digest_size=MEMBER_DIGEST_BYTES).digest()
 
 
 Field: TypeAlias = (
@@ -78,12 +95,13 @@ PLACE_FIELDS: dict[int, int] = {
     Kind.FUNCTION: 3,
     Kind.RUN: 6,
     Kind.POSTS: 1,
+    Kind.MEMBER: 4,
 }
 """Number of fields in the place of each kind."""
 
 KEYS, QUEUES, STREAMS, FUNCTIONS, RUNS = 0, 1, 2, 3, 4
 SECTIONS: dict[int, int] = {
-    **dict.fromkeys((Kind.VERSION, Kind.KEY), KEYS),
+    **dict.fromkeys((Kind.VERSION, Kind.KEY, Kind.MEMBER), KEYS),
     **dict.fromkeys((Kind.QUEUE, Kind.MESSAGE, Kind.DEDUP), QUEUES),
     **dict.fromkeys((Kind.STREAM, Kind.RECORD, Kind.GROUP, Kind.CONSUMER, Kind.PENDING), STREAMS),
     Kind.FUNCTION: FUNCTIONS,
@@ -95,6 +113,10 @@ MESSAGE_READY, MESSAGE_DELAYED, MESSAGE_LEASED, MESSAGE_DEAD = 0, 1, 2, 3
 """States of a message."""
 ENTRY_PARKED, ENTRY_LEASED, ENTRY_DELAYED, ENTRY_DUE = 0, 1, 2, 3
 """States of a pending record. A parked one was skipped, because others with its key are leased."""
+
+KNOWS_MEMBERS = 1 << 31
+"""A flag in `ExportRead.max_bytes`, where nodes before 0.6.0 take it for a large page. Without it,
+a page with a MEMBER is refused."""
 
 
 class ExportRead(NamedTuple):

@@ -1,4 +1,4 @@
-"""Imports exported objects: keys here, queues and streams in modules of their own.
+"""Imports exported objects: keys here, sorted sets, queues and streams in modules of their own.
 
 Times and sequence numbers stay the same. Only the versions of keys are new: higher than any that a
 client may remember from before.
@@ -9,16 +9,19 @@ from __future__ import annotations
 from itertools import groupby
 from typing import TYPE_CHECKING, cast
 
-from cluster.levels import RUNS
+from cluster.levels import REDIS, RUNS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.databases import account
+from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.history import Version
+from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.transfer.import_queues import import_queue
 from cluster.primitives.transfer.import_runs import finish_runs
 from cluster.primitives.transfer.import_streams import import_stream
 from cluster.primitives.transfer.marks import forget_marks
+from cluster.primitives.transfer.members import import_members
 from flo.wire.counters import COUNTER_BYTES
 from flo.wire.export_messages import (
     EXISTS,
@@ -51,8 +54,10 @@ def restore(context: Context, command: ImportCommand) -> Result:
     _, _, _, _, source, flags, rows = command
     replace = bool(flags & IMPORT_REPLACE)
     outcomes = bytearray()
-    for (section, *_), numbered in groupby(rows, key=_object_of):
-        if section == KEYS:
+    for (section, is_member, _, _), numbered in groupby(rows, key=_object_of):
+        if is_member:
+            outcomes += bytes(import_members(context, source, list(numbered), replace=replace))
+        elif section == KEYS:
             outcomes += bytes([_import_key(context, each, replace=replace) for each in numbered])
         else:
             work = import_queue if section == QUEUES else import_stream
@@ -63,9 +68,9 @@ def restore(context: Context, command: ImportCommand) -> Result:
     return 0, bytes(outcomes), int(more)
 
 
-def _object_of(numbered: Numbered) -> tuple[int, bytes, bytes]:
+def _object_of(numbered: Numbered) -> tuple[int, bool, bytes, bytes]:
     kind, namespace, name = cast("tuple[int, bytes, bytes]", numbered[1][:3])
-    return SECTIONS[kind], namespace, name
+    return SECTIONS[kind], kind == Kind.MEMBER, namespace, name
 
 
 def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
@@ -81,7 +86,7 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     version, created_ms, expires_at_ms, value = cast("tuple[int, int, int, bytes]", row[3:7])
     present = live(stored, context.stamp_ms)
     if present is not None:
-        if (present.created_ms, present.value) == (created_ms, value):
+        if not present.head and (present.created_ms, present.value) == (created_ms, value):
             return THERE
         if not replace:
             return EXISTS
@@ -93,6 +98,8 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     record = Record(
         context.revision, expires_at_ms, value, created_ms, writes + 1, counter=counter, kept=kept
     )
+    if context.level >= REDIS and not writes and database_of(full):
+        record.kind, record.kept = STRING, None
     old_ms = 0 if stored is None else stored.expires_at_ms
     context.expiry.move(context.txn, full, old_ms=old_ms, new_ms=expires_at_ms)
     account(context, full, stored, record)

@@ -28,6 +28,7 @@ from cluster.primitives.queue.rows import (
 )
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
 from cluster.primitives.transfer.export_streams import scan_stream
+from cluster.primitives.transfer.members import scan_members
 from flo.wire.export_messages import (
     KEYS,
     MESSAGE_DEAD,
@@ -136,8 +137,11 @@ def _scan_keys(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) 
     start = _BEFORE_KEYS
     if after:
         start = b"\x00".join(cast("tuple[bytes, bytes]", after[1:3]))
-        stored = keyspace.get(txn, start) if after[0] == Kind.VERSION else None
-        if stored is not None:
+        stored = None if after[0] == Kind.KEY else keyspace.get(txn, start)
+        if stored is not None and after[0] == Kind.MEMBER:
+            if stored.head and live(stored, stamp_ms) is not None:
+                yield from scan_members(txn, start, stored, cast(bytes, after[3]))
+        elif stored is not None:
             yield from _scan_key(txn, stamp_ms, start, stored, cast(int, after[3]))
     prefix = scope.prefix
     for full, stored in keyspace.scan(txn, scope.head, start):
@@ -154,6 +158,9 @@ def _scan_key(
     place = (Kind.KEY, namespace, key)
     if live(stored, stamp_ms) is None:
         yield place, None
+        return
+    if stored.head:
+        yield from scan_members(txn, full, stored, b"")
         return
     if stored.writes > 1:
         for version, created_ms, value, counter in history.scan_earlier(txn, full, stored, after):

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 EXPORT = 0xF005
 
-_EXPIRES_AT = 5
-"""Index of the expiry time in the row of a key."""
+_EXPIRES_AT: dict[object, int] = {Kind.KEY: 5, Kind.MEMBER: 3}
+"""Index of the expiry time in the rows that have one."""
 
 
 def export(view: View, args: Sequence[object]) -> Result:
@@ -26,8 +26,8 @@ def export(view: View, args: Sequence[object]) -> Result:
     max_bytes = cast(int, args[3])
     rows, last = export_rows(view.txn, view.stamp_ms, scope, after, max_bytes=max_bytes)
     for row in rows:
-        if row[0] == Kind.KEY:
-            view.check_time(cast(int, row[_EXPIRES_AT]))
+        if row[0] in _EXPIRES_AT:
+            view.check_time(cast(int, row[_EXPIRES_AT[row[0]]]))
         elif row[0] != Kind.VERSION:
             view.check_timers()
             break

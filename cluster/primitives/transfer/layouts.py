@@ -40,6 +40,8 @@ IMPORT_MORE = 0xF007
 """The same for rows with fields that level 4 does not know."""
 IMPORT_COUNTERS = 0xF032
 """The same for rows with marked counters, from level 6 on."""
+IMPORT_MEMBERS = 0xF062
+"""The same for rows with members of sorted sets, from level 8 on."""
 
 ImportCommand: TypeAlias = "tuple[int, int, int, int, int, int, tuple[Numbered, ...]]"
 """source, flags, rows. The source is a number that identifies the exported file."""
@@ -121,14 +123,22 @@ _COUNTERS: dict[object, Layout] = {
 }
 """The same from level 6 on."""
 
+_ALL_ROWS: dict[object, Layout] = {
+    **_ROWS,
+    int(Kind.MEMBER): (*_NAMES, Number(0, TTL_MS_MAX), Bytes(8), VALUE),
+}
+"""The rows from level 8 on."""
+
 
 def first_fields(row: Row) -> Row:
     """The fields that rows of this kind have at every level."""
-    return row[: len(_ROWS[row[0]])]
+    return row[: len(_ALL_ROWS[row[0]])]
 
 
 def import_code(rows: tuple[Numbered, ...]) -> int:
     """The command that can import these rows."""
+    if any(row[0] == Kind.MEMBER for _, row in rows):
+        return IMPORT_MEMBERS
     code = IMPORT
     for _, row in rows:
         if len(row) > len(_ROWS.get(row[0], ())):
@@ -138,16 +148,17 @@ def import_code(rows: tuple[Numbered, ...]) -> int:
     return code
 
 
-def _import_layout(more: dict[object, Layout]) -> Layout:
+def _import_layout(rows: dict[object, Layout], more: dict[object, Layout]) -> Layout:
     return (
         U64,
         Number(0, IMPORT_REPLACE | IMPORT_FINISH),
-        ListOf((_NUMBER, AnyRow(_ROWS, more)), IMPORT_ROWS_MAX),
+        ListOf((_NUMBER, AnyRow(rows, more)), IMPORT_ROWS_MAX),
     )
 
 
-IMPORT_LAYOUT = _import_layout({})
-IMPORT_MORE_LAYOUT = _import_layout(_MORE)
-IMPORT_COUNTERS_LAYOUT = _import_layout({**_MORE, **_COUNTERS})
+IMPORT_LAYOUT = _import_layout(_ROWS, {})
+IMPORT_MORE_LAYOUT = _import_layout(_ROWS, _MORE)
+IMPORT_COUNTERS_LAYOUT = _import_layout(_ROWS, {**_MORE, **_COUNTERS})
+IMPORT_MEMBERS_LAYOUT = _import_layout(_ALL_ROWS, {**_MORE, **_COUNTERS})
 """Result: `(0, outcomes, more)`: one byte for each row; `more` is 1 if IMPORT_FINISH must be sent
 again."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.levels import RUNS
+from cluster.levels import REDIS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.transfer import commands, export_queries
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS, export_runs
@@ -12,6 +12,8 @@ from cluster.primitives.transfer.layouts import (
     IMPORT_COUNTERS,
     IMPORT_COUNTERS_LAYOUT,
     IMPORT_LAYOUT,
+    IMPORT_MEMBERS,
+    IMPORT_MEMBERS_LAYOUT,
     IMPORT_MORE,
     IMPORT_MORE_LAYOUT,
 )
@@ -44,6 +46,15 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=6,
+        rows_at=6,
+    ),
+    Operation(
+        IMPORT_MEMBERS,
+        "write",
+        IMPORT_MEMBERS_LAYOUT,
+        commands.restore,
+        requests=(),
+        level=REDIS,
         rows_at=6,
     ),
     Operation(
