@@ -27,7 +27,8 @@ COMMANDS_MAX: Final = 10_000
 """Commands in one request, and watched keys."""
 
 Watched: TypeAlias = tuple[tuple[bytes, int], ...]
-"""Keys with their versions, which the command `WATCH` replies as an array; 0: no such key."""
+"""Keys with their versions, which the command `WATCH` replies as an array. A missing key has a
+number too, which only the partition can compare; 0 just requires that the key is missing."""
 
 
 class RedisRead(NamedTuple):

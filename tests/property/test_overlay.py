@@ -91,6 +91,9 @@ class Pair:
     def check(self, start: bytes = b"", count: int | None = None) -> None:
         expected = sorted(row for row in self.model.items() if row[0] >= start)
         assert list(islice(self.overlay.scan(Table.KV, start), count)) == expected[:count]
+        last = start or b"\xff"
+        expected = sorted((row for row in self.model.items() if row[0] <= last), reverse=True)
+        assert list(islice(self.overlay.scan_back(Table.KV, last), count)) == expected[:count]
 
 
 def filled(content: dict[bytes, bytes]) -> MemoryStore:
@@ -184,3 +187,14 @@ def test_repeated_insert_and_delete_does_not_grow_memory(
             assert overlay.delete(Table.KV, key)
             sizes.add(overlay.nbytes)
     assert len(sizes) == 1
+
+
+def test_the_order_holds_after_many_changes_without_a_scan() -> None:
+    with filled({b"5": b"below"}).read() as below:
+        pair = Pair(below, {b"5": b"below"})
+        pair.put(b"first", b"")
+        pair.check()
+        for number in range(20_000):
+            pair.put(b"%d" % number, b"")
+        pair.step("delete", b"17", None)
+        pair.check()

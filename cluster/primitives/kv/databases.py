@@ -1,4 +1,4 @@
-"""What Redis needs beside the record of a key: the counts of its database, and its elements.
+"""What Redis needs beside the record of a key: its elements, its trace, its database's counts.
 
 Clients of any protocol change these keys, so every change of a key passes `account`.
 """
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import database_of
+from cluster.primitives.kv.traces import leave_trace
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -36,6 +37,8 @@ def account(context: BaseContext, full: bytes, old: Record | None, new: Record |
     keys = expiring = 0
     if new is not None:
         keys, expiring = 1, 1 if new.expires_at_ms else 0
+    elif old is not None:
+        leave_trace(context.txn, full, old.version)
     if old is not None and not old.flushed:
         keys, expiring = keys - 1, expiring - (1 if old.expires_at_ms else 0)
     if keys or expiring:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from random import Random
+from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.kept import STRING
+from cluster.primitives.kv.traces import leave_trace, may_have_lived
 from cluster.primitives.redis import replies
+from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
 from cluster.primitives.view import ClockBehindError
@@ -26,6 +28,9 @@ WRITE_COST: Final = 8
 """Limits of one command or transaction. A written byte counts as `WRITE_COST` bytes read."""
 _PATTERN_COST: Final = 2048
 """Compiling takes for each byte of a pattern as long as reading so many."""
+_MISSING: Final = 1 << 61
+"""In what WATCH notes of a key: it is missing, and the rest is the partition's revision."""
+_READS_WITH_DICE: Final = count()
 
 TOO_MANY: Final = f"ERR too many elements: at most {ELEMENTS_MAX} at once; work in smaller parts"
 REPLY_TOO_LONG: Final = f"ERR the reply has more than {REPLY_BYTES_MAX} bytes: ask for less at once"
@@ -53,6 +58,7 @@ class Database:
         "now_ms",
         "prefix",
         "resp3",
+        "revision",
         "txn",
         "value_bytes_max",
     )
@@ -67,6 +73,8 @@ class Database:
         self.resp3 = flags & RESP3 != 0
         self.prefix = namespace + b"\x00" + TAG if flags & TAGGED else namespace + b"\x00"
         self.now_ms = now_ms
+        self.revision = 0
+        """Of the partition, in a read."""
         self.value_bytes_max = 0
         self.elements = 0
         self.nbytes = 0
@@ -159,7 +167,25 @@ class Database:
             record.head = b""
         self.forget()
         kv.remove(self.writing(), self.prefix + key, record)
+        if not self.is_tagged:  # In a database every deletion leaves one.
+            leave_trace(self.writing().txn, self.prefix + key, record.version)
         return True
+
+    def watch(self, key: bytes) -> int:
+        """What `has_changed` compares with."""
+        record, context = self.find(key), self._context
+        if record is not None:
+            return record.version
+        return _MISSING | (self.revision if context is None else context.revision)
+
+    def has_changed(self, key: bytes, watched: int) -> bool:
+        stored = self._stored(key)
+        if not watched & _MISSING:
+            record = self.live(stored)
+            return watched != (0 if record is None else record.version)
+        if stored is not None:
+            return stored.version > watched - _MISSING
+        return may_have_lived(self.txn, self.prefix + key, watched - _MISSING)
 
     def forget(self) -> None:
         """Drops the record that was read last, which most commands need twice."""
@@ -187,11 +213,10 @@ class Database:
         self.spend(0, pattern.effort * len(text))
         return pattern.matches(text)
 
-    def dice(self) -> Random:
-        """In a log entry all replicas draw the same. Use only `random()`, whose sequence is the
-        same in all versions of Python."""
-        context = self._context
-        return Random() if context is None else Random(self.now_ms << 64 | context.new_id())
+    def dice(self) -> Dice:
+        """In a log entry all replicas draw the same."""
+        number = next(_READS_WITH_DICE) if self._context is None else self._context.new_id()
+        return Dice(b"%d %d" % (self.now_ms, number))
 
 
 def check_reply(nbytes: int) -> None:

@@ -112,15 +112,10 @@ def _usage(db: Database, words: Words) -> bytes:
     return integer(nbytes)
 
 
-def version_of(db: Database, key: bytes) -> int:
-    record = db.find(key)
-    return 0 if record is None else record.version
-
-
 def _watch(db: Database, words: Words) -> bytes:
     """Replies the versions, which the connection keeps for its transaction."""
     db.spend(len(words) - 1, 0)
-    return array([integer(version_of(db, key)) for key in words[1:]])
+    return array([integer(db.watch(key)) for key in words[1:]])
 
 
 WATCH: Final = Command(

@@ -9,7 +9,6 @@ from cluster.levels import NEWEST, REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.operation import Operation
 from cluster.primitives.redis.database import Database, check_reply
-from cluster.primitives.redis.keys import version_of
 from cluster.primitives.redis.listing import INTERNAL_COMMANDS
 from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import GROUPS, by_name, look_up
@@ -66,6 +65,7 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
     if commands is None:
         return _MALFORMED
     db = Database(view.txn, cast(bytes, args[0]), cast(int, args[1]), view.stamp_ms, view.now_ms)
+    db.revision = view.recent.last
     if not db.is_atomic:
         return _pipeline(db, commands, None)
     try:
@@ -116,7 +116,7 @@ def _transaction(
 ) -> Result:
     """Runs on an overlay, which `TooMuchError` leaves behind."""
     for key, version in watched:
-        if version_of(db, key) != version:
+        if db.has_changed(key, version):
             return _CHANGED
     below = context.txn
     db.txn = overlay = Overlay(below)
@@ -231,5 +231,6 @@ REDIS_OPERATIONS: Final = (
         answer=_replies,
         grows=True,
         level=REDIS,
+        rows_at=7,
     ),
 )

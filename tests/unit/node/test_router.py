@@ -9,6 +9,7 @@ import pytest
 from cluster.config import Limits
 from cluster.primitives.operation import Answer, to_answer
 from cluster.primitives.table import REQUESTS
+from cluster.state.packing import pack
 from flo.wire import action_messages as action
 from flo.wire import run_messages as run
 from flo.wire.answers import encode_answer
@@ -95,6 +96,7 @@ from flo.wire.queue_messages import (
     QueueStats,
     QueueTouch,
 )
+from flo.wire.redis_messages import RedisRead, RedisWrite
 from flo.wire.registry import OP_OF_REQUEST, OPS
 from flo.wire.routing import partition_of, slot_of
 from flo.wire.run_ids import derived_id, format_id, slot_of_id
@@ -127,6 +129,8 @@ RUN = derived_id(slot_of(NS, b"f", 4), NS, b"f", b"held")
 SLOT, TASK = slot_of_id(RUN), (NS, b"w", b"f", format_id(RUN).encode())
 BODIES: dict[int, Body] = {
     0x000: Ping(),
+    0xF060: RedisRead(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
+    0xF061: RedisWrite(NS, slot_of(NS, b"k", 4), 0, pack([(b"INCR", b"k")])),
     0x100: KvPut(NS, b"k", b"v"),
     0x101: KvGet(NS, b"k"),
     0x102: KvMget(NS, (b"k",)),

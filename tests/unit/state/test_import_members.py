@@ -4,8 +4,8 @@ import json
 
 import msgpack
 import pytest
-from cluster.primitives.kv.databases import counts_of
 
+from cluster.primitives.kv.databases import counts_of
 from cluster.state.store import Table
 from flo._export_documents import place_of, to_document, to_row
 from flo._export_fields import Malformed

@@ -232,3 +232,18 @@ def test_reads_nest_and_follow_each_other(store: Store) -> None:
         assert outer.get(Table.KV, b"a") is not None
     with store.read() as again:
         assert again.get(Table.KV, b"a") is not None
+
+
+def test_scans_go_back(store: Store) -> None:
+    longest = b"d" * KEY_BYTES_MAX
+    with store.write() as txn:
+        assert not list(txn.scan_back(Table.ELEMENTS, b"z"))
+        txn.put_all(Table.ELEMENTS, [(key, b"") for key in (b"b", b"b\x00", b"c", longest)])
+    with store.write() as txn:
+        txn.delete(Table.ELEMENTS, b"c")
+        txn.put(Table.ELEMENTS, b"cc", b"")
+        for start in (b"a", b"b", b"c", b"cc", longest, b"z"):
+            expected = [row for row in txn.scan(Table.ELEMENTS, b"") if row[0] <= start]
+            assert list(txn.scan_back(Table.ELEMENTS, start)) == expected[::-1]
+    with store.read() as txn:
+        assert [key for key, _ in txn.scan_back(Table.ELEMENTS, b"c")] == [b"b\x00", b"b"]

@@ -1,0 +1,50 @@
+"""Traces of deleted keys, by which WATCH notices that a missing key has come and gone.
+
+A key hashes to one of 1,024 rows. A row has hash and last version of its eight latest keys, and the
+highest version among those that it has dropped. So the answer errs only towards "yes", and only
+after thousands of keys were written and deleted in between.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv.past import digest_of
+from cluster.state.checksum import seal, unseal
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.state.store import ReadTransaction, WriteTransaction
+
+_VERSION_BYTES: Final = 8
+_HASH_BYTES: Final = 6
+_TRACE_BYTES: Final = _VERSION_BYTES + _HASH_BYTES
+_TRACES_MAX: Final = 8
+
+
+def leave_trace(txn: WriteTransaction, full: bytes, version: int) -> None:
+    key, hashed, dropped, traces = _read(txn, full)
+    traces.pop(hashed, None)
+    traces[hashed] = version.to_bytes(_VERSION_BYTES, "big")
+    if len(traces) > _TRACES_MAX:
+        dropped = max(dropped, traces.pop(next(iter(traces))))
+    body = dropped + b"".join([each + packed for each, packed in traces.items()])
+    txn.put(Table.META, key, seal(key, body))
+
+
+def may_have_lived(txn: ReadTransaction, full: bytes, revision: int) -> bool:
+    """Whether a key without a record may have been written after `revision`."""
+    _, hashed, dropped, traces = _read(txn, full)
+    return int.from_bytes(traces.get(hashed, dropped), "big") > revision
+
+
+def _read(txn: ReadTransaction, full: bytes) -> tuple[bytes, bytes, bytes, dict[bytes, bytes]]:
+    digest = digest_of(full)
+    key = b"trace" + bytes((digest[-1], digest[-2] & 3))
+    row = txn.get(Table.META, key)
+    body = bytes(_VERSION_BYTES) if row is None else unseal(Table.META, key, row)
+    traces = {
+        body[at : at + _HASH_BYTES]: body[at + _HASH_BYTES : at + _TRACE_BYTES]
+        for at in range(_VERSION_BYTES, len(body), _TRACE_BYTES)
+    }
+    return key, digest[:_HASH_BYTES], body[:_VERSION_BYTES], traces
