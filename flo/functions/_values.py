@@ -86,10 +86,14 @@ def codec_of(annotation: object) -> Codec[Any]:
 
 def annotated(code: Callable[..., object], name: str) -> Codec[Any]:
     """The codec for a parameter of `code`, or for "return"."""
+    return _annotated(_unwrapped(code), name)
+
+
+def _unwrapped(code: Callable[..., object]) -> Callable[..., object]:
     while isinstance(code, partial):
         code = code.func
     code = getattr(code, "__func__", code)
-    return _annotated(code if inspect.isfunction(code) else _function_of(code), name)
+    return code if inspect.isfunction(code) else _function_of(code)
 
 
 def _function_of(code: Callable[..., object]) -> Callable[..., object]:
@@ -98,9 +102,18 @@ def _function_of(code: Callable[..., object]) -> Callable[..., object]:
 
 @lru_cache(maxsize=256)
 def _annotated(code: Callable[..., object], name: str) -> Codec[Any]:
+    return codec_of(_resolved(code, name))
+
+
+def annotation_of(code: Callable[..., object], name: str) -> object:
+    """The type of a parameter of `code`; `Any` if it has none."""
+    return _resolved(_unwrapped(code), name)
+
+
+def _resolved(code: Callable[..., object], name: str) -> object:
     given = getattr(code, "__annotations__", {}).get(name, Any)
     if given is None or isinstance(given, type):
-        return codec_of(given)
+        return given
     # The other annotations may have names that only a type checker imports.
     alone = SimpleNamespace(__annotations__={name: given})
     try:
@@ -111,7 +124,7 @@ def _annotated(code: Callable[..., object], name: str) -> Codec[Any]:
             " import the type at the top level of the module"
         ) from None
     is_awaited = get_origin(hint) in (abc.Awaitable, abc.Coroutine)
-    return codec_of(get_args(hint)[-1] if is_awaited else hint)
+    return get_args(hint)[-1] if is_awaited else hint
 
 
 def describe(error: BaseException) -> bytes:

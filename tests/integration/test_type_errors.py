@@ -13,6 +13,8 @@ from flo import (
     CallFinished, ClientEvent, ClientHealth, ConnectFailed, FloClient, FloError, GetOptions,
     GetResult, PutOptions, RetryPolicy, ServerError,
 )
+from flo.jobs import define_jobs, job
+from typing import assert_type
 
 
 def observe(event: ClientEvent) -> None:
@@ -64,6 +66,34 @@ def facts(error: FloError, refused: ServerError) -> str:
     error.outcome = "applied"  # E: assignment
     print(refused.reason.name, refused.ran.name, refused.status_code.message())
     return error.code
+
+
+@job("count")
+async def count(text: str) -> int:
+    return len(text)
+
+
+@job("tidy")
+def tidy() -> bytes:
+    return b""
+
+
+def look_up(number: int, ctx: FloClient, meta: str | None) -> str:
+    return ""
+
+
+async def use_jobs(client: FloClient) -> None:
+    look = job.with_context(FloClient)("look", handler=look_up)
+    job.with_context(str)("look", handler=look_up)  # E: arg-type
+    define_jobs.with_context(str)([look], context="")  # E: list-item
+    define_jobs.with_context(FloClient)([look], context="")  # E: arg-type
+    flowli = define_jobs.with_context(FloClient)([count, look, tidy], context=client)
+    assert_type(await flowli[count].run("a"), int)
+    assert_type(flowli.sync[count].run("a"), int)
+    assert_type(await flowli[look].run(1), str)
+    assert_type(await flowli[tidy].run(), bytes)
+    await flowli[count].enqueue(5)  # E: arg-type
+    flowli.sync[look].delay("1m", "5")  # E: arg-type
 """
 
 

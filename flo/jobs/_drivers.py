@@ -1,0 +1,227 @@
+"""Drivers store jobs and schedules."""
+
+import logging
+from collections.abc import Sequence
+from functools import partial
+from time import monotonic
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, runtime_checkable
+from uuid import uuid4
+
+from flo._checks import within
+from flo._persistence import EAGER_PAUSES
+from flo.client import FloClient
+from flo.exceptions import FloError
+from flo.functions._arguments import name_of
+from flo.functions._gateway import Gateway
+from flo.jobs import _transitions as transitions
+from flo.jobs._calling import blocking, pause
+from flo.jobs._errors import FlowliDriverError, refusing
+from flo.jobs._records import AcquiredJob, JobError, JobRecord, ScheduleRecord
+from flo.jobs._transports import (
+    ChangedError,
+    Command,
+    InLoop,
+    InThread,
+    Transaction,
+    Transport,
+    run_on_flo,
+    run_on_redis,
+)
+from flo.wire.redis_messages import DATABASES
+
+if TYPE_CHECKING:
+    import redis
+    import redis.asyncio
+
+    import flo.sync
+
+CANDIDATES = 25
+PAGE = 100
+CONFLICTS_MAX = 16
+REDIS_RETRY_S = 5.0
+"""How long a call is repeated in an outage. Flo's client does this itself, within its timeout."""
+FINISH_RETRY_S = 60.0
+
+_T = TypeVar("_T")
+_logger = logging.getLogger("flo")
+
+
+@runtime_checkable
+class Driver(Protocol):
+    """What a runtime needs of a store. Times are milliseconds since 1970."""
+
+    kind: str
+
+    async def enqueue(self, record: JobRecord) -> None:
+        """Stores a new job."""
+
+    async def register_schedule(self, record: ScheduleRecord) -> None:
+        """Stores a schedule, in place of one with the same key."""
+
+    async def recover_expired_leases(self, now: int) -> Sequence[JobRecord]:
+        """Stores and returns `record.recovered(now)` of the active jobs without a lease."""
+
+    async def materialize_due_schedules(self, now: int, lease_ms: int) -> int:
+        """Makes one job of each due schedule, and returns their number."""
+
+    async def acquire_next_ready(self, now: int, lease_ms: int) -> AcquiredJob | None:
+        """Leases the job that is due first, and stores `record.taken(now)`."""
+
+    async def renew_lease(self, job_id: str, token: str, lease_ms: int) -> bool:
+        """False if the lease is lost."""
+
+    async def mark_completed(self, acquired: AcquiredJob, now: int) -> JobRecord | None:
+        """Stores and returns `record.completed(now)`; None if the job was taken away."""
+
+    async def mark_failed(
+        self, acquired: AcquiredJob, now: int, error: JobError
+    ) -> JobRecord | None:
+        """Stores and returns `record.failed(now, error)`; None if the job was taken away."""
+
+
+class KeyDriver:
+    """The driver for Flowli's key layout, on Flo or Redis."""
+
+    def __init__(self, kind: str, transport: Transport, prefix: str, retry_s: float = 0) -> None:
+        self.kind = kind
+        self.transport = transport
+        with refusing(FlowliDriverError):
+            self.keys = transitions.Keys(name_of("prefix", prefix))
+        self._retry_s = retry_s
+
+    async def enqueue(self, record: JobRecord) -> None:
+        again = transitions.enqueue_if_absent(self.keys, record)
+        await self._run(transitions.enqueue(self.keys, record), again=again)
+
+    async def register_schedule(self, record: ScheduleRecord) -> None:
+        await self._run(transitions.register(self.keys, record))
+
+    async def recover_expired_leases(self, now: int) -> list[JobRecord]:
+        expired: list[bytes] = []
+        seen = 0
+        while len(expired) < PAGE and (jobs := await self.members(self.keys.active, PAGE, seen)):
+            (leases,) = await self.read(("MGET", *[self.keys.lease + job for job in jobs]))
+            expired += [job for job, lease in zip(jobs, leases, strict=True) if lease is None]
+            seen += len(jobs)
+        found = [await self._run(transitions.recover(self.keys, job, now)) for job in expired]
+        return [record for record in found if record is not None]
+
+    async def materialize_due_schedules(self, now: int, lease_ms: int) -> int:
+        due = await self.members(self.keys.due, PAGE, until=now)
+        return sum([await self._run(transitions.materialize(self.keys, key, now)) for key in due])
+
+    async def acquire_next_ready(self, now: int, lease_ms: int) -> AcquiredJob | None:
+        token = str(uuid4())
+        tried: set[bytes] = set()
+        for _ in range(CONFLICTS_MAX):  # Other runners may win all candidates.
+            jobs = await self.members(self.keys.pending, CANDIDATES + len(tried), until=now)
+            if tried.issuperset(jobs):
+                break
+            for job in (each for each in jobs if each not in tried):
+                # Giving up on an unknown outcome would cost the job an attempt that never ran.
+                take = transitions.take(self.keys, job, token, now, lease_ms)
+                if (record := await self._run(take, lease_ms / 1000)) is not None:
+                    return AcquiredJob(token, record)
+            tried = set(jobs)
+        return None
+
+    async def renew_lease(self, job_id: str, token: str, lease_ms: int) -> bool:
+        renew = transitions.renew(self.keys, job_id.encode(), token, lease_ms)
+        return await self._run(renew, lease_ms / 1000)
+
+    async def mark_completed(self, acquired: AcquiredJob, now: int) -> JobRecord | None:
+        return await self._finish(acquired, acquired.record.completed(now))
+
+    async def mark_failed(
+        self, acquired: AcquiredJob, now: int, error: JobError
+    ) -> JobRecord | None:
+        return await self._finish(acquired, acquired.record.failed(now, error))
+
+    async def postpone(self, acquired: AcquiredJob, now: int, delay_ms: int) -> None:
+        """Gives a job back, without counting the attempt."""
+        record = acquired.record
+        after = record.changed(
+            state="queued",
+            attemptsMade=record.attempts_made - 1,
+            scheduledFor=now + delay_ms,
+            updatedAt=now,
+        )
+        await self._finish(acquired, after)
+
+    async def read(self, *commands: Command) -> tuple[Any, ...]:
+        return await self._run(Transaction((), commands, lambda *replies: ([], replies)))
+
+    async def members(
+        self, key: bytes, limit: int, offset: int = 0, *, until: int | str = "+inf"
+    ) -> list[bytes]:
+        (found,) = await self.read(("ZRANGEBYSCORE", key, "-inf", until, "LIMIT", offset, limit))
+        return list(found)
+
+    async def _finish(self, acquired: AcquiredJob, after: JobRecord) -> JobRecord | None:
+        is_stored = await self._run(transitions.finish(self.keys, acquired, after), FINISH_RETRY_S)
+        return after if is_stored else None
+
+    async def _run(
+        self, transaction: Transaction[_T], retry_s: float = 0, again: Transaction[_T] | None = None
+    ) -> _T:
+        """Repeats the transaction, or `again` in its place, after conflicts and in outages."""
+        deadline = monotonic() + max(retry_s, self._retry_s)
+        conflicts = failures = 0
+        while conflicts < CONFLICTS_MAX:
+            try:
+                return await self.transport.run(transaction)
+            except ChangedError:
+                conflicts += 1
+            except FloError as error:
+                if not error.retryable or monotonic() >= deadline:
+                    raise
+                failures += 1
+                _logger.debug("the driver tries again: %s", error)
+                await pause(EAGER_PAUSES.pause_s(failures))
+                transaction = again or transaction
+        raise FlowliDriverError(
+            f"another program keeps changing {transaction.watched}", retryable=True
+        )
+
+
+def flo_driver(
+    client: "FloClient | flo.sync.FloClient", database: int = 0, *, prefix: str = "default"
+) -> Driver:
+    """A driver for Flo, which follows the leader and stores each job exactly once.
+
+    The keys start with `flowli:<prefix>:`, in the database that Redis clients choose with `SELECT`.
+    The program connects and closes the client. Raises FlowliDriverError.
+    """
+    with refusing(FlowliDriverError):
+        namespace = DATABASES[within("database", database, 0, len(DATABASES) - 1)]
+    inner = getattr(client, "_wrapped", client)
+    if not isinstance(inner, FloClient):
+        raise FlowliDriverError(
+            f"client of type {type(client).__name__}: give a FloClient, or use redis_driver"
+        )
+    run = partial(run_on_flo, Gateway(inner._open_caller, namespace))
+    if isinstance(client, FloClient):
+        return KeyDriver("flo", InLoop(run), prefix)
+    return KeyDriver("flo", InThread(lambda each: client._runner.run(run(each))), prefix)
+
+
+def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "default") -> Driver:
+    """A driver for any Redis without sharding, and for the port of a Flo node.
+
+    The keys start with `flowli:<prefix>:`. The program closes the client. Raises FlowliDriverError.
+    """
+    import redis.asyncio
+
+    if not isinstance(client, redis.Redis | redis.asyncio.Redis):
+        raise FlowliDriverError(
+            f"client of type {type(client).__name__}: give a redis.Redis or redis.asyncio.Redis, or"
+            " use flo_driver"
+        )
+
+    async def run(transaction: Transaction[_T]) -> _T:
+        # This keeps the client alive, which closes its pool when it is collected.
+        return await run_on_redis(client.connection_pool, transaction)
+
+    if isinstance(client, redis.asyncio.Redis):
+        return KeyDriver("redis", InLoop(run), prefix, REDIS_RETRY_S)
+    return KeyDriver("redis", InThread(lambda each: blocking(run(each))), prefix, REDIS_RETRY_S)

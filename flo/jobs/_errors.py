@@ -1,0 +1,60 @@
+"""The errors of typed jobs, with the names and codes that Flowli has."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import NamedTuple
+
+from flo.exceptions import FloError, ValidationError
+
+
+class FlowliError(FloError):
+    """The base of the errors of `flo.jobs`. `code` is the class's name, as FLOWLI_DRIVER_ERROR."""
+
+    @property
+    def code(self) -> str:
+        return f"{super().code}_ERROR"
+
+    @property
+    def message(self) -> str:
+        return str(self)
+
+
+class FlowliDefinitionError(FlowliError):
+    """A job, runtime or runner is defined wrongly."""
+
+
+class Issue(NamedTuple):
+    """One complaint of a validator. `path` leads to the field, as `items[0].price`."""
+
+    message: str
+    path: str = ""
+
+
+class FlowliValidationError(FlowliError):
+    """Input or meta does not fit its schema, or cannot be stored; `issues` has the details."""
+
+    def __init__(self, what: str, issues: Iterable[Issue]) -> None:
+        self.issues = tuple(issues)
+        told = (f"{path}: {message}" if path else message for message, path in self.issues)
+        super().__init__(f"{what} validation failed: {', '.join(told)}")
+
+
+class FlowliStrategyError(FlowliError):
+    """A call lacks a driver or has a bad option, or a runner has taken an unknown job."""
+
+
+class FlowliDriverError(FlowliError):
+    """The driver is missing or set up wrongly, or its server has failed."""
+
+
+class FlowliSchedulingError(FlowliError):
+    """A cron rule or the key of a schedule is wrong."""
+
+
+@contextmanager
+def refusing(kind: type[FlowliError]) -> Iterator[None]:
+    """Turns the errors of the client's argument checks into `kind`."""
+    try:
+        yield
+    except ValidationError as error:
+        raise kind(str(error)) from None

@@ -1,0 +1,272 @@
+"""The runner takes stored jobs and calls their handlers."""
+
+import asyncio
+import logging
+import signal
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Self
+
+from flo._checks import ms_within, within
+from flo._signals import listening, watching
+from flo.argument_types import Duration
+from flo.exceptions import FloError, NotConnectedError, WrongLoopError
+from flo.functions.worker import CONCURRENCY_MAX
+from flo.jobs._calling import call
+from flo.jobs._drivers import KeyDriver
+from flo.jobs._errors import FlowliDefinitionError, FlowliDriverError, FlowliStrategyError, refusing
+from flo.jobs._options import check_kind
+from flo.jobs._records import AcquiredJob, JobError, JobRecord, job_error, now_ms
+from flo.jobs._runtime import Runtime, check_runtime
+from flo.wire.limits import LEASE_MS_MAX, U32_MAX
+
+_logger = logging.getLogger("flo")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Hooks:
+    """Functions, `def` or `async def`, that get a job's id and name.
+
+    An error of `on_job_started` fails the attempt. The others are called after the outcome is
+    stored, and their errors end the tick.
+    """
+
+    on_job_started: Callable[[str, str], object] | None = None
+    on_job_completed: Callable[[str, str], object] | None = None
+    on_job_failed: Callable[[str, str, JobError], object] | None = None
+    """For each failed attempt."""
+    on_job_retry_scheduled: Callable[[str, str, float], object] | None = None
+    """Also gets the time of the retry."""
+    on_lease_recovered: Callable[[str, str], object] | None = None
+
+
+class Runner:
+    """Works on the stored jobs of a runtime; any number of runners may share them.
+
+    concurrency: jobs in a batch. The next batch starts when all of them have ended.
+    poll_interval_ms: the pause after each tick; at least 10.
+    lease_ms: how long after a runner's death its jobs are recovered; at least 1,000.
+    max_jobs_per_tick: by default `concurrency`.
+
+    `async with runner:` works in the background, and waits for the running handlers at its end.
+    Raises FlowliDriverError without a driver, and FlowliDefinitionError.
+    """
+
+    def __init__(
+        self,
+        flowli: Runtime,
+        *,
+        concurrency: int = 1,
+        poll_interval_ms: Duration = 1000,
+        lease_ms: Duration = 30_000,
+        max_jobs_per_tick: int | None = None,
+        hooks: Hooks | None = None,
+    ) -> None:
+        driver = check_runtime(flowli)._driver
+        if driver is None:
+            raise FlowliDriverError(
+                "a runner needs a driver: give define_jobs one, such as driver=flo_driver(client)"
+            )
+        check_kind("hooks", hooks, Hooks)
+        per_tick = concurrency if max_jobs_per_tick is None else max_jobs_per_tick
+        with refusing(FlowliDefinitionError):
+            self._concurrency = within("concurrency", concurrency, 1, CONCURRENCY_MAX)
+            self._poll_ms = ms_within("poll_interval_ms", poll_interval_ms, 10, U32_MAX)
+            self._lease_ms = ms_within("lease_ms", lease_ms, 1000, LEASE_MS_MAX)
+            self._per_tick = within("max_jobs_per_tick", per_tick, 1, U32_MAX)
+        self._driver = driver
+        self._jobs = flowli._by_name
+        self._hooks = hooks or Hooks()
+        # The default executor may have fewer threads than there are handlers.
+        self._threads = ThreadPoolExecutor(concurrency, "flo.jobs handler")
+        self._is_ticking = False
+        self._stopped = asyncio.Event()
+        self._stopped.set()
+        self._polling: set[asyncio.Task[None]] = set()
+
+    @property
+    def running(self) -> bool:
+        """Whether it was started, and not stopped since."""
+        return not self._stopped.is_set()
+
+    async def run_once(self) -> int:
+        """One tick: recovers expired leases, makes jobs of due schedules, and works on due jobs.
+
+        Returns the number of attempts, failed ones included; 0 during another tick. Raises the
+        errors of driver and hooks, and FlowliStrategyError for a job that the runtime lacks.
+        """
+        return await self._tick(asyncio.Event())
+
+    async def start(self) -> None:
+        """Awaits one tick, and goes on in the background, where errors are logged."""
+        if self.running:
+            return
+        stopped = self._stopped = asyncio.Event()
+        try:
+            await self._tick(stopped)
+        except BaseException:
+            stopped.set()
+            raise
+        self._poll_in_background(stopped, self._poll_ms)
+
+    async def stop(self) -> None:
+        """Takes no more jobs. Running handlers go on, and are not awaited."""
+        self._stopped.set()
+
+    async def run(self) -> None:
+        """Works until `stop`, SIGTERM or Ctrl-C, and then waits for the running handlers.
+
+        It goes on after outages. Raises NotConnectedError once a FloClient is closed.
+        """
+        loop = asyncio.get_running_loop()
+
+        def stop_soon() -> None:
+            loop.call_soon_threadsafe(self._stopped.set)
+
+        with listening(stop_soon), watching(signal.SIGTERM, signal.SIGINT):
+            async with self:
+                await asyncio.gather(*self._polling)
+
+    async def __aenter__(self) -> Self:
+        if not self.running:
+            self._stopped = asyncio.Event()
+            self._poll_in_background(self._stopped, 0)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop()
+        await asyncio.gather(*self._polling)
+
+    def _poll_in_background(self, stopped: asyncio.Event, pause_ms: int) -> None:
+        task = asyncio.create_task(self._poll(stopped, pause_ms))
+        self._polling.add(task)
+        task.add_done_callback(self._polling.discard)
+        task.add_done_callback(lambda _: stopped.set())
+
+    async def _poll(self, stopped: asyncio.Event, pause_ms: int) -> None:
+        while not await _is_set_within(stopped, pause_ms):
+            pause_ms = self._poll_ms
+            try:
+                await self._tick(stopped)
+            except (NotConnectedError, WrongLoopError):
+                raise
+            except Exception as error:
+                _logger.error("a tick failed: %s", error, exc_info=not isinstance(error, FloError))
+
+    async def _tick(self, stopped: asyncio.Event) -> int:
+        if self._is_ticking:
+            return 0
+        self._is_ticking = True
+        try:
+            for record in await self._driver.recover_expired_leases(now_ms()):
+                _logger.warning(
+                    "job %s %s lost its lease: %s", record.name, record.id, record.state
+                )
+                await self._tell(self._hooks.on_lease_recovered, record)
+                if record.state == "failed":
+                    await self._tell(self._hooks.on_job_failed, record, record.last_error)
+            await self._driver.materialize_due_schedules(now_ms(), self._lease_ms)
+            done = 0
+            while count := await self._batch(
+                min(self._concurrency, self._per_tick - done), stopped
+            ):
+                done += count
+            return done
+        finally:
+            self._is_ticking = False
+
+    async def _batch(self, size: int, stopped: asyncio.Event) -> int:
+        # An error waits for the end of the batch: in the group it would cancel the other jobs.
+        errors: list[Exception] = []
+
+        async def process(acquired: AcquiredJob) -> None:
+            try:
+                await self._process(acquired)
+            except Exception as error:
+                errors.append(error)
+
+        count = 0
+        async with asyncio.TaskGroup() as tasks:
+            try:
+                while count < size and not stopped.is_set():
+                    acquired = await self._driver.acquire_next_ready(now_ms(), self._lease_ms)
+                    if acquired is None:
+                        break
+                    tasks.create_task(process(acquired))
+                    count += 1
+            except Exception as error:
+                errors.append(error)
+        for other in errors[1:]:
+            _logger.error("a tick failed: %s", other)
+        if errors:
+            raise errors[0]
+        return count
+
+    async def _process(self, acquired: AcquiredJob) -> None:
+        record, hooks = acquired.record, self._hooks
+        if record.name not in self._jobs:
+            if isinstance(self._driver, KeyDriver):
+                await self._driver.postpone(acquired, now_ms(), self._lease_ms)
+            raise FlowliStrategyError(
+                f"this runtime has no job named {record.name!r}: define it for all runners of the"
+                " prefix, or give it another prefix"
+            )
+        ended = asyncio.Event()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._heartbeat(acquired, ended))
+            error = await self._attempt(record)
+            ended.set()
+        if error is None:
+            stored = await self._driver.mark_completed(acquired, now_ms())
+        else:
+            stored = await self._driver.mark_failed(acquired, now_ms(), error)
+        if stored is None:
+            _logger.warning(
+                "job %s %s was taken away: its outcome is dropped", record.name, record.id
+            )
+        elif error is None:
+            await self._tell(hooks.on_job_completed, record)
+        else:
+            await self._tell(hooks.on_job_failed, record, error)
+            if stored.state == "queued":
+                await self._tell(hooks.on_job_retry_scheduled, record, stored.scheduled_for)
+
+    async def _attempt(self, record: JobRecord) -> JobError | None:
+        try:
+            await self._tell(self._hooks.on_job_started, record)
+            await self._jobs[record.name]._run_stored(record, self._threads)
+        except (Exception, SystemExit, asyncio.CancelledError) as error:
+            task = asyncio.current_task()
+            if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
+                raise
+            _logger.warning("job %s %s failed", record.name, record.id, exc_info=True)
+            return job_error(error)
+        return None
+
+    async def _heartbeat(self, acquired: AcquiredJob, ended: asyncio.Event) -> None:
+        while not await _is_set_within(ended, self._lease_ms / 2):
+            try:
+                await self._driver.renew_lease(acquired.record.id, acquired.token, self._lease_ms)
+            except Exception as error:
+                _logger.warning(
+                    "the lease of job %s was not renewed: %s", acquired.record.id, error
+                )
+
+    async def _tell(
+        self, hook: Callable[..., object] | None, record: JobRecord, *more: object
+    ) -> None:
+        if hook is not None:
+            await call(partial(hook, record.id, record.name, *more), self._threads)
+
+
+async def _is_set_within(event: asyncio.Event, wait_ms: float) -> bool:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(wait_ms / 1000):
+            await event.wait()
+    return event.is_set()
+
+
+create_runner = Runner

@@ -1,0 +1,99 @@
+"""Checks input and meta with a type, a pydantic model or any validator."""
+
+import inspect
+import json
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple, get_origin
+
+from flo.functions._shapes import ANY, MismatchError, shape_of
+from flo.jobs._calling import resolved
+from flo.jobs._errors import FlowliDefinitionError, FlowliValidationError, Issue
+
+
+class Schema(NamedTuple):
+    """`validate` takes what a caller gives, and `load` what is stored. Both return what the
+    handler gets, which `dump` turns into JSON data."""
+
+    validate: Callable[[Any], Any]
+    load: Callable[[Any], Any]
+    dump: Callable[[Any], Any]
+
+
+def schema_of(given: Any) -> Schema:
+    if hasattr(given, "model_validate_json"):
+        from pydantic import TypeAdapter
+
+        given = TypeAdapter(given)
+    if hasattr(given, "validate_python"):
+        return Schema(
+            given.validate_python,
+            # From text, since a strict model accepts a date as a string only there.
+            lambda data: given.validate_json(json.dumps(data)),
+            partial(given.dump_python, mode="json", by_alias=True, round_trip=True),
+        )
+    if isinstance(given, type):
+        method = inspect.getattr_static(given, "validate", None)
+        is_validator = isinstance(method, classmethod | staticmethod)
+    else:
+        is_validator = hasattr(given, "validate") and get_origin(given) is None
+    if is_validator and hasattr(given, "load") and hasattr(given, "dump"):
+        # marshmallow, whose `validate` returns the complaints instead of the value.
+        return Schema(given.load, given.load, given.dump)
+    if is_validator:
+        return _of_function(given.validate)
+    is_annotation = isinstance(given, type) or get_origin(given) or hasattr(given, "__supertype__")
+    return _of_function(given) if callable(given) and not is_annotation else _of_annotation(given)
+
+
+def _of_function(function: Callable[[Any], Any]) -> Schema:
+    async def validate(value: object) -> object:
+        output = await resolved(function(value))
+        return value if output is None else output
+
+    return Schema(validate, validate, ANY.dump)
+
+
+def _of_annotation(annotation: object) -> Schema:
+    try:
+        shape = shape_of(annotation, {})
+    except (TypeError, NameError) as error:
+        raise FlowliDefinitionError(
+            f"{annotation!r:.80} is no schema: {error}. Give a dataclass, TypedDict, pydantic"
+            " model, a function, or an object with `validate`"
+        ) from None
+
+    def validate(value: object) -> object:
+        try:
+            data = shape.dump(value)
+        except MismatchError:  # It may be the JSON form, such as a dict for a dataclass.
+            data = ANY.dump(value)
+        return shape.load(data)
+
+    return Schema(validate, shape.load, shape.dump)
+
+
+async def checked(convert: Callable[[Any], Any], value: object, what: str) -> Any:
+    """Calls a function of a schema. Raises FlowliValidationError."""
+    try:
+        output = convert(value)
+        return await output if inspect.iscoroutine(output) else output
+    except Exception as error:  # Each validator has errors of its own.
+        raise FlowliValidationError(what, _issues(error)) from error
+
+
+def _issues(error: Exception) -> list[Issue]:
+    if isinstance(error, FlowliValidationError):
+        return list(error.issues)
+    if isinstance(error, MismatchError):
+        return [Issue(str(error), error.path.removeprefix("."))]
+    if isinstance(error, RecursionError):
+        return [Issue("nested too deeply, or contains itself")]
+    if type(error).__module__.startswith("pydantic") and hasattr(error, "errors"):
+        return [Issue(each["msg"], _path(each["loc"])) for each in error.errors()]
+    return [Issue(str(error) or type(error).__name__)]
+
+
+def _path(parts: tuple[str | int, ...]) -> str:
+    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in parts)
+    return path.removeprefix(".")

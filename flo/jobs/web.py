@@ -1,0 +1,115 @@
+"""Gives the views of Starlette, FastAPI, Flask and Django a runtime. Imports no framework."""
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, MutableMapping
+from functools import wraps
+from typing import Any, TypeVar
+
+from flo.jobs._calling import CALLING_LOOP
+from flo.jobs._errors import FlowliDefinitionError
+from flo.jobs._runtime import Runtime, check_runtime
+
+__all__ = ["FlaskJobs", "JobsMiddleware", "django_jobs", "jobs_dependency", "with_jobs"]
+
+_T = TypeVar("_T")
+
+
+class JobsMiddleware:
+    """For Starlette and FastAPI: `app.add_middleware(JobsMiddleware, flowli=flowli)` sets
+    `request.state.flowli`."""
+
+    def __init__(
+        self, app: Callable[..., Awaitable[None]], flowli: Runtime, *, key: str = "flowli"
+    ) -> None:
+        self._app = app
+        self._state = {key: check_runtime(flowli)}
+
+    async def __call__(
+        self, scope: MutableMapping[str, Any], receive: object, send: object
+    ) -> None:
+        if scope["type"] != "lifespan":
+            scope.setdefault("state", {}).update(self._state)
+        CALLING_LOOP.set(asyncio.get_running_loop())
+        await self._app(scope, receive, send)
+
+
+def jobs_dependency(flowli: Runtime) -> Callable[[], Awaitable[Runtime]]:
+    """For FastAPI: `Annotated[Runtime, Depends(jobs_dependency(flowli))]`."""
+    check_runtime(flowli)
+
+    async def get_runtime() -> Runtime:
+        CALLING_LOOP.set(asyncio.get_running_loop())
+        return flowli
+
+    return get_runtime
+
+
+class FlaskJobs:
+    """A Flask extension, which sets `g.flowli` in each request, and `app.extensions["flowli"]`."""
+
+    def __init__(self, flowli: Runtime, app: Any = None, *, key: str = "flowli") -> None:
+        self._runtime = check_runtime(flowli)
+        self._key = key
+        if app is not None:
+            self.init_app(app)
+
+    def init_app(self, app: Any) -> None:
+        """For an application that is made later than the extension."""
+        from flask import g
+
+        app.extensions[self._key] = self._runtime
+        app.before_request(lambda: setattr(g, self._key, self._runtime))
+
+
+def django_jobs(
+    flowli: Runtime, *, key: str = "flowli"
+) -> Callable[[Callable[..., _T]], Callable[..., _T]]:
+    """For Django: sets `request.flowli`. The result is a view decorator, and also a middleware."""
+    check_runtime(flowli)
+
+    def decorate(view: Callable[..., _T]) -> Callable[..., _T]:
+        from asgiref.sync import iscoroutinefunction
+
+        def call(request: object, /, *args: object, **kwargs: object) -> _T:
+            setattr(request, key, flowli)
+            return view(request, *args, **kwargs)
+
+        return _in_place_of(view, call, is_async=iscoroutinefunction(view))
+
+    vars(decorate).update(sync_capable=True, async_capable=True)
+    return decorate
+
+
+def with_jobs(
+    flowli: Runtime, *, key: str = "flowli"
+) -> Callable[[Callable[..., _T]], Callable[..., _T]]:
+    """Decorates a route of any framework, or any function: its last parameter, `flowli`, gets the
+    runtime, and is hidden from the framework."""
+    check_runtime(flowli)
+
+    def decorate(function: Callable[..., _T]) -> Callable[..., _T]:
+        signature = inspect.signature(function)
+        if key not in signature.parameters:
+            raise FlowliDefinitionError(f"{function!r} needs a parameter {key!r} for the runtime")
+
+        def call(*args: object, **kwargs: object) -> _T:
+            return function(*args, **{key: flowli, **kwargs})
+
+        wrapper = _in_place_of(function, call, is_async=inspect.iscoroutinefunction(function))
+        others = [each for each in signature.parameters.values() if each.name != key]
+        vars(wrapper)["__signature__"] = signature.replace(parameters=others)
+        return wrapper
+
+    return decorate
+
+
+def _in_place_of(
+    original: Callable[..., object], call: Callable[..., Any], *, is_async: bool
+) -> Callable[..., Any]:
+    """Frameworks ask whether a view is `async def`, so its wrapper must be of the same kind."""
+
+    async def call_async(*args: object, **kwargs: object) -> object:
+        return await call(*args, **kwargs)
+
+    return wraps(original)(call_async if is_async else call)
