@@ -34,6 +34,8 @@ from flo.jobs._schemas import checked
 
 RECORD_BYTES_MAX = 1_000_000
 """Of a new record. With an error it still fits a value of 1 MiB."""
+SCHEDULE_BYTES_MAX = RECORD_BYTES_MAX // 2
+"""One transaction writes both the schedule and its job."""
 
 _T = TypeVar("_T")
 _R = TypeVar("_R", bound=Record)
@@ -157,9 +159,10 @@ class BoundJob(Generic[In, Out]):
             record = make()
         except (ValueError, TypeError) as error:
             raise FlowliValidationError(what, [Issue(str(error))]) from None
-        if len(record.json) > RECORD_BYTES_MAX:
+        bytes_max = RECORD_BYTES_MAX if isinstance(record, JobRecord) else SCHEDULE_BYTES_MAX
+        if len(record.json) > bytes_max:
             message = (
-                f"the record has {len(record.json)} bytes: at most {RECORD_BYTES_MAX}. Store the"
+                f"the record has {len(record.json)} bytes: at most {bytes_max}. Store the"
                 " data elsewhere, and pass its key"
             )
             raise FlowliValidationError(what, [Issue(message)])

@@ -103,12 +103,23 @@ class KeyDriver:
             (leases,) = await self.read(("MGET", *[self.keys.lease + job for job in jobs]))
             expired += [job for job, lease in zip(jobs, leases, strict=True) if lease is None]
             seen += len(jobs)
-        found = [await self._run(transitions.recover(self.keys, job, now)) for job in expired]
+        found = [
+            await self._change(job, now, transitions.recover(self.keys, job, now))
+            for job in expired
+        ]
         return [record for record in found if record is not None]
 
     async def materialize_due_schedules(self, now: int, lease_ms: int) -> int:
-        due = await self.members(self.keys.due, PAGE, until=now)
-        return sum([await self._run(transitions.materialize(self.keys, key, now)) for key in due])
+        made = 0
+        for key in await self.members(self.keys.due, PAGE, until=now):
+            try:
+                made += await self._run(transitions.materialize(self.keys, key, now))
+            except FloError as error:
+                if error.retryable:
+                    raise
+                # The server refuses its records, which must not hold up all other work.
+                _logger.error("the schedule %r made no job: %s", key, error)
+        return made
 
     async def acquire_next_ready(self, now: int, lease_ms: int) -> AcquiredJob | None:
         token = str(uuid4())
@@ -120,7 +131,7 @@ class KeyDriver:
             for job in (each for each in jobs if each not in tried):
                 # Giving up on an unknown outcome would cost the job an attempt that never ran.
                 take = transitions.take(self.keys, job, token, now, lease_ms)
-                if (record := await self._run(take, lease_ms / 1000)) is not None:
+                if (record := await self._change(job, now, take, lease_ms / 1000)) is not None:
                     return AcquiredJob(token, record)
             tried = set(jobs)
         return None
@@ -156,6 +167,19 @@ class KeyDriver:
     ) -> list[bytes]:
         (found,) = await self.read(("ZRANGEBYSCORE", key, "-inf", until, "LIMIT", offset, limit))
         return list(found)
+
+    async def _change(
+        self, job: bytes, now: int, transaction: Transaction[_T], retry_s: float = 0
+    ) -> _T | None:
+        """Fails a job whose record outgrows Flo's limit for values: it would block the queue."""
+        try:
+            return await self._run(transaction, retry_s)
+        except FlowliDriverError as error:
+            if "value_bytes_max" not in error.message:
+                raise
+            _logger.error("the job %r fails, since its record is too large: %s", job, error)
+        await self._run(transitions.abandon(self.keys, job, now))
+        return None
 
     async def _finish(self, acquired: AcquiredJob, after: JobRecord) -> JobRecord | None:
         is_stored = await self._run(transitions.finish(self.keys, acquired, after), FINISH_RETRY_S)

@@ -78,6 +78,16 @@ def _discard(keys: Keys, job: bytes, text: _Text, leaves: bytes, now: int) -> li
     return [leave] if text is None else [leave, ("ZADD", keys.of_state["failed"], now, job)]
 
 
+def abandon(keys: Keys, job: bytes, now: int) -> Transaction[None]:
+    """Counts a job as failed, without writing its record."""
+    writes: list[Command] = [
+        ("ZREM", keys.pending, job),
+        ("ZREM", keys.active, job),
+        ("ZADD", keys.of_state["failed"], now, job),
+    ]
+    return Transaction((), (), lambda: (writes, None))
+
+
 def enqueue(keys: Keys, record: JobRecord) -> Transaction[None]:
     return Transaction((), (), lambda: (_store(keys, record), None))
 

@@ -238,6 +238,26 @@ async def test_the_largest_jobs_can_fail_and_be_listed(driver):
     ] * 3
 
 
+@pytest.mark.parametrize("setup", ["flo native", "flo async"])
+async def test_a_record_at_the_servers_limit_does_not_block_the_queue(driver, raw):
+    record = new_job({"name": "a", "input": "", "maxAttempts": 1}, 0)
+    record = record.changed(input="x" * ((1 << 20) - len(record.json)))
+    raw.set(driver.keys.job + record.id.encode(), record.json)
+    raw.zadd(driver.keys.pending, {record.id: 0})
+    await put(driver, id="good")
+    assert (await driver.acquire_next_ready(1000, LEASE)).record.id == "good"
+    assert await counts(driver) == (0, 1, 0, 1, 0)
+
+
+@pytest.mark.parametrize("setup", ["flo native"])
+async def test_a_schedule_that_is_too_large_holds_up_no_other(driver, caplog):
+    call = {"name": "a", "cron": "* * * * *", "input": "x" * 900_000, "maxAttempts": 1}
+    await driver.register_schedule(new_schedule(call, "huge", 0, 0))
+    await driver.register_schedule(new_schedule(call | {"input": "x" * 500_000}, "large", 0, 0))
+    assert await driver.materialize_due_schedules(1, LEASE) == 1
+    assert "b'huge' made no job" in caplog.text
+
+
 async def test_a_key_of_another_type_is_reported(driver, raw):
     raw.set(driver.keys.pending, "text")
     for call in (put, counts):

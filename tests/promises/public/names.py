@@ -14,6 +14,8 @@ Entry: TypeAlias = dict[str, object]
 
 PACKAGES = ("flo", "flo.sync", "flo.wire", "cluster")
 """All that stands in their `__all__`."""
+LATER_PACKAGES = ("flo.jobs", "flo.jobs.web")
+"""The same, in the releases that have them."""
 DOCUMENTED = (
     "cluster.testing.ClockedNode",
     "cluster.testing.EmbeddedCluster",
@@ -64,7 +66,7 @@ def found() -> dict[str, Entry]:
     """By dotted name."""
     entries: dict[str, Entry] = {}
     public: dict[str, object] = {}
-    for package in PACKAGES:
+    for package in (*PACKAGES, *[each for each in LATER_PACKAGES if _import(f"{each}.__all__")]):
         module = import_module(package)
         public |= {f"{package}.{name}": getattr(module, name) for name in module.__all__}
     public |= {where: value for where in DOCUMENTED if (value := _import(where)) is not None}

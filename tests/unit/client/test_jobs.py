@@ -244,6 +244,7 @@ MISTAKES = {
     "VALIDATION": {
         "expected int": lambda: bound(input=int)[0].delay("soon", ""),
         "at most 1000000": lambda: bound()[0].enqueue("x" * 1_000_000),
+        "at most 500000": lambda: bound()[0].schedule(CRON, "x" * 500_000),
         "finite": lambda: bound()[0].enqueue(float("nan")),
         "200 levels": lambda: bound()[0].enqueue(nested(201)),
         "too deeply": lambda: bound()[0].enqueue(nested(5000)),
