@@ -13,7 +13,7 @@ CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
 DIFFERING = tests/unit tests/simulation tests/chaos/test_chaos.py tests/integration/cli \
-	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export queue_faults snapshots storing))
+	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export queue_faults resp_connections snapshots storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
 WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
@@ -79,8 +79,9 @@ format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 
-generate: $(STAMP) ## write the blocking client, flo/sync, from the asynchronous one
+generate: $(STAMP) ## write flo/sync from the asynchronous client, and the list of Redis commands
 	@$(BIN)/python -m scripts.generate_sync
+	@$(BIN)/python -m scripts.generate_redis_commands
 
 pytest: $(STAMP) ## all tests
 	@$(BIN)/pytest $(PARALLEL) $(ARGS)

@@ -1,4 +1,4 @@
-"""The table of all Redis commands. `COMMAND` and the list in docs/redis.md are made from it."""
+"""The table of all Redis commands. `COMMAND` and docs/redis-commands.md are made from it."""
 
 from __future__ import annotations
 

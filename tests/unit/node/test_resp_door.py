@@ -1,0 +1,178 @@
+"""The RESP door without sockets: requests that it makes, and what it says when they are refused."""
+
+from random import Random
+
+import pytest
+
+from cluster.config import NodeConfig
+from cluster.doors.door import Replied
+from cluster.doors.resp.client import Server
+from cluster.doors.resp.cursors import KEPT_MAX, KEPT_S, Cursors, Place
+from cluster.doors.resp.door import RespDoor
+from cluster.doors.resp.errors import not_served
+from cluster.doors.resp.table import GROUPS
+from cluster.gate import refusals
+from cluster.primitives.redis.replies import CommandError, bulks
+from cluster.storage.wal_config import WalConfig
+from flo.wire.messages import KvGet
+from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.resp import decode_reply
+from flo.wire.status import Ran, Reason, Refusal
+from scripts.generate_redis_commands import PAGE, page
+from tests.unit.node.small_cluster import SmallCluster
+from tests.unit.state.redis_bench import words_of
+
+NO_LEADER = refusals.no_leader(3, 3, [])
+UNKNOWN = refusals.no_answer_in_time(3)
+FULL = Refusal(Reason.WRITES_STOPPED, Ran.NO, "the disk is full")
+
+
+class Connection:
+    """Implements `Link`. `instead` has answers for the next requests; None lets one run."""
+
+    def __init__(self):
+        self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
+        config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
+        self.door = RespDoor(Server(config, self.cluster.clock, Random(0)), self)
+        self.room = 1 << 30
+
+    def address(self, end):
+        return "127.0.0.1:9000"
+
+    def has_room(self, nbytes):
+        return nbytes <= self.room
+
+    def __call__(self, *commands, instead=()):
+        data, replies = b"".join(bulks(words_of(each)) for each in commands), b""
+        instead, self.requests = iter(instead), []
+        self.door.begin_anew()
+        while data or self.door.has_backlog:
+            for item in self.door.receive(data):
+                if isinstance(item, Replied):
+                    replies += item.answer
+                else:
+                    self.requests.append(type(item.body))
+                    replies += item.encode(next(instead, None) or self.cluster.run(item.body))
+            data = b""
+        decoded = decode_reply(b"*%d\r\n" % len(commands) + replies)
+        return [getattr(each, "message", each) for each in decoded]
+
+
+@pytest.fixture
+def send():
+    return Connection()
+
+
+def heads(replies):
+    return [each.partition(":")[0] if isinstance(each, str) else each for each in replies]
+
+
+def test_a_pipeline_shares_requests_and_reads_need_no_entry(send):
+    replies = send("GET a", "INCR a", "GET a", "PING", "GET a", "TTL a")
+    assert replies == [None, 1, b"1", b"PONG", b"1", -1]
+    assert send.requests == [RedisWrite, RedisRead]
+
+
+def test_what_a_partition_puts_off_is_sent_again(send):
+    later = [RedisReplies(())] * 2
+    assert send("INCR a", "INCR a", "INCR a", instead=later) == [1, 2, 3]
+    assert send("MULTI", "INCR a", "ECHO x", "EXEC", instead=later)[-1] == [4, b"x"]
+
+
+@pytest.mark.parametrize(
+    ("refusal", "head"),
+    [
+        (NO_LEADER, "LOADING not run"),
+        (refusals.TOO_MANY_CALLS, "LOADING not run"),
+        (refusals.no_session(UNKNOWN), "LOADING not run"),
+        (UNKNOWN, "ERR outcome unknown"),
+        (FULL, "MISCONF not run"),
+        (refusals.not_served("this"), "ERR not run"),
+    ],
+)
+def test_the_first_word_says_whether_to_try_again(send, refusal, head):
+    long = ["SET", "a", b"1" * 9000]
+    assert heads(send(long, instead=[refusal])) == [head]
+    assert heads(send("MULTI", long, "EXEC", instead=[refusal]))[-1] == head
+    assert send("INCR a") == [1]
+
+
+def test_only_a_pipeline_of_which_nothing_ran_may_be_repeated(send):
+    pipeline = "INCR a", "PING", "INCR a"
+    assert heads(send(*pipeline, instead=[NO_LEADER]))[::2] == ["LOADING not run"] * 2
+    assert heads(send(*pipeline, instead=[None, NO_LEADER]))[::2] == [1, "TRYAGAIN not run"]
+    after_unknown = heads(send(*pipeline, instead=[UNKNOWN]))[::2]
+    assert after_unknown == ["ERR outcome unknown", "TRYAGAIN not run"]
+    assert set(heads(send(*["INCR a"] * 1000, instead=[NO_LEADER]))) == {"TRYAGAIN not run"}
+    assert send("GET a") == [b"1"]
+
+
+def test_nothing_runs_after_a_watch_that_failed(send):
+    send("WATCH a", instead=[NO_LEADER])
+    assert send("MULTI", "INCR a", "EXEC", "GET a")[2:] == [None, None]
+
+
+def test_info_needs_no_leader(send):
+    assert send("SET a 1 EX 9", "INFO keyspace")[1].endswith(b"db0:keys=1,expires=1,avg_ttl=0\r\n")
+    assert b"loading:0" in send("INFO", instead=[NO_LEADER] * 16)[0]
+
+
+def test_reads_are_refused_and_writes_run_when_too_much_is_unread(send):
+    send.room = 0
+    assert heads(send("INCR a") + send("GET a")) == [1, "LOADING not run"]
+
+
+def test_a_number_may_stand_for_a_namespace_with_spread_keys(send):
+    assert send("SELECT 5", "MSET a 1 b 2 c 3 d 4", "DBSIZE")[2] == 4
+    assert send.cluster.run(KvGet(b"cache", b"c")).value == b"3"
+    assert send("MSETNX a 1 b 2 c 3 d 4")[0].startswith("CROSSSLOT 'a' and '")
+    assert "numbered databases only" in send("FLUSHDB")[0]
+    assert send("FLUSHALL", "DBSIZE") == [b"OK", 4]
+    assert heads(send("DEL a b c d", instead=[None, NO_LEADER])) == ["ERR outcome unknown"]
+
+
+@pytest.mark.parametrize(
+    ("commands", "runs"),
+    [
+        (["GET a"] * 9999, True),
+        (["GET a"] * 10_000, False),
+        ([["SET", "b", bytes(1 << 20)]], True),
+        ([["SET", "b", bytes(600_000)]] * 2, False),
+    ],
+)
+def test_limits_of_a_transaction(send, commands, runs):
+    *_, done, value = send("MULTI", "INCR a", *commands, "EXEC", "GET a")
+    assert (value == b"1") == runs
+    assert runs or done.startswith("ERR not run: a transaction has at most 10000 commands")
+
+
+def test_randomkey_reaches_all_of_many_keys(send):
+    keys = [f"user:{number}" for number in range(40)]
+    send(*(f"SET {key} 1" for key in keys))
+    assert set(send(*["RANDOMKEY"] * 2500)) == {key.encode() for key in keys}
+
+
+def test_a_cursor_outlasts_other_scans_but_not_its_time(send):
+    clock, place = send.cluster.clock, Place(b"redis0", 0, b"k")
+    cursors = Cursors(1, clock, Random(0))
+    slow = cursors.make(place)
+    for _ in range(KEPT_MAX + 1):
+        cursors.resolve(cursors.make(place), b"redis0")
+    assert 0 < slow < 2**53
+    assert cursors.resolve(slow, b"redis0") == cursors.resolve(slow, b"redis0") == place
+    clock.advance(KEPT_S + 1)
+    with pytest.raises(CommandError, match="start the scan again"):
+        cursors.resolve(slow, b"redis0")
+
+
+def test_commands_that_are_not_served_name_a_remedy(send):
+    script, setting, module = send("EVALSHA x 0", "config set a b", "JSON.GET a")
+    assert script.startswith("ERR 'EVALSHA' is not served by Flo: ")
+    assert setting == "ERR 'CONFIG SET' is not served by Flo: settings are in flo.toml"
+    assert module.startswith("ERR 'JSON.GET' is not served")
+    served = [row.name for rows in GROUPS.values() for row in rows if not row.is_sub]
+    assert not [name for name in served if not_served((name.encode(),))]
+
+
+def test_the_documentation_lists_the_table():
+    assert PAGE.read_text() == page(), "run make generate"
