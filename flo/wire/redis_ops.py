@@ -28,7 +28,7 @@ READ: Final = Record(redis.RedisRead, *_COMMON)
 WRITE: Final = Record(redis.RedisWrite, *_COMMON, WATCHED)
 REPLIES: Final = Answer(redis.RedisReplies, replies=Many(_BYTES, redis.COMMANDS_MAX))
 
-ROWS: Final = (
+ROWS: tuple[Op, ...] = (
     packed_row(redis.REDIS_READ, "redis.read", SLOT_READ, READ, REPLIES),
     packed_row(redis.REDIS_WRITE, "redis.write", SLOT_WRITE, WRITE, REPLIES),
 )
