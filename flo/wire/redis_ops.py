@@ -5,7 +5,7 @@ The commands stay packed here: the partition that runs them checks them.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from flo.wire import redis_messages as redis
 from flo.wire.limits import (
@@ -18,6 +18,9 @@ from flo.wire.limits import (
 from flo.wire.run_ops import SLOT_READ, SLOT_WRITE, packed_row
 from flo.wire.shapes import Answer, Blob, Int, Many, Pair, Record
 
+if TYPE_CHECKING:
+    from flo.wire.op import Op
+
 _BYTES = Blob(0, U32_MAX)
 _COMMON = (Blob(1, NAMESPACE_BYTES_MAX), Int(0, U16_MAX), Int(0, redis.FLAGS_MAX), _BYTES)
 
@@ -28,7 +31,7 @@ READ: Final = Record(redis.RedisRead, *_COMMON)
 WRITE: Final = Record(redis.RedisWrite, *_COMMON, WATCHED)
 REPLIES: Final = Answer(redis.RedisReplies, replies=Many(_BYTES, redis.COMMANDS_MAX))
 
-ROWS: tuple[Op, ...] = (
+ROWS: Final[tuple[Op, ...]] = (
     packed_row(redis.REDIS_READ, "redis.read", SLOT_READ, READ, REPLIES),
     packed_row(redis.REDIS_WRITE, "redis.write", SLOT_WRITE, WRITE, REPLIES),
 )
