@@ -1,0 +1,185 @@
+"""Sends the same steps to Redis and to Flo, and finds the first difference."""
+
+import re
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing
+from typing import NamedTuple
+
+from tests.resp.connection import Command, Connection, Reply, words
+from tests.resp.scenarios import DATABASES, Step
+
+SPREAD = "default"
+_SHRINK_S = 20
+_CURSOR_PLACES = {b"SCAN": 1, b"ZSCAN": 2}
+_UNITS_MS = {b"TTL": 1000, b"PTTL": 1, b"EXPIRETIME": 1000, b"PEXPIRETIME": 1}
+_YEAR_2199_MS = 7_226_582_400_000
+"""A later expiry was given as an absolute time, and is compared exactly."""
+
+
+class Ports(NamedTuple):
+    redis: int
+    flo: int
+
+
+class Difference(NamedTuple):
+    command: Command
+    redis: Reply
+    flo: Reply
+
+    def __str__(self) -> str:
+        replies = f"  Redis: {_show(self.redis.raw)}\n  Flo:   {_show(self.flo.raw)}"
+        return f"{_show(*self.command)}\n{replies}"
+
+
+class Comparison(NamedTuple):
+    ports: Ports
+    protocol: int
+    is_spread: bool = False
+
+    def check(self, steps: Sequence[Step], title: str = "") -> None:
+        """Fails with the fewest steps that still show the first difference."""
+        found = self.difference(steps)
+        if found is not None:
+            steps, found = self._shrink(list(steps), found)
+            lines = [
+                f"  {step.connection}> {_show(*command)}"
+                for step in steps
+                for command in (*step.muted, step.command)
+            ]
+            raise AssertionError("\n".join((title, *lines, f"differs at {found}")))
+
+    def difference(self, steps: Sequence[Step]) -> Difference | None:
+        began = time.time()
+        expected = list(self._run(self.ports.redis, steps, "0"))
+        actual = list(self._run(self.ports.flo, steps, SPREAD if self.is_spread else "0"))
+        elapsed_ms = (time.time() - began) * 1000
+        for (command, redis), (_, flo) in zip(expected, actual, strict=True):
+            if redis.raw != flo.raw and not _is_equivalent(command, redis, flo, elapsed_ms):
+                return Difference(command, redis, flo)
+        return None
+
+    def _run(self, port: int, steps: Sequence[Step], first: str) -> Iterator[tuple[Command, Reply]]:
+        databases = [first] if self.is_spread else DATABASES
+        with ExitStack() as stack:
+            *clients, inspector = [
+                stack.enter_context(closing(Connection(port, self.protocol))) for _ in range(3)
+            ]
+            for database in databases:
+                empty(inspector, database)
+            for each in clients:
+                assert each.call(f"SELECT {first}").text == b"OK"
+            yield from _unpack_transactions(_exchange(clients, steps))
+            for database in databases:
+                yield from _contents(inspector, database)
+
+    def _shrink(self, steps: list[Step], found: Difference) -> tuple[list[Step], Difference]:
+        deadline = time.monotonic() + _SHRINK_S
+        size = len(steps)
+        while size > 1:
+            size = (min(size, len(steps)) + 1) // 2
+            for start in reversed(range(0, len(steps), size)):
+                if time.monotonic() > deadline:
+                    return steps, found
+                fewer = steps[:start] + steps[start + size :]
+                other = self.difference(fewer)
+                if other and (other.command, other.flo.kind) == (found.command, found.flo.kind):
+                    steps, found = fewer, other
+        return steps, found
+
+
+def empty(client: Connection, database: int | str) -> None:
+    """Selects a database and deletes its keys; a spread namespace has no `FLUSHDB`."""
+    assert client.call(f"SELECT {database}").text == b"OK"
+    if keys := client.call("KEYS *").texts:
+        assert client.call("DEL", *keys).kind == b":"
+
+
+def _exchange(clients: list[Connection], steps: Sequence[Step]) -> Iterator[tuple[Step, Reply]]:
+    pipeline: list[Step] = []
+    for number, step in enumerate(steps, start=1):
+        pipeline.append(step)
+        is_scan = step.command[0].upper() in _CURSOR_PLACES
+        continues = number < len(steps) and steps[number].connection == step.connection
+        if step.is_pipelined and continues and not is_scan:
+            continue
+        client = clients[step.connection]
+        client.send(command for each in pipeline for command in (*each.muted, each.command))
+        replies = [client.read() for _ in pipeline]
+        if is_scan and replies[-1].items:
+            replies[-1] = _finish_scan(client, step.command, replies[-1])
+        yield from zip(pipeline, replies, strict=True)
+        pipeline = []
+
+
+def _finish_scan(client: Connection, command: Command, page: Reply) -> Reply:
+    """Follows the cursor, and returns all that was found in sorted order."""
+    place = _CURSOR_PLACES[command[0].upper()]
+    width = 1 if command[0].upper() == b"SCAN" else 2
+    found: set[bytes] = set()
+    while True:
+        cursor, elements = page.items
+        raws = [each.raw for each in elements.items]
+        found.update(b"".join(raws[at : at + width]) for at in range(0, len(raws), width))
+        if cursor.text == b"0":
+            return Reply(page.kind + cursor.raw + elements.kind + b"".join(sorted(found)))
+        page = client.call("", *command[:place], cursor.text, *command[place + 1 :])
+
+
+def _unpack_transactions(replies: Iterator[tuple[Step, Reply]]) -> Iterator[tuple[Command, Reply]]:
+    """Pairs each element of a reply to `EXEC` with its command."""
+    queued: tuple[list[Command], ...] = ([], [])
+    for (connection, command, *_), reply in replies:
+        name = command[0].upper()
+        if reply.raw == b"+QUEUED\r\n":
+            queued[connection].append(command)
+        elif name == b"MULTI" and reply.text == b"OK":
+            queued[connection].clear()
+        if name == b"EXEC" and reply.items:
+            yield command, Reply(_header(reply))
+            yield from zip(queued[connection], reply.items, strict=False)
+        else:
+            yield command, reply
+
+
+def _contents(client: Connection, database: int | str) -> Iterator[tuple[Command, Reply]]:
+    client.call(f"SELECT {database}")
+    keys = client.call("KEYS *")
+    yield words("KEYS *"), keys
+    commands = [words("DBSIZE")]
+    for key in sorted(keys.texts):
+        commands += [(name, key) for name in words("TYPE GET PEXPIRETIME ZCARD")]
+        commands.append((b"ZRANGE", key, *words("0 -1 WITHSCORES")))
+    client.send(commands)
+    for command in commands:
+        yield command, client.read()
+
+
+def _is_equivalent(command: Command, redis: Reply, flo: Reply, elapsed_ms: float) -> bool:
+    """Whether unequal replies differ only in order, by chance, or by the time in between."""
+    name = command[0].upper()
+    if redis.kind != flo.kind or redis.kind == b"-":
+        return False
+    if name == b"KEYS":
+        return sorted(redis.items) == sorted(flo.items)
+    if name in (b"RANDOMKEY", b"ZRANDMEMBER", b"HELLO", b"TIME"):
+        return _shape(redis) == _shape(flo)
+    if name in _UNITS_MS:
+        unit_ms = _UNITS_MS[name]
+        low_ms, high_ms = sorted(int(each.text) * unit_ms for each in (redis, flo))
+        return 0 < low_ms < _YEAR_2199_MS and high_ms - low_ms <= elapsed_ms + unit_ms
+    return False
+
+
+def _shape(reply: Reply) -> object:
+    return reply.kind, _header(reply) in (b"$-1", b"*-1"), [_shape(each) for each in reply.items]
+
+
+def _header(reply: Reply) -> bytes:
+    return reply.raw.partition(b"\r\n")[0]
+
+
+def _show(*parts: bytes) -> str:
+    text = " ".join(each.decode() if each.isalnum() else repr(each)[1:] for each in parts)
+    text = re.sub(r"(.)\1{30,}", lambda run: f"<{len(run[0])} {run[1]}>", text)
+    return text if len(text) <= 400 else f"{text[:300]} ... {text[-100:]}"

@@ -1,0 +1,46 @@
+"""One Redis and one Flo node for all tests of a module."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from bench.cluster_view import wait_until_led
+from bench.local_cluster import LocalCluster
+from tests.redis_server import redis_server
+from tests.resp.comparison import Ports
+from tests.resp.connection import Connection
+
+
+@pytest.fixture(scope="module")
+def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ports]:
+    parent = tmp_path_factory.mktemp("resp")
+    with redis_server() as port:
+        with closing(Connection(port)) as client:
+            if b"redis_version:7.0." not in client.call("INFO server").text:
+                pytest.skip("needs Redis 7.0: other versions word errors and numbers differently")
+        with LocalCluster(nodes=1, partitions=4, parent_dir=parent, keep=True) as cluster:
+            asyncio.run(wait_until_led(cluster))
+            yield Ports(port, cluster.client_ports[1])
+
+
+@pytest.fixture(params=(2, 3), ids=("RESP2", "RESP3"))
+def protocol(request: pytest.FixtureRequest) -> int:
+    return request.param
+
+
+@pytest.fixture
+def redis(ports: Ports) -> Iterator[Connection]:
+    yield from _emptied(ports.redis)
+
+
+@pytest.fixture
+def flo(ports: Ports) -> Iterator[Connection]:
+    yield from _emptied(ports.flo)
+
+
+def _emptied(port: int) -> Iterator[Connection]:
+    with closing(Connection(port)) as client:
+        assert client.call("FLUSHALL").text == b"OK"
+        yield client

@@ -1,0 +1,30 @@
+"""Random sequences of commands get the same replies from Redis and Flo, and leave the same data."""
+
+from secrets import randbits
+
+import pytest
+
+from tests.redis_server import redis_server
+from tests.resp.comparison import Comparison, Ports
+from tests.resp.connection import words
+from tests.resp.scenarios import Scenario, Step
+
+
+@pytest.mark.parametrize("seeds", [5, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("is_spread", [False, True], ids=("numbered", "spread"))
+def test_same_replies(ports, protocol, is_spread, seeds, only_seed):
+    """So many fixed seeds and as many fresh ones, each of about 420 commands."""
+    chosen = [*range(seeds), *(randbits(48) for _ in range(seeds))]
+    for seed in chosen if only_seed is None else [only_seed]:
+        steps = Scenario(seed, protocol, is_spread=is_spread).steps
+        Comparison(ports, protocol, is_spread).check(steps, f"pytest tests/resp --seed {seed}")
+
+
+def test_difference_is_found_and_shrunk(ports):
+    steps = Scenario(0, 2, is_spread=False).steps
+    steps.append(Step(0, words("SUBSTR missing 0 1")))
+    with (
+        redis_server("--rename-command", "SUBSTR", "") as other,
+        pytest.raises(AssertionError, match=r"^\n  0> SUBSTR missing 0 1\ndiffers at SUBSTR"),
+    ):
+        Comparison(Ports(ports.redis, other), 2).check(steps)
