@@ -2,7 +2,7 @@
 
 import socket
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 Command = tuple[bytes, ...]
 TIMEOUT_S = 60
@@ -52,14 +52,18 @@ class Connection:
         self._socket.sendall(b"".join(parts))
 
     def read(self) -> Reply:
-        line = self._input.readline()
-        if not line:
-            raise ConnectionError("the server closed the connection")
-        kind, text = line[:1], line[1:-2]
-        if kind in b"$=" and text != b"-1":
-            body = self._input.read(int(text) + 2)
-            return Reply(line + body, body[:-2])
-        if kind in b"*~%":
-            items = tuple(self.read() for _ in range(int(text) * (2 if kind == b"%" else 1)))
-            return Reply(line + b"".join(each.raw for each in items), items=items)
-        return Reply(line, text)
+        return read_reply(self._input)
+
+
+def read_reply(stream: BinaryIO) -> Reply:
+    line = stream.readline()
+    if not line:
+        raise ConnectionError("the server closed the connection")
+    kind, text = line[:1], line[1:-2]
+    if kind in b"$=" and text != b"-1":
+        body = stream.read(int(text) + 2)
+        return Reply(line + body, body[:-2])
+    if kind in b"*~%":
+        items = tuple(read_reply(stream) for _ in range(int(text) * (2 if kind == b"%" else 1)))
+        return Reply(line + b"".join(each.raw for each in items), items=items)
+    return Reply(line, text)

@@ -117,7 +117,9 @@ _NO_TIMES = (b"0", b"-1", b"-100", b"%d" % -(2**63), b"%d" % 2**63, b"1.5", b"",
 _NAMES = (b"", b"a b", b"\xff\xfe", b"\r\n", *words("a ab abc b B c* [a] a-c \\ ^ \xe9 {.}a a:b:c"))
 _LONG_NAMES = [b"k" * size + end for size in (399, 400, 520, 4000) for end in (b"", b"a", b"b")]
 _MEMBERS = (*_NAMES, *_LONG_NAMES[:9], b"\0", b"a\0", b"a\0b", b"a\xff", b"1", b"10", b"01", b"-1")
-_GLOB_PARTS = words("* * * * ? ? a a b c k m 1 [a-c] [c-a] [^a] [ab] [] [^] [a-] [\\]] [ ] \\ \\* -")
+_GLOB_PARTS = words(
+    "* * * * ? ? a a b c k m 1 [a-c] [c-a] [^a] [ab] [] [^] [a-] [\\]] [ ] \\ \\* -"
+)
 _JUNK = (b"", b"junk", b"a\r\nb", b"\xff", *words("NX GET EX LIMIT WITHSCORES MATCH COUNT REV"))
 _YEAR_2200_S = 7_258_118_400
 TIME_STEP_S = 1000

@@ -57,8 +57,8 @@ def _arguments() -> _Arguments:
     parser.add_argument("--jobs", type=int, default=1, help="processes at once (default 1)")
     parser.add_argument(
         "--only",
-        choices=("runs", "data"),
-        help="only plans with runs, or with keys, queues and streams",
+        choices=("runs", "redis", "data"),
+        help="only plans with runs, with Redis commands, or with keys, queues and streams",
     )
     return parser.parse_args(namespace=_Arguments())
 
@@ -66,10 +66,12 @@ def _arguments() -> _Arguments:
 def _spread(seeds: Iterable[int], only: str | None) -> Iterator[Plan]:
     for seed in seeds:
         for size in SIZES:
-            if only != "runs":
+            if only in (None, "data"):
                 yield plan_of(seed, size)
-            if only != "data":
+            if only in (None, "runs"):
                 yield plan_of(seed, size, has_runs=True)
+            if only in (None, "redis"):
+                yield plan_of(seed, size, has_redis=True)
 
 
 def _simulate(plans: Iterable[Plan], jobs: int) -> bool:

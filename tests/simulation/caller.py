@@ -204,6 +204,10 @@ class Client(ABC, Generic[C]):
         """The node for the next try."""
         return self.rng.choice(self.world.node_ids)
 
+    def context_of(self, call: C) -> CallContext | None:
+        """The session and deadline of the next try."""
+        return _context(call, self.rng.choice(_DEADLINES_MS) + call.wait_ms)
+
     def _try(self, call: C) -> None:
         node_id = self.choose_node()
         if self.world.nodes[node_id].alive:
@@ -212,7 +216,7 @@ class Client(ABC, Generic[C]):
     def _send(self, call: C, node_id: NodeId) -> None:
         self.waits_at = node_id
         call.tries += 1
-        context = _context(call, self.rng.choice(_DEADLINES_MS) + call.wait_ms)
+        context = self.context_of(call)
         answered = partial(self._answered, call, call.tries)
         self._hang_up = self.world.nodes[node_id].ask(Ask(call.body, context, _ASKER), answered)
 

@@ -10,6 +10,7 @@ from tests.simulation.caller import Session
 from tests.simulation.clients import History, Worker
 from tests.simulation.queue_clients import QueueClient, QueueDrain
 from tests.simulation.queue_judge import judge_queue
+from tests.simulation.redis_crowd import RedisCrowd
 from tests.simulation.run_crowd import RunCrowd
 from tests.simulation.stream_clients import StreamClient, StreamDrain
 from tests.simulation.stream_judge import judge_stream
@@ -29,7 +30,7 @@ class Crowd:
     """The clients of a plan by their numbers.
 
     0 to 4 use keys, 5 and 6 a queue, 7 and 8 a stream, 9 and 10 transactions. 0 and 1 share a
-    session, so do 5, 7 and 9; 2, 8 and 10 have their own. A plan with runs has other clients.
+    session, so do 5, 7 and 9; 2, 8 and 10 have their own. Plans with runs or Redis have others.
     """
 
     def __init__(self, world: World, plan: Plan) -> None:
@@ -52,6 +53,9 @@ class Crowd:
         self.runs = RunCrowd(world, self._rng) if plan.has_runs else None
         if self.runs is not None:
             everybody = self.runs.everybody
+        self.redis = RedisCrowd(world, self._rng) if plan.has_redis else None
+        if self.redis is not None:
+            everybody = list(self.redis.everybody)
         self.clients = {number: everybody[number] for number in plan.workers}
         self.txn_last = self._txn_client(_LAST, None)
         """Reads the keys of the transactions after the faults."""
@@ -95,4 +99,6 @@ class Crowd:
         """Everything that clients observed."""
         calls = [f"{each.start} {each.end} {each.key} {each}" for each in self.history.all()]
         calls += self.runs.ledger.trace if self.runs else []
+        for database in self.redis.databases if self.redis else ():
+            calls += database.trace
         return calls + self.queue.trace + self.stream.trace

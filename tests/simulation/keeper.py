@@ -45,7 +45,8 @@ def kept(folder: Path = FOLDER) -> Iterator[tuple[Path, Plan]]:
 
 def _store(plan: Plan, failure: Failure, folder: Path) -> Path:
     """One file per seed, size and kind of clients, which smaller plans overwrite."""
-    path = folder / "failing" / f"{plan.seed}-{plan.nodes}{'-runs' if plan.has_runs else ''}.json"
+    kind = "-runs" if plan.has_runs else "-redis" if plan.has_redis else ""
+    path = folder / "failing" / f"{plan.seed}-{plan.nodes}{kind}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_suffix(f".{os.getpid()}")
     temporary.write_text(to_text(plan, str(failure)))

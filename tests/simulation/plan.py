@@ -49,6 +49,8 @@ class Plan:
     events: tuple[Event, ...] = ()
     has_runs: bool = False
     """Its clients are those of `RunCrowd`."""
+    has_redis: bool = False
+    """Its clients are those of `RedisCrowd`."""
 
     @property
     def layout(self) -> tuple[tuple[NodeId, ...], ...]:
@@ -67,22 +69,26 @@ class Plan:
         kinds = {each.fault for each in self.events}
         return (
             f"seed {self.seed}, {self.nodes} nodes, {len(self.workers)} clients"
-            f"{' of runs' if self.has_runs else ''},"
+            f"{' of runs' if self.has_runs else ''}{' of Redis' if self.has_redis else ''},"
             f" {self.steps} steps, {len(self.events)} faults of {len(kinds)} kinds"
         )
 
 
-def plan_of(seed: int, nodes: int, *, steps: int = STEPS, has_runs: bool = False) -> Plan:
+def plan_of(
+    seed: int, nodes: int, *, steps: int = STEPS, has_runs: bool = False, has_redis: bool = False
+) -> Plan:
     """The plan of a seed."""
     rng = Random(f"{seed} faults {nodes}")
     faults, calm = (FAULTS_OF_RUNS, rng.choice(_CALM)) if has_runs else (FAULTS, 1)
+    if has_redis:
+        calm = rng.choice(_CALM) // 2
     ends = list(accumulate(each.weight * (calm if each.is_mild else 1) for each in faults))
     events: list[Event] = []
     for step in range(steps):
         place = bisect_right(ends, int(rng.random() * 1000 * calm))
         if place < len(faults):
             events.append(Event(step, faults[place].name, rng.getrandbits(_SEED_BITS)))
-    return Plan(seed, nodes, steps, events=tuple(events), has_runs=has_runs)
+    return Plan(seed, nodes, steps, events=tuple(events), has_runs=has_runs, has_redis=has_redis)
 
 
 class _Fields(TypedDict):
@@ -92,6 +98,7 @@ class _Fields(TypedDict):
     workers: list[int]
     events: list[tuple[int, str, int]]
     has_runs: NotRequired[bool]
+    has_redis: NotRequired[bool]
 
 
 def to_text(plan: Plan, error: str) -> str:
@@ -106,5 +113,6 @@ def from_text(text: str) -> Plan:
     """Decodes the result of `to_text`."""
     fields = cast(_Fields, json.loads(text))
     events = tuple(Event(*each) for each in fields["events"])
-    workers, has_runs = tuple(fields["workers"]), fields.get("has_runs", False)
-    return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events, has_runs)
+    workers = tuple(fields["workers"])
+    kinds = fields.get("has_runs", False), fields.get("has_redis", False)
+    return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events, *kinds)

@@ -87,6 +87,8 @@ class Run:
         self._until(self._settled, "no progress after the faults stopped")
         if self.crowd.runs is not None:
             self.crowd.runs.judge(self._until)
+        if self.crowd.redis is not None:
+            self.crowd.redis.judge(self._until)
         self._judge()
 
     def _step(self) -> None:

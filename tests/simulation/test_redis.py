@@ -1,0 +1,70 @@
+"""Random plans with clients of Redis databases."""
+
+from collections import Counter
+from secrets import randbits
+
+import pytest
+
+from tests.builds import interpreted_only
+from tests.simulation import ablations
+from tests.simulation.plan import SIZES, from_text, plan_of, to_text
+from tests.simulation.shrink import failure_of
+from tests.simulation.test_simulation import run
+
+FIXED_SEEDS = 5
+ABLATION_SEEDS = 100
+AT_LEAST = {
+    "INCR": 50,
+    "ZADD": 100,
+    "ZPOPMIN": 50,
+    "ZRANGE": 300,
+    "FLUSHDB": 10,
+    "watched": 80,
+    "aborted": 30,
+    "expired": 15,
+    "not yet expired": 20,
+    "not run": 20,
+    "unknown, applied": 10,
+    "unknown, not applied": 10,
+    "snapshot installed": 2,
+}
+"""Minimum counts of judged cases and of faults, over all fixed seeds."""
+
+
+def test_fixed_seeds_meet_every_case() -> None:
+    met: Counter[str] = Counter()
+    for seed in range(FIXED_SEEDS):
+        for size in SIZES:
+            simulation = run(plan_of(seed, size, has_redis=True))
+            assert simulation.crowd.redis is not None
+            met += simulation.crowd.redis.evidence + simulation.world.faults
+    assert not {name: met[name] for name, least in AT_LEAST.items() if met[name] < least}
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_fresh_or_named_seed(size: int, only_seed: int | None) -> None:
+    run(plan_of(randbits(48) if only_seed is None else only_seed, size, has_redis=True))
+
+
+def test_stored_plan_replays_exactly() -> None:
+    plan = plan_of(5, 4, has_redis=True)
+    assert run(plan).trace == run(from_text(to_text(plan, ""))).trace
+
+
+@interpreted_only("it replaces functions of the server")
+@pytest.mark.parametrize(
+    ("switch_off", "verdict"),
+    [
+        (ablations.new_tries_take_new_sequences, "applied twice"),
+        (ablations.unknown_is_told_as_not_run, "refused, yet applied"),
+        pytest.param(
+            ablations.reads_without_confirmation, "a stale request", marks=pytest.mark.long
+        ),
+    ],
+)
+def test_judge_notices(
+    switch_off: ablations.SwitchOff, verdict: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    switch_off(monkeypatch)
+    failures = (failure_of(plan_of(seed, 3, has_redis=True)) for seed in range(ABLATION_SEEDS))
+    assert any(verdict in str(each) for each in failures)
