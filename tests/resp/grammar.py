@@ -129,9 +129,10 @@ TIME_STEP_S = 1000
 class Arguments:
     """Draws from few keys and members, so that commands meet each other's data."""
 
-    def __init__(self, rng: Random, tag: bytes = b"") -> None:
+    def __init__(self, rng: Random, tag: bytes = b"", *, is_spread: bool = False) -> None:
         self._rng = rng
-        self.keys = [tag + each for each in rng.sample(_NAMES, 4) + rng.sample(_LONG_NAMES, 2)]
+        names = [each for each in _NAMES if each or not is_spread]
+        self.keys = [tag + each for each in rng.sample(names, 4) + rng.sample(_LONG_NAMES, 2)]
         rng.shuffle(self.keys)
         self.equal_scores, self.always_string = tag + b"equal", tag + b"text"
         self.members = rng.sample(_MEMBERS, 10)

@@ -29,7 +29,7 @@ class Scenario:
         self._rng = rng = Random(f"{seed} {protocol} {is_spread}")
         self._protocol = protocol
         self._is_spread = is_spread
-        self._any = grammar.Arguments(rng)
+        self._any = grammar.Arguments(rng, is_spread=is_spread)
         self._together = grammar.Arguments(rng, b"{t}") if is_spread else self._any
         # Each seed stresses other groups.
         self._forms = [form for group in _GROUPS for form in group * rng.choice((1, 1, 8))]
