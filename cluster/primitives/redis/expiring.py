@@ -66,7 +66,7 @@ def _expire(db: Database, words: Words) -> bytes:
 def _conditions(words: Words) -> set[bytes]:
     for word in words:
         if word.upper() not in (b"NX", b"XX", b"GT", b"LT"):
-            raise CommandError(f"ERR Unsupported option {shown(word)}")
+            raise CommandError(f"ERR Unsupported option {shown(word)}".rstrip("\r\n"))
     options = {word.upper() for word in words}
     if b"NX" in options and len(options) > 1:
         raise CommandError("ERR NX and XX, GT or LT options at the same time are not compatible")

@@ -17,8 +17,8 @@ NO_FLOAT: Final = "ERR value is not a valid float"
 
 _FLOAT_BYTES_MAX: Final = 5119
 _FLOAT: Final = re.compile(
-    rb"[+-]?(?:(?P<decimal>\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d{1,9})?"
-    rb"|0x(?P<hex>[\da-f]+(?:\.[\da-f]*)?|\.[\da-f]+)(?:p[+-]?\d{1,9})?|inf(?:inity)?)",
+    rb"[+-]?(?:(?P<decimal>\d+(?:\.\d*)?|\.\d+)(?:e(?P<tens>[+-]?\d+))?"
+    rb"|0x(?P<hex>[\da-f]+(?:\.[\da-f]*)?|\.[\da-f]+)(?:p(?P<twos>[+-]?\d+))?|inf(?:inity)?)",
     re.IGNORECASE,
 )
 """What C's `strtod` reads, without NaN."""
@@ -26,7 +26,10 @@ _FLOAT: Final = re.compile(
 # The `long double` of x86, in which Redis adds for INCRBYFLOAT.
 _LONG_BITS: Final = 64
 _LONG_END: Final = Fraction(2) ** 16384
-_LONG_EXPONENT_MAX: Final = 4950
+_LONG_UNIT_MIN: Final = -16445
+"""The power of two of the smallest number."""
+_EXPONENT_MAX: Final = 40_000
+"""With a larger exponent, no digits bring a number into the range."""
 _PLACES: Final = 17
 
 
@@ -44,7 +47,7 @@ def to_float(text: bytes, problem: str = NO_FLOAT, *, saturates: bool = False) -
     """A double. Unless it `saturates`, a number that is too large or too small is an error."""
     if len(text) < 20 and text.isdigit():
         return float(text)
-    found = _FLOAT.fullmatch(text) if len(text) <= _FLOAT_BYTES_MAX else None
+    found = _match(text)
     if found is None:
         raise CommandError(problem)
     try:
@@ -69,26 +72,43 @@ def add_decimals(value: bytes, increment: bytes) -> bytes:
     return (f"-{text}" if scaled < 0 else text).encode()
 
 
+def digits_in(text: bytes) -> int:
+    """About how many digits `add_decimals` works on for this operand."""
+    found = _match(text)
+    exponent = 0 if found is None else _exponent_of(found)
+    return min(len(text), _FLOAT_BYTES_MAX) + abs(exponent)
+
+
+def _match(text: bytes) -> re.Match[bytes] | None:
+    return _FLOAT.fullmatch(text) if len(text) <= _FLOAT_BYTES_MAX else None
+
+
+def _exponent_of(found: re.Match[bytes]) -> int:
+    exponent = float(found.group("tens") or found.group("twos") or b"0")
+    return int(max(-float(_EXPONENT_MAX), min(exponent, float(_EXPONENT_MAX))))
+
+
 def _to_long(text: bytes) -> Fraction | None:
     """None for an infinity."""
-    found = _FLOAT.fullmatch(text) if len(text) <= _FLOAT_BYTES_MAX else None
+    found = _match(text)
     if found is None:
         raise CommandError(NO_FLOAT)
-    if not found.group("decimal"):
-        return Fraction(to_float(text)) if found.group("hex") else None
-    decimal = Decimal(text.decode())
-    if not decimal:
-        return Fraction(0)
-    if abs(decimal.adjusted()) <= _LONG_EXPONENT_MAX:
-        number = _rounded(Fraction(decimal))
-        if abs(number) < _LONG_END:
-            return number
-    raise CommandError(NO_FLOAT)
+    if found.group("decimal"):
+        digits, base = Fraction(Decimal(found.group("decimal").decode())), 10
+    elif found.group("hex"):
+        whole, _, places = found.group("hex").partition(b".")
+        digits, base = Fraction(int(whole + places, 16), 1 << 4 * len(places)), 2
+    else:
+        return None
+    number = _rounded(digits * Fraction(base) ** _exponent_of(found))
+    if digits and not 0 < number < _LONG_END:
+        raise CommandError(NO_FLOAT)
+    return -number if text.startswith(b"-") else number
 
 
 def _rounded(number: Fraction) -> Fraction:
     exponent = number.numerator.bit_length() - number.denominator.bit_length()
     if abs(number) >= Fraction(2) ** exponent:
         exponent += 1
-    unit = Fraction(2) ** (exponent - _LONG_BITS)
+    unit = Fraction(2) ** max(exponent - _LONG_BITS, _LONG_UNIT_MIN)
     return unit * round(number / unit)

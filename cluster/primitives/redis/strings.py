@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.redis.command import ALL_KEYS, KEY_PAIRS, Command
 from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.expiring import UNITS, expire_at, time_of
-from cluster.primitives.redis.numbers import INT_MAX, INT_MIN, add_decimals, to_int
+from cluster.primitives.redis.numbers import INT_MAX, INT_MIN, add_decimals, digits_in, to_int
 from cluster.primitives.redis.replies import (
     OK,
     ONE,
@@ -193,8 +193,9 @@ def _add(db: Database, key: bytes, increment: int) -> bytes:
 
 def _incrbyfloat(db: Database, words: Words) -> bytes:
     record = db.string(words[1])
-    total = add_decimals(_number(record), words[2])
-    db.spend(0, _DIGIT_COST * len(total))
+    value = _number(record)
+    db.spend(0, _DIGIT_COST * (digits_in(value) + digits_in(words[2])))
+    total = add_decimals(value, words[2])
     _change(db, words[1], record, total)
     return bulk(total)
 

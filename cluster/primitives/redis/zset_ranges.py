@@ -147,7 +147,7 @@ def _take(
 
 def _score_bound(text: bytes, *, is_end: bool) -> bytes:
     is_open = text.startswith(b"(")
-    number = text[1:] if is_open else text
+    number = text.removeprefix(b"(").partition(b"\x00")[0]  # Redis reads it as a C string.
     problem = "ERR min or max is not a float"
     packed = pack_score(to_float(number.lstrip(), problem, saturates=True) if number else 0.0)
     return packed if is_open == is_end else after_score(packed)
