@@ -4,6 +4,7 @@ In a form, a word in lower case is a method of `Arguments`, and `[a|b c]` stands
 its alternatives, in any order and with repetitions.
 """
 
+import platform
 import re
 import struct
 from collections.abc import Sequence
@@ -36,7 +37,8 @@ STRINGS = (
     "DECR string",
     "INCRBY string integer",
     "DECRBY string integer",
-    "INCRBYFLOAT string long_double",
+    # Flo rounds everywhere as Redis does on x86.
+    "INCRBYFLOAT string long_double" if platform.machine() == "x86_64" else "INCRBYFLOAT string X",
 )
 KEYS = (
     "DEL key [key]",
@@ -95,7 +97,7 @@ LEXICAL = (
     "ZRANGESTORE key lexical first last BYLEX [REV|LIMIT index index]",
     "ZREMRANGEBYLEX lexical first last",
 )
-CONNECTION = ("PING [value]", "ECHO value", "UNWATCH", "CLIENT GETNAME", "CLIENT SETNAME member")
+CONNECTION = ("PING [value]", "ECHO value", "UNWATCH", "CLIENT GETNAME", "CLIENT SETNAME name")
 DATABASE = ("KEYS glob", "DBSIZE", "RANDOMKEY")
 SCANS = ("SCAN 0 [MATCH glob|COUNT count|TYPE type]", "ZSCAN zset 0 [MATCH glob|COUNT count]")
 
@@ -112,7 +114,10 @@ _NO_FLOATS = (
     *(b"", b" ", b" 1", b"1 ", b"1\n", b"1\0"),
     *words("nan -NaN 1e400 -1e400 1e-400 1e e1 . - 1_0 1,5 0x 0x1p 0x1p99999 infi --1 \u0663"),
 )
-_LONG_DOUBLES = words("1e4932 -1.1e4932 1e4933 1e-4940 1e-4960 -1e-18 5e-18 -0 -0.0 1e99999999999")
+_LONG_DOUBLES = words(
+    "1e4932 -1.1e4932 1e4933 1e-4940 1e-4960 -1e-18 5e-18 -0 -0.0 1e99999999999"
+    " 2e-4951 1e-4951 0x1p2000 -0x1.0000000000000002p63"
+)
 _NO_TIMES = (b"0", b"-1", b"-100", b"%d" % -(2**63), b"%d" % 2**63, b"1.5", b"", b"soon")
 _NAMES = (b"", b"a b", b"\xff\xfe", b"\r\n", *words("a ab abc b B c* [a] a-c \\ ^ \xe9 {.}a a:b:c"))
 _LONG_NAMES = [b"k" * size + end for size in (399, 400, 520, 4000) for end in (b"", b"a", b"b")]
@@ -120,7 +125,7 @@ _MEMBERS = (*_NAMES, *_LONG_NAMES[:9], b"\0", b"a\0", b"a\0b", b"a\xff", b"1", b
 _GLOB_PARTS = words(
     "* * * * ? ? a a b c k m 1 [a-c] [c-a] [^a] [ab] [] [^] [a-] [\\]] [ ] \\ \\* -"
 )
-_JUNK = (b"", b"junk", b"a\r\nb", b"\xff", *words("NX GET EX LIMIT WITHSCORES MATCH COUNT REV"))
+_JUNK = (b"junk", b"a\r\nb", b"\xff", *words("NX GET EX LIMIT WITHSCORES MATCH COUNT REV"))
 _YEAR_2200_S = 7_258_118_400
 TIME_STEP_S = 1000
 """Relative times are distinct multiples of this, so that no reply depends on the test's speed."""
@@ -149,8 +154,9 @@ class Arguments:
         """Arguments keep their places: none becomes a key or a short time to live."""
         place = self._rng.randint(1, len(command))
         if place == len(command):
-            return (*command, self.key())
-        if command[place] in (*self.keys, self.equal_scores, self.always_string):
+            return (*command, min(self.keys, key=len))
+        is_key = command[place] in (*self.keys, self.equal_scores, self.always_string)
+        if is_key or command[0].upper() == b"CLIENT":
             return command[:place]
         rest = (self._rng.choice(_JUNK), *command[place + 1 :])
         return command[:place] + self._rng.choice(((), rest))
@@ -177,6 +183,9 @@ class Arguments:
 
     def lexical(self) -> bytes:
         return self._mostly(self.equal_scores, [self.always_string])
+
+    def name(self) -> bytes:
+        return self._rng.choice(_NAMES)
 
     def member(self) -> bytes:
         return self._mostly(self._rng.choice(self.members), _MEMBERS)

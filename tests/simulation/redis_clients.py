@@ -54,6 +54,8 @@ def text_of(reply: Reply) -> str:
 
 
 class RedisClient(AccountClient):
+    accepted = AccountClient.accepted | {Reason.UNKNOWN_OP}
+    """A partition may still be below the level of Redis commands."""
     pace = 0.2
     _last_read: RedisCall | None = None
 

@@ -5,6 +5,7 @@ from secrets import randbits
 
 import pytest
 
+from cluster.primitives.redis import operations
 from tests.builds import interpreted_only
 from tests.simulation import ablations
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
@@ -51,12 +52,20 @@ def test_stored_plan_replays_exactly() -> None:
     assert run(plan).trace == run(from_text(to_text(plan, ""))).trace
 
 
+def watched_keys_are_ignored(patch: pytest.MonkeyPatch) -> None:
+    real = operations._transaction
+    patch.setattr(
+        operations, "_transaction", lambda db, commands, _, context: real(db, commands, (), context)
+    )
+
+
 @interpreted_only("it replaces functions of the server")
 @pytest.mark.parametrize(
     ("switch_off", "verdict"),
     [
         (ablations.new_tries_take_new_sequences, "applied twice"),
         (ablations.unknown_is_told_as_not_run, "refused, yet applied"),
+        (watched_keys_are_ignored, "a transaction ran although"),
         pytest.param(
             ablations.reads_without_confirmation, "a stale request", marks=pytest.mark.long
         ),
