@@ -33,14 +33,18 @@ class Progress:
         self._in_place = output.is_terminal("stderr")
         self._next_s = clock() + (_SILENCE_S if self._in_place else _PLAIN_S)
         self._written = False
+        self._width = 0
 
-    def add(self, count: int) -> None:
+    def add(self, count: int, detail: str = "") -> None:
         self.count += count
         now = self._clock()
         if now < self._next_s:
             return
         self._next_s = now + (_LINE_S if self._in_place else _PLAIN_S)
-        text = f"{self._what} {self.count:,} {self._things} ..."
+        text = f"{self._what} {self.count:,} {self._things}{detail} ..."
+        if self._in_place:
+            text = text.ljust(self._width)
+            self._width = len(text)
         start = "\r" if self._in_place else "flo: "
         click.echo(start + text, err=True, nl=not self._in_place)
         self._written = True
@@ -48,5 +52,5 @@ class Progress:
     def clear(self) -> None:
         """Deletes the progress line."""
         if self._written and self._in_place:
-            click.echo("\r" + " " * 60 + "\r", err=True, nl=False)
+            click.echo("\r" + " " * max(60, self._width) + "\r", err=True, nl=False)
             self._written = False

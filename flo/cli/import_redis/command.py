@@ -140,10 +140,10 @@ class _Pass(NamedTuple):
     def run(self, routes: dict[int, str], *, comparing: bool) -> None:
         source, target, ledger, selection = self
         _, value_bytes_max = target.call("CONFIG", "GET", "proto-max-bulk-len")
-        reader = Reader(source, selection.pattern, int(value_bytes_max))
+        progress = Progress("compared" if comparing else "copied", things="keys")
+        reader = Reader(source, selection.pattern, int(value_bytes_max), progress)
         copier = Copier(reader, target, replace=selection.replace)
         work = copier.compare if comparing else copier.copy
-        progress = Progress("compared" if comparing else "copied", things="keys")
         try:
             for database, into in routes.items():
                 source.select(database)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from flo.cli.import_redis.key_types import KEY_TYPES, PIECE_ELEMENTS, STRING, KeyType, Piece
 from flo.cli.import_redis.ledger import BATCH_KEYS
 from flo.cli.import_redis.servers import Reply, Server
+from flo.cli.progress import Progress
 
 KEY_BYTES_MAX = 4_085
 MISSING, LASTING = -2, -1
@@ -63,7 +64,10 @@ def now_ms() -> int:
 
 
 class Reader:
-    def __init__(self, source: Server, pattern: bytes, value_bytes_max: int) -> None:
+    def __init__(
+        self, source: Server, pattern: bytes, value_bytes_max: int, progress: Progress
+    ) -> None:
+        self._progress = progress
         self._source = source
         self._pattern = pattern
         self._value_bytes_max = value_bytes_max
@@ -97,8 +101,10 @@ class Reader:
     def pieces(self, key: Key) -> Iterator[Piece]:
         """All elements of a key, unless it gets a `problem` on the way."""
         yield from key.pieces
-        cursor = key.cursor
+        cursor, pieces, count = key.cursor, key.pieces, 0
         while cursor:
+            count += sum(map(len, pieces))
+            self._progress.add(0, f", {count:,} of {key.size:,} elements")
             cursor, pieces = self._parse(key, *self._source.send([key.type.read(key.name, cursor)]))
             yield from pieces
 
