@@ -197,3 +197,15 @@ async def test_without_a_majority_only_what_did_not_run_is_retried(versions, clu
             else:
                 assert str(second).startswith("LOADING not run"), name
                 assert (relay.sent[key], client.get(key)) == (1, None), name
+
+
+def test_a_watched_key_that_came_and_went_fails_the_transaction(port):
+    """Workers of arq claim a job this way. Otherwise a slow one overwrites another's result."""
+    with redis.Redis("127.0.0.1", port) as fast, fast.pipeline() as slow:
+        slow.watch("in-progress")
+        fast.set("in-progress", 1)
+        fast.delete("in-progress")
+        slow.multi()
+        slow.set("in-progress", 1)
+        with pytest.raises(redis.WatchError):
+            slow.execute()
