@@ -125,7 +125,7 @@ _MEMBERS = (*_NAMES, *_LONG_NAMES[:9], b"\0", b"a\0", b"a\0b", b"a\xff", b"1", b
 _GLOB_PARTS = words(
     "* * * * ? ? a a b c k m 1 [a-c] [c-a] [^a] [ab] [] [^] [a-] [\\]] [ ] \\ \\* -"
 )
-_JUNK = (b"junk", b"a\r\nb", b"\xff", *words("NX GET EX LIMIT WITHSCORES MATCH COUNT REV"))
+_JUNK = (b"junk", b"a\r\nb", b"\xff", *words("NX GET LIMIT WITHSCORES MATCH COUNT REV"))
 _YEAR_2200_S = 7_258_118_400
 TIME_STEP_S = 1000
 """Relative times are distinct multiples of this, so that no reply depends on the test's speed."""

@@ -96,13 +96,12 @@ class Scenario:
         for _ in range(rng.randrange(6)):
             self._add(*self._draw(self._forms, together=True))
         if rng.random() < 0.15:
-            odd = ["MULTI", "WATCH key", "NOTHING [member]"]
+            odd = ["MULTI", "WATCH key", "NOTHING [name]"]
             self._add(*self._draw(odd if self._is_spread else [*odd, "FLUSHDB"], together=True))
             self._add(*self._draw(self._forms, together=True))
         self._add(words(rng.choices(("EXEC", "DISCARD", "EXEC now"), (20, 2, 1))[0]))
 
     def _watch(self) -> None:
-        """One command comes in between: two could create and delete a key, which Flo misses."""
         rng, watcher = self._rng, self._connection
         forms = ["FLUSHDB"] if rng.random() < 0.03 and not self._is_spread else self._forms
         between = self._draw(forms, together=True)
@@ -113,10 +112,17 @@ class Scenario:
         if len(between) == 1:
             self._connection = rng.randrange(2)
             self._add(*between)
+            if named and rng.random() < 0.3:
+                self._remove(named[0])
             self._connection = watcher
         if rng.random() < 0.2:
             self._add(*self._draw(["WATCH key [key]", "UNWATCH", "DISCARD"], together=True))
         self._transaction()
+
+    def _remove(self, key: bytes) -> None:
+        removals = ((b"DEL", key), (b"EXPIRE", key, b"0"), (b"RENAME", key, self._together.key()))
+        flush = [] if self._is_spread else [words("FLUSHDB")]
+        self._add(self._rng.choice((*removals, (b"ZPOPMIN", key, b"999"), *flush)))
 
     def _mute(self) -> None:
         first, *rest = self._draw(self._forms)
@@ -128,7 +134,7 @@ class Scenario:
         self._add(*rest)
 
     def _misplace(self) -> None:
-        self._add(*self._draw(("EXEC", "DISCARD", "NOTHING [member]", "CLIENT REPLY NEVER")))
+        self._add(*self._draw(("EXEC", "DISCARD", "NOTHING [name]", "CLIENT REPLY NEVER")))
 
     def _change_database(self) -> None:
         draw = self._rng.random()

@@ -23,10 +23,14 @@ SCRIPTS = (
     "SET a 1; COPY a b DB 0; COPY a b DB 16; COPY a b DB x; COPY a b DB",
     "ZADD z 1 a 2 b; MULTI; SELECT 0; SCAN 0; ZSCAN z 0; TIME; EXEC",
     "SET a 1; WATCH a; SET a 2; SET a 1; MULTI; EXEC",
+    "WATCH a; SET a 1; DEL a; MULTI; EXEC; WATCH a; MULTI; EXEC",
+    "WATCH a; SET a 1; FLUSHDB; MULTI; EXEC; WATCH a; FLUSHDB; MULTI; EXEC",
+    "MULTI; SET a 1; FLUSHDB; SET a 2; DEL a; EXEC; WATCH a; MULTI; EXEC",
     "SET a 1; WATCH a; FLUSHALL; SET a 1; MULTI; EXEC",
     "ZADD z 1 a; WATCH z; RENAME z y; RENAME y z; MULTI; EXEC",
     "ZADD z 1 a; MULTI; COPY z y; FLUSHDB; ZADD z 2 b; FLUSHDB; ZADD y 3 c; DBSIZE; EXEC",
     "MULTI; SET a 1; QUIT",
+    f"NOTHING a\0b {'k' * 130} c",
 )
 TESTED_BELOW = words("client|id client|info command|count command|list")
 MOSTLY_UNSERVED = words("object memory slowlog function module")

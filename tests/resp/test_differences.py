@@ -17,8 +17,7 @@ DIFFERENCES = {
     "an expiry is 64 bits of nanoseconds, which end in the year 2554": [
         ("SET a 1 EXAT 99999999999; EXPIRETIME a", ":18446744074"),
     ],
-    "WATCH compares versions, and a missing key has none": [
-        ("WATCH a; SET a 1; DEL a; MULTI; EXEC", "*0"),
+    "a key whose time is over is never stored": [
         ("WATCH a; SET a 1 PXAT 1; MULTI; EXEC", "*0"),
     ],
     "databases live in different partitions": [
