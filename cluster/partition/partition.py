@@ -17,6 +17,7 @@ from cluster.partition.expansions import expand_all
 from cluster.partition.reads import TRANSACT, CallWaiter, PartitionReads, Waiter
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.stamps import Stamps
+from cluster.partition.too_new import TooNew
 from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
 from cluster.partition.waiting import Waiting
 from cluster.partition.waiting_commands import WaitingCommands
@@ -136,8 +137,8 @@ class Partition:
             waiter.on_not_leader(0 if nobody else self.group.leader)
         elif self.disk_full or self.log_too_long:
             waiter.on_result((Reason.WRITES_STOPPED if self.disk_full else Reason.SHARD_BUSY,))
-        elif command[0] in SINCE and (refused := self.refuse_new(self, command)):
-            waiter.on_result(refused)
+        elif command[0] in SINCE and self.refuse_new(self, command):
+            TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
         elif not self._commands.add(command, size, waiter):
             waiter.on_result((Reason.SHARD_BUSY,))
 

@@ -62,6 +62,15 @@ def test_fresh_or_named_seed(size: int, only_seed: int | None) -> None:
     run(plan_of(randbits(48) if only_seed is None else only_seed, size, has_runs=True))
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [7691176680097, 156976666564810],
+    ids=["a replaced leader is below the level", "the id of a cancelled run comes back"],
+)
+def test_rare_case(seed: int) -> None:
+    assert failure_of(plan_of(seed, 5, has_runs=True)) is None
+
+
 def test_stored_plan_replays_exactly() -> None:
     plan = plan_of(5, 4, has_runs=True)
     assert run(plan).trace == run(from_text(to_text(plan, ""))).trace
