@@ -241,6 +241,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _run_portion(self) -> None:
         if self._requests.parse():
+            self._is_starved = False  # Once forgotten, it would never be told to read on.
             self._gateway.intake.forget(self)
         if not self._may_run:
             return

@@ -114,6 +114,15 @@ async def test_the_connection_outlasts_commands_beyond_a_limit(connect):
     assert await talk.line("DBSIZE") == b":0\r\n"
 
 
+@pytest.mark.parametrize("limits", [Limits(requests_bytes_max=200_000)])
+async def test_clients_that_wait_for_memory_all_get_their_turn(connect):
+    talks = [await connect() for _ in range(30)]
+    for number, talk in enumerate(talks):
+        talk.writer.write(encoded(["SET", "k", bytes(20_000 + 3000 * number)]) * 10)
+    for talk in talks:
+        assert await talk.reader.readexactly(50) == b"+OK\r\n" * 10
+
+
 async def test_a_client_disconnects_another(connect):
     one, other = await connect(), await connect()
     assert await other.line(f"CLIENT KILL ID {int((await one.line('CLIENT ID'))[1:])}") == b":1\r\n"
