@@ -53,7 +53,7 @@ class Overlay(WriteTransaction):
         self._unscanned = 0
         """Changes of these lists since the last scan."""
         self._skips: dict[tuple[Table, int], dict[bytes, bytes | None]] = {}
-        """Runs of changed keys in `below`, by table and direction: from the first key to the next
+        """Runs of changed keys in `below`, by table and direction: from each key to the next
         unchanged one, or None at the end. They let scans skip deleted rows, which a queue has at
         its front."""
 
@@ -190,7 +190,7 @@ class Overlay(WriteTransaction):
     def _unchanged(self, table: Table, start: bytes, step: int) -> Iterator[tuple[bytes, bytes]]:
         """Unchanged rows of `below`, beginning with `start`; backwards if `step` is -1."""
         changes, skips = self._changes[table], self._skips.setdefault((table, step), {})
-        run: bytes | None = None  # first key of the run of changed rows that ends here
+        run: list[bytes] = []  # the changed keys since the last unchanged one
         at: bytes | None = start
         while at is not None:
             begin, at = at, None
@@ -198,17 +198,13 @@ class Overlay(WriteTransaction):
             for row in below.scan(table, begin) if step > 0 else below.scan_back(table, begin):
                 key = row[0]
                 if key not in changes:
-                    if run is not None:
-                        skips[run] = key
-                        run = None
+                    while run:
+                        skips[run.pop()] = key
                     yield row
                     continue
-                if run is None:
-                    run = key
+                run.append(key)
                 if key in skips:
                     at = skips[key]
-                    if at is None:
-                        return
                     break
-        if run is not None:
-            skips[run] = None
+        while run:
+            skips[run.pop()] = None

@@ -198,3 +198,22 @@ def test_the_order_holds_after_many_changes_without_a_scan() -> None:
             pair.put(b"%d" % number, b"")
         pair.step("delete", b"17", None)
         pair.check()
+
+
+def test_scans_that_begin_among_deleted_rows_do_not_walk_them_again() -> None:
+    names, walked = [b"%03d" % number for number in range(300)], []
+
+    class Below:
+        def get(self, table, key):
+            return b""
+
+        def scan(self, table, start):
+            for name in names[names.index(start) :]:
+                walked.append(name)
+                yield name, b""
+
+    overlay = Overlay(Below())
+    for name in names[:-1]:
+        overlay.delete(Table.KV, name)
+    assert all(next(overlay.scan(Table.KV, name))[0] == names[-1] for name in names)
+    assert len(walked) <= 3 * len(names)
