@@ -96,7 +96,7 @@ class Scenario:
         for _ in range(rng.randrange(6)):
             self._add(*self._draw(self._forms, together=True))
         if rng.random() < 0.15:
-            odd = ["MULTI", "WATCH key", "NOTHING [name]"]
+            odd = ["MULTI", "WATCH key", "NOTHING [member]"]
             self._add(*self._draw(odd if self._is_spread else [*odd, "FLUSHDB"], together=True))
             self._add(*self._draw(self._forms, together=True))
         self._add(words(rng.choices(("EXEC", "DISCARD", "EXEC now"), (20, 2, 1))[0]))
@@ -134,7 +134,7 @@ class Scenario:
         self._add(*rest)
 
     def _misplace(self) -> None:
-        self._add(*self._draw(("EXEC", "DISCARD", "NOTHING [name]", "CLIENT REPLY NEVER")))
+        self._add(*self._draw(("EXEC", "DISCARD", "NOTHING [member]", "CLIENT REPLY NEVER")))
 
     def _change_database(self) -> None:
         draw = self._rng.random()

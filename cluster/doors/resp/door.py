@@ -77,8 +77,9 @@ class RespDoor(SerialDoor):
         client = self._client
         if data:
             client.heard_at = client.server.clock.monotonic()
-            self._burst.nbytes += len(data)
             self._reader.feed(data)
+            last = self._queue[-1] if self._queue and not self._reader.buffered_bytes else ()
+            self._burst.add(len(data), () if type(last) is Fault else cast("Words", last))
         items: list[Received | Replied] = []
         replied = b""
         while not self.awaited and self.has_backlog and len(replied) < _REPLIED_BYTES_MAX:
@@ -201,7 +202,7 @@ class RespDoor(SerialDoor):
         batch, self._batch = self._batch, []
         outcome = self._accept(answer)
         if isinstance(outcome, Refusal):
-            reply = self._refuse(outcome, len(batch))
+            reply = self._burst.refuse(outcome)
             return b"".join([self._say(reply) for _ in batch])
         replies = outcome.replies
         if len(replies) < len(batch):
@@ -223,10 +224,6 @@ class RespDoor(SerialDoor):
         elif not self._client.link.has_room(bytes_in(answer.replies)):
             return UNREAD_FULL
         return answer
-
-    def _refuse(self, refusal: Refusal, commands: int) -> bytes:
-        is_alone = commands == 1 and not self._queue and not self._reader.buffered_bytes
-        return self._burst.refuse(refusal, is_alone=is_alone)
 
     # --- commands in steps ---
 
@@ -261,6 +258,6 @@ class RespDoor(SerialDoor):
         except CommandError as failure:
             reply = error(str(failure))
         except RefusedError as refusal:
-            reply = self._refuse(refusal.args[0], 1)
+            reply = self._burst.refuse(refusal.args[0])
         self._steps = None
         return self._say(reply)

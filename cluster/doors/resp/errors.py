@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from flo.wire.status import Refusal
 
-_SHOWN_CHARACTERS: Final = 128
+_SHOWN_BYTES: Final = 128
 _INSTEAD: Final = {
     "this release has no scripts; use WATCH and MULTI": (
         "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO MODULE"
@@ -78,12 +78,13 @@ def not_served(words: Words) -> str | None:
 
 def unknown(words: Words) -> str:
     """In the words of Redis, which clients look for."""
-    args = ""
+    args = b""
     for word in words[1:]:
-        if len(args) >= _SHOWN_CHARACTERS:
+        if len(args) >= _SHOWN_BYTES:
             break
-        args += f"'{shown(word[: _SHOWN_CHARACTERS - len(args)])}' "
-    return f"ERR unknown command '{shown(words[0])}', with args beginning with: {args}"
+        args += b"'" + word[: _SHOWN_BYTES - len(args)].partition(b"\x00")[0] + b"' "
+    quoted = args.decode("utf-8", "surrogateescape")
+    return f"ERR unknown command '{shown(words[0])}', with args beginning with: {quoted}"
 
 
 def will_pass(refusal: Refusal) -> bool:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.doors.resp.spread import flush_all
 from cluster.doors.resp.steps import NodeCommand, request, run_all
 from cluster.primitives.redis.numbers import to_int
-from cluster.primitives.redis.patterns import PATTERN_BYTES_MAX, Pattern
+from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import (
     EMPTY_ARRAY,
     OK,
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
 
 REDIS_VERSION: Final = "7.2.0"
+_PATTERN_BYTES_MAX: Final = 512
 _BRIEFLY: Final = CallContext(deadline_ms=300)
 
 
@@ -121,8 +122,8 @@ def _config(client: Client, words: Words) -> bytes:
         b"proto-max-bulk-len": b"%d" % limits.value_bytes_max,
         b"timeout": b"0",
     }
-    if sum(len(word) + 1 for word in words[2:]) > PATTERN_BYTES_MAX:
-        raise CommandError(f"ERR the patterns have more than {PATTERN_BYTES_MAX} bytes")
+    if sum(len(word) + 1 for word in words[2:]) > _PATTERN_BYTES_MAX:
+        raise CommandError(f"ERR the patterns have more than {_PATTERN_BYTES_MAX} bytes")
     patterns = [Pattern(word.lower()) for word in words[2:]]
     names = [name for name in settings if any(each.matches(name) for each in patterns)]
     return mapping({name: bulk(settings[name]) for name in names}, client.resp3)

@@ -8,8 +8,7 @@ from cluster.doors.resp.client import Transaction
 from cluster.doors.resp.reader import bytes_in
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
 from cluster.gate.ask import Ask
-from cluster.primitives.redis.database import REPLY_TOO_LONG
-from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array
+from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
 from cluster.state.packing import pack
 from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, RedisRead, RedisWrite
 from flo.wire.status import Reason, Refusal
@@ -25,6 +24,9 @@ _SPARE_BYTES: Final = 16 << 10
 """So that the longest value fits, with its key and a few short commands."""
 _NODE_BYTES_MAX: Final = 2 << 20
 """Of the replies that the node adds itself."""
+_ADMIN_BYTES: Final = 32 << 10
+"""What a command counts that may work long for a short reply."""
+_TOO_MUCH: Final = "ERR too many commands for the node in one transaction: send this outside MULTI"
 
 NEVER_QUEUED: Final = frozenset(("multi", "exec", "discard", "watch", "quit", "reset"))
 _OTHER_DATABASE: Final = "CROSSSLOT a transaction stays in one database, from WATCH to EXEC"
@@ -96,6 +98,9 @@ def refuse(client: Client, text: str, row: Command | None = None) -> bytes:
         return error(f"EXECABORT Transaction discarded because of: {text.removeprefix('ERR ')}")
     if client.transaction is not None and client.transaction.is_open:
         client.transaction.is_refused = True
+    elif name == "watch" and text != wrong_arity(name):  # Redis would have taken its keys.
+        client.transaction = client.transaction or Transaction(client.space)
+        client.transaction.is_spoiled = True
     return error(text)
 
 
@@ -131,10 +136,10 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
         if not isinstance(row, NodeCommand):
             items.append(next(of_partition))
             continue
-        served = _serve(client, row, words) if room > 0 else error(REPLY_TOO_LONG)
+        served = _serve(client, row, words) if room > 0 else error(_TOO_MUCH)
         item = served if isinstance(served, bytes) else (yield from served)
         items.append(item)
-        room -= len(item)
+        room -= len(item) + (_ADMIN_BYTES if "admin" in row.flags else 0)
     return array(items)
 
 

@@ -24,27 +24,33 @@ _TRACES_MAX: Final = 8
 
 def leave_trace(txn: WriteTransaction, full: bytes, version: int) -> None:
     key, hashed, dropped, traces = _read(txn, full)
-    traces.pop(hashed, None)
-    traces[hashed] = version.to_bytes(_VERSION_BYTES, "big")
-    if len(traces) > _TRACES_MAX:
-        dropped = max(dropped, traces.pop(next(iter(traces))))
-    body = dropped + b"".join([each + packed for each, packed in traces.items()])
+    at = _find(traces, hashed)
+    if at >= 0:
+        traces = traces[:at] + traces[at + _TRACE_BYTES :]
+    elif len(traces) == _TRACES_MAX * _TRACE_BYTES:
+        dropped, traces = max(dropped, traces[_HASH_BYTES:_TRACE_BYTES]), traces[_TRACE_BYTES:]
+    body = dropped + traces + hashed + version.to_bytes(_VERSION_BYTES, "big")
     txn.put(Table.META, key, seal(key, body))
 
 
 def may_have_lived(txn: ReadTransaction, full: bytes, revision: int) -> bool:
     """Whether a key without a record may have been written after `revision`."""
     _, hashed, dropped, traces = _read(txn, full)
-    return int.from_bytes(traces.get(hashed, dropped), "big") > revision
+    at = _find(traces, hashed)
+    version = dropped if at < 0 else traces[at + _HASH_BYTES : at + _TRACE_BYTES]
+    return int.from_bytes(version, "big") > revision
 
 
-def _read(txn: ReadTransaction, full: bytes) -> tuple[bytes, bytes, bytes, dict[bytes, bytes]]:
+def _read(txn: ReadTransaction, full: bytes) -> tuple[bytes, bytes, bytes, bytes]:
     digest = digest_of(full)
     key = b"trace" + bytes((digest[-1], digest[-2] & 3))
     row = txn.get(Table.META, key)
     body = bytes(_VERSION_BYTES) if row is None else unseal(Table.META, key, row)
-    traces = {
-        body[at : at + _HASH_BYTES]: body[at + _HASH_BYTES : at + _TRACE_BYTES]
-        for at in range(_VERSION_BYTES, len(body), _TRACE_BYTES)
-    }
-    return key, digest[:_HASH_BYTES], body[:_VERSION_BYTES], traces
+    return key, digest[:_HASH_BYTES], body[:_VERSION_BYTES], body[_VERSION_BYTES:]
+
+
+def _find(traces: bytes, hashed: bytes) -> int:
+    at = traces.find(hashed)
+    while at > 0 and at % _TRACE_BYTES:
+        at = traces.find(hashed, at + 1)
+    return at

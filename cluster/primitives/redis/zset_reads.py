@@ -145,7 +145,7 @@ def _zrandmember(db: Database, words: Words) -> bytes:
 def _draw(zset: Zset, count: int) -> list[Entry]:
     """Draws from the members that follow a random digest; a negative `count` allows repeats."""
     wanted, dice = abs(count), zset.db.dice()
-    size = zset.count if _is_small(zset) else min(zset.count, max(_SAMPLE, 2 * wanted))
+    size = zset.count if _is_small(zset) else min(zset.count, wanted + _SAMPLE)
     zset.db.spend(max(wanted, size), 0)
     start = int(dice.random() * 2**48).to_bytes(6, "big")
     pool = [entry for _, entry in islice(chain(zset.by_digest(start), zset.by_digest(b"")), size)]

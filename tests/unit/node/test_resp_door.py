@@ -107,8 +107,15 @@ def test_only_a_pipeline_of_which_nothing_ran_may_be_repeated(send):
     assert send("GET a") == [b"1"]
 
 
-def test_nothing_runs_after_a_watch_that_failed(send):
-    send("WATCH a", instead=[NO_LEADER])
+def test_the_late_end_of_a_long_pipeline_may_not_be_repeated(send):
+    send(*["INCR a"] * 300)
+    assert heads(send("INCR a", instead=[NO_LEADER])) == ["TRYAGAIN not run"]
+    assert heads(send("INCR a", instead=[NO_LEADER])) == ["LOADING not run"]
+
+
+@pytest.mark.parametrize("keys", ["a", "a b\x00"], ids=["refused", "invalid"])
+def test_nothing_runs_after_a_watch_that_failed(send, keys):
+    send(f"WATCH {keys}", instead=[NO_LEADER])
     assert send("MULTI", "INCR a", "EXEC", "GET a")[2:] == [None, None]
 
 
