@@ -100,6 +100,8 @@ async def run_on_flo(gateway: Gateway, transaction: Transaction[_T]) -> _T:
         body = RedisWrite(gateway.namespace, slot, TAGGED | ATOMIC, pack(_encoded(writes)), watched)
         try:
             answer = await gateway.write(body, slot)
+            while not answer.replies:  # A busy partition has put it off.
+                answer = await gateway.write(body, slot)
         except ConflictError:
             raise ChangedError from None
         _checked([decode_reply(each) for each in answer.replies])
