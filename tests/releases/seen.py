@@ -26,6 +26,9 @@ async def seen(
         async for each in client.export("runs"):
             if "function" in each:
                 found[f"runs {each['type']} {each.get('run', each['function'])}"] = each
+    if "spread" in namespaces:  # Since 0.6.0.
+        for space in ("redis0", "redis1", "redis2"):
+            found[f"{space} database"] = [each async for each in client.export(space)]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
