@@ -16,6 +16,7 @@ from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import FIRST_BYTE, RespDoor
+from cluster.doors.resp.pool import Pool
 from cluster.errors import DataDamagedError, NodeFailedError, StartError
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
@@ -159,7 +160,8 @@ class NodeCore:
     def _new_gateway(self) -> Gateway:
         config = self.config
         flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
-        resp = partial(RespDoor, Server(config, self._clock, SystemRandom()))
+        pool = Pool(self.router, self._loop.call_soon)
+        resp = partial(RespDoor, Server(config, self._clock, SystemRandom()), pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}
         )

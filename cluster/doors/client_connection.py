@@ -245,7 +245,8 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._gateway.intake.forget(self)
         if not self._may_run:
             return
-        held, router, answers = self._requests.parsed, self._gateway.router, self._answers
+        held, serial, answers = self._requests.parsed, self._requests.serial, self._answers
+        router = self._gateway.router if serial is None else serial.runner
         # No answer is written during this loop, so every request that it runs stays unanswered.
         room = self._gateway.limits.connection_requests_max - answers.unanswered
         while held and room > 0:

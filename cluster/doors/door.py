@@ -11,6 +11,7 @@ from cluster.gate.ask import Ask
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from cluster.doors.runner import RequestRunner
     from cluster.gate.ask import Asker
     from cluster.primitives.operation import Answer
     from flo.wire.messages import Body, CallContext
@@ -101,6 +102,8 @@ class SerialDoor(Door):
     room for the unread answers.
     """
 
+    runner: RequestRunner
+    """Runs its requests."""
     awaited = 0
     """Its requests without an answer; `receive` is called only while there are none."""
 

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from cluster.doors.door import Link
     from cluster.doors.resp.client import Server
     from cluster.doors.resp.steps import Outcome, Serve, Steps
+    from cluster.doors.runner import RequestRunner
     from cluster.gate.ask import Ask
     from cluster.primitives.redis.command import Command, Words
 
@@ -43,7 +44,8 @@ _new_tuple: Final = tuple.__new__
 
 
 class RespDoor(SerialDoor):
-    def __init__(self, server: Server, link: Link) -> None:
+    def __init__(self, server: Server, runner: RequestRunner, link: Link) -> None:
+        self.runner = runner
         self.awaited = 0
         self._client = Client(server, link)
         self._queue: deque[Words | Fault] = deque()

@@ -33,7 +33,9 @@ class Connection:
     def __init__(self):
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
-        self.door = RespDoor(Server(config, self.cluster.clock, Random(0)), self)
+        self.door = RespDoor(
+            Server(config, self.cluster.clock, Random(0)), self.cluster.nodes[1].router, self
+        )
         self.room = 1 << 30
 
     def address(self, end):

@@ -1,0 +1,102 @@
+"""Joins the single commands that different clients send in one pass of the event loop.
+
+They share a call, a place in the node's session and a stored result, as those of a pipeline do.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
+
+from cluster.gate.ask import Ask
+from cluster.peers.packing import array_header
+from flo.wire.redis_messages import ATOMIC, RedisRead, RedisReplies, RedisWrite
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.doors.runner import RequestRunner
+    from cluster.gate.admission import Admission
+    from cluster.primitives.operation import Answer, DoneCallback
+    from cluster.routing.relay import Blocked
+
+JOINED_MAX: Final = 128
+JOINED_BYTES_MAX: Final = 2048
+"""Of each command."""
+_ONE: Final = 0x91
+"""The first byte of a msgpack array with one item."""
+_new_tuple: Final = tuple.__new__
+
+_Kind: TypeAlias = tuple[bool, bytes, int, int]
+"""Whether it writes, namespace, partition, flags."""
+
+
+class _Group:
+    __slots__ = ("asks", "callbacks", "commands")
+
+    def __init__(self) -> None:
+        self.asks: list[Ask] = []
+        self.callbacks: list[DoneCallback] = []
+        self.commands: list[bytes] = []
+
+
+class Pool:
+    """Runs the requests of RESP doors. Implements `RequestRunner`."""
+
+    def __init__(
+        self, router: RequestRunner, call_soon: Callable[[Callable[[], None]], object]
+    ) -> None:
+        self._router = router
+        self._call_soon = call_soon
+        self._groups: dict[_Kind, _Group] = {}
+
+    @property
+    def admission(self) -> Admission:
+        return self._router.admission
+
+    def run(self, ask: Ask, done: DoneCallback) -> Blocked | None:
+        body = cast("tuple[object, ...]", ask.body)
+        flags, packed = cast(int, body[2]), cast(bytes, body[3])
+        is_plain = ask.context is None and not flags & ATOMIC
+        if not is_plain or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
+            return self._router.run(ask, done)
+        kind = (type(body) is RedisWrite, cast(bytes, body[0]), cast(int, body[1]), flags)
+        group = self._groups.get(kind)
+        if group is None:
+            if not self._groups:
+                self._call_soon(self._send_all)
+            group = self._groups[kind] = _Group()
+        group.asks.append(ask)
+        group.callbacks.append(done)
+        group.commands.append(packed[1:])
+        if len(group.asks) == JOINED_MAX:
+            self._send(kind, self._groups.pop(kind))
+        return None
+
+    def _send_all(self) -> None:
+        groups, self._groups = self._groups, {}
+        for kind, group in groups.items():
+            self._send(kind, group)
+
+    def _send(self, kind: _Kind, group: _Group) -> None:
+        if len(group.asks) == 1:
+            self._router.run(group.asks[0], group.callbacks[0])
+            return
+        packed = array_header(len(group.commands)) + b"".join(group.commands)
+        fields = (kind[1], kind[2], kind[3], packed)
+        body = RedisWrite(*fields) if kind[0] else RedisRead(*fields)
+        self._router.run(Ask(body, None, group.asks[0].asker), partial(self._answer, group))
+
+    def _answer(self, group: _Group, answer: Answer) -> None:
+        replies = answer.replies if isinstance(answer, RedisReplies) else None
+        for place, done in enumerate(group.callbacks):
+            if replies is None:
+                done(answer)
+            elif place < len(replies):
+                done(_new_tuple(RedisReplies, (replies[place : place + 1],)))
+            else:
+                # Put off behind a large command. Joined again, it could meet the next one.
+                self._call_soon(partial(self._run_alone, group.asks[place], done))
+
+    def _run_alone(self, ask: Ask, done: DoneCallback) -> None:
+        self._router.run(ask, done)
