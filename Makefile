@@ -12,7 +12,7 @@ WHEEL    := .apart/wheel
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
-DIFFERING = tests/unit tests/simulation tests/chaos/test_chaos.py tests/integration/cli \
+DIFFERING = tests/unit tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli \
 	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export queue_faults resp_connections snapshots storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
