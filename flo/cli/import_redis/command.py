@@ -55,6 +55,8 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
         if selection.databases:
             raise click.UsageError("name databases in the URL or with --db, not both")
         selection = selection._replace(databases=(in_url,))
+    if "@" in settings.host:  # The client's error would quote the password.
+        raise click.UsageError("--host names Flo as HOST:PORT, without user and password")
     if address in settings.host.split(","):
         raise click.UsageError(
             f"{address} is both source and target: the URL names Redis, and --host names Flo"
@@ -64,12 +66,14 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
         with ExitStack() as stack:
             source = Server(f"Redis at {address}", [url], timeout_s, password)
             stack.callback(source.close)
-            routes = _routes(source, selection)
+            routes = _routes(source, selection, patient=False)
             target = Server(f"Flo at {settings.host}", _node_urls(settings), timeout_s)
             stack.callback(target.close)
             ledger = stack.enter_context(closing(Ledger()))
-            for comparing in (False, True):
-                _Pass(source, target, ledger, selection).run(routes, comparing=comparing)
+            each_key = _Pass(source, target, ledger, selection)
+            each_key.run(routes, comparing=False)
+            # A database that was empty may have keys by now.
+            each_key.run(routes | _routes(source, selection, patient=True), comparing=True)
             return _print_result(settings, address, ledger)
     except KeyboardInterrupt:
         click.echo("flo: not all is imported: the same command goes on", err=True)
@@ -86,9 +90,9 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
     return EXIT_FAILED
 
 
-def _routes(source: Server, selection: Selection) -> dict[int, str]:
+def _routes(source: Server, selection: Selection, *, patient: bool) -> dict[int, str]:
     """For each database of the source, what to select in the cluster."""
-    info = source.call("INFO", patient=False).decode(errors="replace")
+    info = source.call("INFO", patient=patient).decode(errors="replace")
     if "flo_version:" in info:
         raise click.UsageError(
             "the URL names a Flo node, not Redis: --host names the target, and `flo export` copies"
@@ -101,6 +105,11 @@ def _routes(source: Server, selection: Selection) -> dict[int, str]:
         )
     if "_mode:sentinel" in info:
         raise click.UsageError(f"{source.name} is a Sentinel: name the server that it watches")
+    if "master_link_status:down" in info:
+        raise click.UsageError(
+            f"{source.name} is a replica that is not in sync, so it may lack keys: wait, name its"
+            " master, or promote it with REPLICAOF NO ONE"
+        )
     found = selection.databases or map(int, re.findall(r"^db(\d+):", info, re.MULTILINE))
     routes = {number: selection.into or str(number) for number in sorted(found)}
     if selection.into and len(routes) > 1:

@@ -1,5 +1,6 @@
 """Connections to the source and to the cluster, both in the Redis protocol."""
 
+import os
 import re
 import time
 from collections import deque
@@ -9,6 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import click
 import redis
+from redis.exceptions import TryAgainError
 
 Command: TypeAlias = tuple[bytes | str | int, ...]
 Reply: TypeAlias = Any
@@ -19,9 +21,10 @@ _PAUSE_S = 0.2
 _TIMEOUTS = 6
 """A pipeline is tried for so many times the timeout, which outlasts an election."""
 _OPTIONS = ("db", "username", "password")
-_TLS_OPTIONS = (
-    *("ssl_ca_certs", "ssl_certfile", "ssl_keyfile", "ssl_cert_reqs", "ssl_check_hostname"),
-)
+_TLS_FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+_TLS_OPTIONS = (*_TLS_FILES, "ssl_cert_reqs", "ssl_check_hostname")
+_PASSING = ("outcome unknown", "TRYAGAIN ", "BUSY ")
+"""Errors that say nothing about a key. Older versions of redis-py leave TRYAGAIN in the text."""
 
 
 class ImportFailedError(Exception):
@@ -98,7 +101,7 @@ class Server:
             try:
                 replies.append(connection.read_response())
             except redis.ResponseError as error:
-                if str(error).startswith(("outcome unknown", "BUSY ")):
+                if isinstance(error, TryAgainError) or str(error).startswith(_PASSING):
                     raise redis.ConnectionError(str(error)) from error
                 if str(error).startswith("MISCONF"):
                     raise
@@ -134,6 +137,11 @@ def parse_url(url: str) -> tuple[str, int | None]:
         raise click.UsageError(f"the URL has an unknown option: it takes {', '.join(known)}")
     if query.get("ssl_cert_reqs", ["none"])[0] not in ("none", "optional", "required"):
         raise click.UsageError("ssl_cert_reqs must be none, optional or required")
+    if "ssl_keyfile" in query and "ssl_certfile" not in query:
+        raise click.UsageError("ssl_keyfile needs ssl_certfile, the certificate of that key")
+    for option in _TLS_FILES:
+        if option in query and not os.path.isfile(query[option][0]):
+            raise click.UsageError(f"{option} in the URL must name an existing file")
     if parts.scheme == "unix":
         address, database = parts.path, ""
     else:

@@ -16,6 +16,7 @@ from bench.cluster_view import wait_until_led
 from cluster.testing import HeldPorts
 from flo.cli import main
 from flo.cli.import_redis.copying import STAGING_PREFIX, Copier
+from flo.cli.import_redis.servers import Server
 from tests.redis_server import redis_server
 
 PASSWORD = "s3cret"
@@ -170,6 +171,31 @@ def test_changes_during_the_copy_are_found(move, monkeypatch):
     assert set(move.causes) == {"changed", "deleted", "lost", "new"}
 
 
+def test_the_first_key_of_another_database_is_found(move, monkeypatch):
+    move.source.set("old", 1)
+    copy = Copier.copy
+
+    def copy_and_create(copier, group):
+        yield from copy(copier, group)
+        move.source.copy("old", "new", destination_db=5)
+
+    monkeypatch.setattr(Copier, "copy", copy_and_create)
+    assert move() == {"written": 1, "different": 1}
+
+
+def test_a_replica_without_its_master_is_refused(move):
+    with HeldPorts(1) as held:
+        move.source.replicaof("127.0.0.1", held.numbers[0])
+        ran = move.run("redis", move.url)
+    assert (ran.exit_code, "not in sync" in ran.stderr) == (2, True)
+
+
+def test_a_pipeline_is_repeated_after_tryagain(move):
+    script = "return redis.call('INCR', 'tries') > 1 or redis.error_reply('TRYAGAIN not run')"
+    with closing(Server("Redis", [move.url], 60)) as server:
+        assert server.send([("EVAL", script, 0), ("GET", "tries")]) == [1, b"2"]
+
+
 def test_keys_that_expire_meanwhile_are_no_problem(move):
     with move.source.pipeline() as pipeline:
         for at in range(1, 600):
@@ -215,6 +241,9 @@ def test_mistakes_are_named_without_the_password(move):
             (["redis", f"{move.url}/30", "--into", "1"], 3, "out of range"),
             (["redis", move.url, "-n", "shop"], 2, "--into"),
             (["redis", move.address], 2, "the URL must be"),
+            (["redis", move.url, "--host", move.url], 2, "--host names Flo"),
+            (["redis", f"rediss://{move.address}?ssl_keyfile={__file__}"], 2, "needs ssl_certfile"),
+            (["redis", f"rediss://{move.address}?ssl_ca_certs=missing"], 2, "an existing file"),
             (["redis"], 2, "flo import redis redis://"),
             ([move.url], 2, "flo import redis redis://"),
             (["reddis", move.url], 2, "flo import redis redis://"),
