@@ -24,6 +24,7 @@ from flo.jobs._transports import (
     InThread,
     Transaction,
     Transport,
+    in_turns,
     run_on_flo,
     run_on_redis,
 )
@@ -247,5 +248,6 @@ def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "
         return await run_on_redis(client.connection_pool, transaction)
 
     if isinstance(client, redis.asyncio.Redis):
-        return KeyDriver("redis", InLoop(run), prefix, REDIS_RETRY_S)
+        transport = InLoop(in_turns(run, client.connection_pool.max_connections))
+        return KeyDriver("redis", transport, prefix, REDIS_RETRY_S)
     return KeyDriver("redis", InThread(lambda each: blocking(run(each))), prefix, REDIS_RETRY_S)

@@ -1,7 +1,7 @@
 """The definition of a job."""
 
 import inspect
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Generic, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
@@ -43,7 +43,10 @@ class Job(Generic[In, Out, Needs]):
         self.handler = handler
         self.defaults = options.get("defaults")
         self.description = options.get("description")
-        self.tags = tuple(options.get("tags", ()))
+        tags: object = options.get("tags") or ()
+        if isinstance(tags, str) or not isinstance(tags, Iterable):
+            raise FlowliDefinitionError(f"tags of {tags!r:.80}: give a list of strings")
+        self.tags: tuple[str, ...] = tuple(tags)
         check_kind("defaults", self.defaults, Defaults)
         self._parameters = _parameters_of(name, handler)
         self._input = schema_of(self._declared("input", options.get("input")))

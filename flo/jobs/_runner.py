@@ -1,6 +1,7 @@
 """The runner takes stored jobs and calls their handlers."""
 
 import asyncio
+import inspect
 import logging
 import signal
 from collections.abc import Callable
@@ -41,6 +42,23 @@ class Hooks:
     on_job_retry_scheduled: Callable[[str, str, float], object] | None = None
     """Also gets the time of the retry."""
     on_lease_recovered: Callable[[str, str], object] | None = None
+
+    def __post_init__(self) -> None:
+        # A wrong `on_job_started` would use up the attempts of every job in the queue.
+        more = {"on_job_failed": ["error"], "on_job_retry_scheduled": ["retry_at"]}
+        for name, hook in vars(self).items():
+            arguments = ["id", "name", *more.get(name, [])]
+            if hook is not None and not _accepts(hook, arguments):
+                raise FlowliDefinitionError(f"{name} must be a function of {', '.join(arguments)}")
+
+
+def _accepts(function: Callable[..., object], arguments: list[str]) -> bool:
+    try:
+        with suppress(ValueError):  # Some built-in functions have no signature.
+            inspect.signature(function, follow_wrapped=False).bind(*arguments)
+    except TypeError:
+        return False
+    return True
 
 
 class Runner:

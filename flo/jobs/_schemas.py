@@ -3,6 +3,7 @@
 import inspect
 import json
 from collections.abc import Callable
+from dataclasses import fields, is_dataclass
 from functools import partial
 from typing import Any, NamedTuple, get_origin
 
@@ -30,7 +31,7 @@ def schema_of(given: Any) -> Schema:
             given.validate_python,
             # From text, since a strict model accepts a date as a string only there.
             lambda data: given.validate_json(json.dumps(data)),
-            partial(given.dump_python, mode="json", by_alias=True, round_trip=True),
+            _unmasked(partial(given.dump_python, mode="json", by_alias=True, round_trip=True)),
         )
     if isinstance(given, type):
         method = inspect.getattr_static(given, "validate", None)
@@ -51,7 +52,7 @@ def _of_function(function: Callable[[Any], Any]) -> Schema:
         output = await resolved(function(value))
         return value if output is None else output
 
-    return Schema(validate, validate, ANY.dump)
+    return Schema(validate, validate, _unmasked(ANY.dump))
 
 
 def _of_annotation(annotation: object) -> Schema:
@@ -63,14 +64,41 @@ def _of_annotation(annotation: object) -> Schema:
             " model, a function, or an object with `validate`"
         ) from None
 
+    dump = _unmasked(shape.dump)
+
     def validate(value: object) -> object:
         try:
-            data = shape.dump(value)
+            data = dump(value)
         except MismatchError:  # It may be the JSON form, such as a dict for a dataclass.
             data = ANY.dump(value)
         return shape.load(data)
 
-    return Schema(validate, shape.load, shape.dump)
+    return Schema(validate, shape.load, dump)
+
+
+def _unmasked(dump: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """pydantic writes asterisks for a secret, which the handler would take for its value."""
+
+    def checking(value: object) -> object:
+        data = dump(value)
+        if "*" * 10 in repr(data) and _has_secret(value):
+            raise ValueError(
+                "a secret would reach the handler as asterisks: keep it in the context, or give"
+                " the field a serializer that reveals it"
+            )
+        return data
+
+    return checking
+
+
+def _has_secret(value: object) -> bool:
+    if is_dataclass(value):
+        value = [getattr(value, each.name) for each in fields(value)]
+    elif hasattr(value, "model_dump"):
+        value = vars(value)
+    if isinstance(value, dict | list | tuple | set | frozenset):
+        return any(map(_has_secret, value.values() if isinstance(value, dict) else value))
+    return hasattr(value, "get_secret_value")
 
 
 async def checked(convert: Callable[[Any], Any], value: object, what: str) -> Any:

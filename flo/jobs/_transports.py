@@ -1,5 +1,6 @@
 """Runs optimistic transactions of Redis commands, through Flo's clients or those of redis-py."""
 
+import asyncio
 import os
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,8 @@ from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.shapes import pack
 
 THREADS_MAX = 32
+CONNECTIONS_MAX = 64
+TURN_WAIT_S = 30
 
 _T = TypeVar("_T")
 Command: TypeAlias = tuple[bytes | str | float, ...]
@@ -53,6 +56,31 @@ class InLoop:
                 " redis.Redis"
             )
         return cast(_T, await resolved(self._run(transaction)))
+
+
+def in_turns(
+    run: Callable[[Transaction[Any]], Any], pool_size: int
+) -> Callable[[Transaction[Any]], Any]:
+    """Uses at most half of a pool of redis-py, which raises an error when it is exhausted."""
+    turns = asyncio.Semaphore(max(1, min(pool_size // 2, CONNECTIONS_MAX)))
+
+    async def run_in_turn(transaction: Transaction[Any]) -> Any:
+        try:
+            async with asyncio.timeout(TURN_WAIT_S):
+                await turns.acquire()
+        except TimeoutError:
+            raise FlowliDriverError(
+                f"no connection became free in {TURN_WAIT_S} s: check the server, or make fewer"
+                " calls at once",
+                outcome="unknown",  # An earlier try may have run.
+                retryable=True,
+            ) from None
+        try:
+            return await run(transaction)
+        finally:
+            turns.release()
+
+    return run_in_turn
 
 
 class InThread:
@@ -159,13 +187,15 @@ async def run_on_redis(pool: Any, transaction: Transaction[_T]) -> _T:
 @contextmanager
 def _redis_errors() -> Iterator[None]:
     import redis
+    from redis.exceptions import TryAgainError
 
     try:
         yield
     except redis.RedisError as error:
-        is_outage = isinstance(
-            error, redis.ConnectionError | redis.TimeoutError | redis.ReadOnlyError
-        ) or "outcome unknown" in str(error)
+        outages = (redis.ConnectionError, redis.TimeoutError, redis.ReadOnlyError, TryAgainError)
+        # Older versions of redis-py leave TRYAGAIN in the text.
+        words = ("outcome unknown", "TRYAGAIN ", "BUSY ")
+        is_outage = isinstance(error, outages) or str(error).startswith(words)
         retryable = is_outage and not isinstance(error, redis.AuthenticationError)
         raise FlowliDriverError(
             f"Redis: {error}", outcome="unknown", retryable=retryable

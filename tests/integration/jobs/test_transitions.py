@@ -5,8 +5,9 @@ import json
 from datetime import datetime
 
 import pytest
+import redis.asyncio
 
-from flo.jobs import FlowliDriverError, JobError, create_runner, define_jobs, job
+from flo.jobs import FlowliDriverError, JobError, create_runner, define_jobs, job, redis_driver
 from flo.jobs._inspector import Inspector
 from flo.jobs._records import new_job, new_schedule
 
@@ -205,6 +206,24 @@ async def test_enqueue_is_retried_only_if_it_did_not_run(driver, raw):
     Interfering(driver, after=lambda: raw.zrem(driver.keys.pending, "taken") and lose())
     await put(driver, id="taken")
     assert raw.zrange(driver.keys.pending, 0, -1) == [b"kept"]
+
+
+@pytest.mark.parametrize("setup", ["redis async"])
+@pytest.mark.parametrize("word", ["TRYAGAIN", "BUSY", "LOADING", "ERR outcome unknown:"])
+async def test_a_passing_refusal_is_retried(driver, prefix, word):
+    script = "return redis.call('INCR', KEYS[1]) > 1 or redis.error_reply(ARGV[1])"
+    assert await driver.read(("EVAL", script, 1, prefix, f"{word} for now")) == (1,)
+
+
+async def test_a_burst_waits_for_connections_and_leaves_some(redis_port, prefix, monkeypatch):
+    async with redis.asyncio.Redis(host="127.0.0.1", port=redis_port, max_connections=2) as client:
+        driver = redis_driver(client, prefix=prefix)
+        await asyncio.gather(*[put(driver) for _ in range(50)], client.ping())
+        assert (await counts(driver)).queued == 50
+        monkeypatch.setattr("flo.jobs._transports.TURN_WAIT_S", 0)
+        driver._retry_s = 0
+        _, late = await asyncio.gather(put(driver), put(driver), return_exceptions=True)
+        assert "no connection became free" in late.message
 
 
 async def test_recovery_ends_what_javascript_left_half_done(driver, raw):

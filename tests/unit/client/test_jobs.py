@@ -18,6 +18,7 @@ from flo.jobs import (
     Driver,
     FlowliError,
     FlowliValidationError,
+    Hooks,
     JobError,
     create_runner,
     define_jobs,
@@ -99,6 +100,24 @@ def test_the_output_of_a_schema_is_handled_and_stored(schema, given, handled, st
     assert (seen, driver.last.input) == ([handled] * 2, stored)
     with pytest.raises(FlowliValidationError, match=r"^a input validation failed: "):
         a.enqueue({"day": 5})
+
+
+def test_a_secret_is_not_stored_as_asterisks():
+    class Login(pydantic.BaseModel):
+        token: pydantic.SecretStr
+
+    class Revealing(Login):
+        @pydantic.field_serializer("token")
+        def reveal(self, token):
+            return token.get_secret_value()
+
+    for schema, given in ((Login, {"token": "t"}), (list[Login], [Login(token="t")])):
+        with pytest.raises(FlowliValidationError, match="as asterisks"):
+            bound(input=schema)[0].enqueue(given)
+    for schema, given in ((Revealing, {"token": "t"}), (str, "*" * 10)):
+        a, driver = bound(input=schema)
+        a.enqueue(given)
+        assert driver.last.input == given
 
 
 def test_all_issues_are_told():
@@ -235,6 +254,9 @@ MISTAKES = {
         "generator": lambda: bound(handler=lambda: (yield)),
         "no schema": lambda: bound(input=threading.Thread),
         "flo.jobs.Defaults": lambda: bound(defaults={}),
+        "list of strings": lambda: bound(tags="mail"),
+        "on_job_started must be a function": lambda: Hooks(on_job_started="log"),
+        "of id, name, error": lambda: Hooks(on_job_failed=lambda _id, _name: 0),
         "max_attempts of 0": lambda: Defaults(0),
         "'fixed' or": lambda: Backoff("linear", 1),
         "delay_ms": lambda: Backoff("fixed", -1),
