@@ -21,6 +21,8 @@ class Asker(NamedTuple):
     """Maximum length of a cursor of a scan or listing."""
     splits_answers: bool = False
     """If the values of many keys are too long for one answer, the client asks for the rest."""
+    door: str = "flo"
+    """The protocol's name in metrics: flo, resp, http or websocket."""
 
 
 class Ask:

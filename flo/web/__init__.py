@@ -1,0 +1,1 @@
+"""Flo over HTTP, as an ASGI application."""

@@ -1,0 +1,85 @@
+"""Keeps pages of other sites away. A browser carries them to any address that it can reach."""
+
+from collections.abc import Iterable
+from ipaddress import ip_address
+
+_DEFAULT_PORTS = {"http": ":80", "https": ":443"}
+_SHOWN_MAX = 100
+_HOSTS_KEPT = 64
+
+
+class Guard:
+    """Checks the Host and Origin headers of requests.
+
+    origins: sites whose pages may send requests, as "https://shop.example".
+    hosts: the names of this server, beside IP addresses and localhost.
+    """
+
+    def __init__(self, origins: Iterable[str] = (), hosts: Iterable[str] = ()) -> None:
+        """Raises ValueError for an origin or a host in another form."""
+        self._origins = frozenset(checked_origin(each).encode() for each in origins)
+        self._names = frozenset({"localhost", *map(checked_host, hosts)})
+        self._accepted: set[bytes] = set()
+
+    def objection(self, host: bytes | None, origin: bytes | None) -> str | None:
+        """Why a request with these headers is forbidden; None if it may run."""
+        if host is not None and host not in self._accepted:
+            if not self._is_own(host):
+                # Else a foreign name could be made to point here, and be its own origin.
+                return (
+                    f"this server is not known as {_shown(host)}: use its IP address or localhost,"
+                    " or add the name to [http] hosts"
+                )
+            if len(self._accepted) < _HOSTS_KEPT:
+                self._accepted.add(host)
+        if origin is None or self.is_listed(origin):
+            return None
+        scheme, _, authority = origin.lower().partition(b"://")
+        if host is not None and scheme in (b"http", b"https") and authority == host.lower():
+            return None
+        return f"pages of {_shown(origin)} may not use this server: add it to [http] origins"
+
+    def is_listed(self, origin: bytes) -> bool:
+        """Whether answers name this origin in Access-Control-Allow-Origin."""
+        return origin.lower() in self._origins
+
+    def _is_own(self, host: bytes) -> bool:
+        text = host.decode("latin-1").lower()
+        name, colon, port = text.rpartition(":")
+        if not colon or not (port.isascii() and port.isdigit()):
+            name = text
+        if name.removesuffix(".") in self._names:
+            return True
+        try:
+            ip_address(name[1:-1] if name.startswith("[") and name.endswith("]") else name)
+        except ValueError:
+            return False
+        return True
+
+
+def checked_origin(origin: str) -> str:
+    """The origin as browsers send it. Raises ValueError."""
+    scheme, _, authority = origin.lower().removesuffix("/").partition("://")
+    if scheme not in _DEFAULT_PORTS or not _is_plain(authority, ":[]"):
+        raise ValueError(
+            f"{origin!r} is no origin: give scheme, host and port without a path or a wildcard, as"
+            ' "http://localhost:5173"'
+        )
+    return f"{scheme}://{authority.removesuffix(_DEFAULT_PORTS[scheme])}"
+
+
+def checked_host(host: str) -> str:
+    """The name as it is compared. Raises ValueError."""
+    if not _is_plain(host, ""):
+        raise ValueError(
+            f'{host!r} is no host name: give it without scheme, port or wildcard, as "flo.example"'
+        )
+    return host.lower().removesuffix(".")
+
+
+def _is_plain(text: str, extra: str) -> bool:
+    return text.isascii() and bool(text) and all(c.isalnum() or c in f"-._{extra}" for c in text)
+
+
+def _shown(header: bytes) -> str:
+    return ascii(header[:_SHOWN_MAX].decode("latin-1"))
