@@ -18,6 +18,8 @@ from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import FIRST_BYTE, RespDoor
 from cluster.doors.resp.pool import Pool
 from cluster.errors import DataDamagedError, NodeFailedError, StartError
+from cluster.monitor.monitor import Monitor
+from cluster.monitor.sources import Sources
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
@@ -55,6 +57,7 @@ class NodeCore:
         self._on_failure = on_failure
         self._failed = False
         self._tick_timer: asyncio.TimerHandle | None = None
+        self._tick_due = 0.0
 
     def open(self) -> None:
         """Opens the data directory, which may take long. Raises StartError."""
@@ -82,6 +85,7 @@ class NodeCore:
 
     async def hand_over(self) -> None:
         """Transfers leadership to other nodes where possible; requests are served meanwhile."""
+        self.monitor.is_stopping = True
         if not self._failed:
             await self._parts.leadership.hand_over_all(_HAND_OVER_S)
 
@@ -156,6 +160,20 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._gateway = self._new_gateway()
+        self.monitor = self._new_monitor(topology)
+
+    def _new_monitor(self, topology: Topology) -> Monitor:
+        sources = Sources(
+            self.config,
+            topology=topology,
+            data=self._data,
+            parts=self._parts,
+            gateway=self._gateway,
+            network=self._network,
+            reports=self._reports,
+            clock=self._clock,
+        )
+        return Monitor(sources)
 
     def _new_gateway(self) -> Gateway:
         config = self.config
@@ -186,11 +204,14 @@ class NodeCore:
 
     def _schedule_tick(self) -> None:
         delay_s = IDLE_TICK_S if self._parts.is_idle else TICK_S
+        self._tick_due = self._clock.monotonic() + delay_s
         self._tick_timer = self._loop.call_later(delay_s, self._tick)
 
     def _tick(self) -> None:
+        late_s = self._clock.monotonic() - self._tick_due
         self._schedule_tick()
         self._parts.tick()
+        self.monitor.tick(late_s)
         self._advice.tell_broken(self.partitions)
         self._chronicle.tick()
         self._send_report()

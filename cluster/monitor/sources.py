@@ -1,0 +1,36 @@
+"""The parts of a node that its monitor looks at."""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from cluster.assembly import Assembly, Data, Network
+    from cluster.clock import Clock
+    from cluster.config import NodeConfig
+    from cluster.control.topology import Topology
+    from cluster.doors.gateway import Gateway
+    from cluster.upkeep.reports import Reports
+
+
+class Sources:
+    """Nothing here is changed by the monitor."""
+
+    def __init__(
+        self,
+        config: "NodeConfig",
+        *,
+        topology: "Topology",
+        data: "Data",
+        parts: "Assembly",
+        gateway: "Gateway",
+        network: "Network",
+        reports: "Reports",
+        clock: "Clock",
+    ) -> None:
+        self.config = config
+        self.topology = topology
+        self.data = data
+        self.parts = parts
+        self.gateway = gateway
+        self.network = network
+        self.reports = reports
+        self.clock = clock
