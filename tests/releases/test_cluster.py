@@ -15,6 +15,9 @@ from tests.releases.seen import lacking, seen
 PASSING = ("key hour", "key day", "key {order:7}timed", "stream aged")
 """What has had its time by now: the nodes look at the clock of this machine."""
 STATES = ("ready", "delayed", "leased", "dead")
+TIMED_STATES = ("delayed", "held", "waiting")
+"""Runs leave these when their time has come."""
+FROM_THE_START = ("run", "function", "input", "priority", "created_ms")
 _THREE = [each for each in KEPT if each.name == "three"]
 FIRST_AND_LAST = (_THREE[0], _THREE[-1])
 """Those between them are opened by test_reading.py, and raised there too."""
@@ -72,9 +75,22 @@ def lasting(found):
     """What time does not change; of queues the number of all messages."""
     lasts = {}
     for place, value in found.items():
-        _, kind, _ = place.split(" ", 2)
+        kind = place.split(" ")[1]
         if kind == "queue":
             lasts[place] = sum(value["info"][state] for state in STATES)
-        elif kind in ("key", "stream") and not place.endswith(PASSING):
+        elif kind == "database":
+            lasts[place] = [row for row in value if "expires_at_ms" not in row]
+        elif kind == "run":
+            lasts[place] = lasting_of_run(value)
+        elif kind in ("key", "stream", "function") and not place.endswith(PASSING):
             lasts[place] = value
-    return lasts
+    return {place: value for place, value in lasts.items() if value is not None}
+
+
+def lasting_of_run(run):
+    """None if it has ended and is only kept for a while."""
+    if "ended_ms" in run:
+        return None if "until_ms" in run else run
+    if run["state"] in TIMED_STATES:
+        return {name: run.get(name) for name in FROM_THE_START}
+    return run
