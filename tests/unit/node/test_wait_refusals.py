@@ -252,17 +252,20 @@ def test_refusal_wakes_no_other_call(mode: GroupMode, monkeypatch: pytest.Monkey
         cluster.settle()
     partition = cluster.nodes[1].partitions[partition_of(NS, S, 4)]
     wake_in_vain(cluster, partition, StreamAppend(NS, S, (StreamItem(b"r"),)))
-    tries: list[Command] = []
+    asked: list[Command] = []
 
     def refuse(_partition: Partition, command: Command) -> tuple[Reason]:
-        tries.append(command)
+        asked.append(command)
         return (Reason.SHARD_BUSY,)
 
     monkeypatch.setitem(SINCE, GROUP_READ, NEWEST)
     partition.refuse_new = refuse
     for _ in range(4):
         cluster.tick()
+    # The leader asks when a command comes, and again when it has confirmed that it still leads.
+    tries, confirmed = asked[::2], asked[1::2]
     assert len(tries) == 4
+    assert confirmed == tries
 
 
 @pytest.mark.parametrize("content", [[], 7, [b"a", b"b", b"c", b"d"], [b"a", b"b", 1, 0]])
