@@ -1,1 +1,5 @@
-"""Flo over HTTP, as an ASGI application."""
+"""Flo over HTTP, as an ASGI application. docs/http.md has the routes."""
+
+from flo.web._app import create_app
+
+__all__ = ["create_app"]

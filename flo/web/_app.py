@@ -1,0 +1,345 @@
+"""The way of a request: guard, route, limits, parameters, handler, answer."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, MutableMapping
+from contextlib import aclosing
+from functools import cache
+from typing import Any, TypeAlias, TypeVar, cast
+from urllib.parse import quote
+
+from flo.client import FloClient
+from flo.exceptions import FloError
+from flo.web import _json
+from flo.web._answers import (
+    EVENTS,
+    JSON_HEADERS,
+    NO_STORE,
+    Answer,
+    Document,
+    Events,
+    Headers,
+    ProblemError,
+    encoded,
+    malformed,
+    problem_of,
+    shown,
+)
+from flo.web._guard import Guard
+from flo.web._inputs import REQUIRED, Record, query_of
+from flo.web._node import HostNode
+from flo.web._openapi import document_of
+from flo.web._route import Request, Route
+from flo.web._routing import Router, path_of
+from flo.web._site import Site
+from flo.web._table import FILES, TABLE
+
+Message: TypeAlias = MutableMapping[str, Any]
+Receive: TypeAlias = Callable[[], Awaitable[Message]]
+Send: TypeAlias = Callable[[Message], Awaitable[None]]
+Application: TypeAlias = Callable[[Message, Receive, Send], Awaitable[None]]
+
+_T = TypeVar("_T")
+_logger = logging.getLogger("flo.web")
+
+_ALWAYS = (
+    (b"x-content-type-options", b"nosniff"),
+    (b"cross-origin-resource-policy", b"same-origin"),
+)
+_EXPOSED = (b"access-control-expose-headers", b"ETag, Flo-Counter, Flo-Expires-Ms, Retry-After")
+_EVENT_HEADERS = ((b"content-type", EVENTS.encode()), NO_STORE, (b"x-accel-buffering", b"no"))
+_HEADER_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789!#$%&'*+-.^_`|~, "
+
+
+def create_app(
+    client: FloClient,
+    *,
+    node: HostNode | None = None,
+    origins: Iterable[str] = (),
+    hosts: Iterable[str] = (),
+    body_bytes_max: int = 1 << 20,
+    requests_max: int = 1024,
+    address_requests_max: int = 256,
+) -> Application:
+    """Returns Flo's HTTP API and console as an ASGI application.
+
+    client: serves the requests. It is opened if it is not open, and then closed at shutdown.
+    node: the node that the application runs in; without one, routes about it answer 501.
+    origins: sites whose pages may send requests, as "https://shop.example".
+    hosts: the names of this server, beside IP addresses and localhost.
+    body_bytes_max: a longer body gets 413.
+    requests_max, address_requests_max: requests at once, in all and from one address, without
+        those that wait or follow. Further ones get 503 and 429.
+
+    Raises ValueError for an origin or a host in another form, or a limit below 1.
+    """
+    if min(body_bytes_max, requests_max, address_requests_max) < 1:
+        raise ValueError("body_bytes_max, requests_max and address_requests_max are at least 1")
+    site = Site(client, node, _description)
+    load = _Load(requests_max, address_requests_max)
+    return _App(site, tuple(origins), hosts, load, body_bytes_max)
+
+
+@cache
+def _description() -> bytes:
+    return encoded(document_of(TABLE))
+
+
+class _GoneError(Exception):
+    """The client has hung up."""
+
+
+class _Load:
+    """Counts the requests under way."""
+
+    def __init__(self, most: int, address_most: int) -> None:
+        self._most, self._address_most = most, address_most
+        self._count = 0
+        self._counts: dict[str, int] = {}
+
+    def enter(self, address: str) -> None:
+        own = self._counts.get(address, 0)
+        if own >= self._address_most:
+            detail = f"{own} requests from this address are under way: send fewer at a time"
+            raise ProblemError(429, "too_many_requests", detail)
+        if self._count >= self._most:
+            detail = f"{self._count} requests are under way: try again later, or another node"
+            raise ProblemError(503, "overloaded", detail)
+        self._count += 1
+        self._counts[address] = own + 1
+
+    def leave(self, address: str) -> None:
+        self._count -= 1
+        if own := self._counts.pop(address) - 1:
+            self._counts[address] = own
+
+
+class _App:
+    def __init__(
+        self,
+        site: Site,
+        origins: tuple[str, ...],
+        hosts: Iterable[str],
+        load: _Load,
+        body_bytes_max: int,
+    ) -> None:
+        self._site = site
+        self._guard = Guard(origins, hosts)
+        self._load = load
+        self._body_bytes_max = body_bytes_max
+        self._find = Router([*TABLE, *FILES]).find
+        self._common: Headers = (*_ALWAYS, (b"vary", b"Origin")) if origins else _ALWAYS
+
+    async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            await self._serve_other(scope, receive, send)
+            return
+        headers: dict[bytes, bytes] = dict(scope["headers"])
+        if len(headers) != len(scope["headers"]):
+            headers = _joined(scope["headers"])
+        common, origin = self._common, headers.get(b"origin")
+        if origin is not None and self._guard.is_listed(origin):
+            common = (*common, (b"access-control-allow-origin", origin), _EXPOSED)
+        try:
+            objection = self._guard.objection(headers.get(b"host"), origin)
+            if objection is not None:
+                raise ProblemError(403, "forbidden", objection)
+            answer = await self._answer(scope, headers, receive)
+        except ProblemError as problem:
+            answer = problem.answer()
+        except _GoneError:
+            return
+        except Exception:
+            _logger.exception("an HTTP request has failed")
+            detail = "an internal error: the server's log has the details"
+            answer = ProblemError(500, "internal", detail, ran="unknown").answer()
+        if isinstance(answer, Events):
+            await _send_events(answer, common, scope["method"], receive, send)
+            return
+        if not isinstance(answer, Answer):
+            answer = Answer(200, JSON_HEADERS, encoded(answer))
+        status, body = answer.status, answer.body
+        head = [*answer.headers, *common]
+        if status != 304 and status != 204:
+            head.append((b"content-length", b"%d" % len(body)))
+        await send({"type": "http.response.start", "status": status, "headers": head})
+        await send({"type": "http.response.body", "body": body})
+
+    async def _answer(
+        self, scope: Message, headers: dict[bytes, bytes], receive: Receive
+    ) -> Document | Answer | Events:
+        path = path_of(cast("dict[str, Any]", scope))
+        methods, names = self._find(path)
+        route = methods.get(scope["method"])
+        if route is None:
+            return _without_route(scope, path, methods, headers)
+        request = Request()
+        request.site, request.headers, request.body = self._site, headers, b""
+        _read_url(request, route, names, scope["query_string"])
+        address: str | None = None
+        if not route.is_local:
+            address = scope["client"][0] if scope.get("client") else ""
+            self._load.enter(address)
+        try:
+            if route.method != "GET":
+                _read_body(request, route, await self._body(headers, receive))
+            if not self._site.is_open and not route.is_local:
+                await self._site.open()
+            namespace = request.args.get("namespace")
+            request.client = self._site.view(namespace) if namespace else self._site.client
+            if not request.args.get("wait") or address is None:
+                return await route.handler(request)
+            self._load.leave(address)
+            address = None
+            return await _while_connected(_handled(route, request), receive)
+        except FloError as error:
+            raise problem_of(error, is_conditional=412 in route.others) from None
+        finally:
+            if address is not None:
+                self._load.leave(address)
+
+    async def _body(self, headers: dict[bytes, bytes], receive: Receive) -> bytes:
+        most = self._body_bytes_max
+        length = headers.get(b"content-length", b"").lstrip(b"0")
+        if length.isdigit() and (len(length) > 18 or int(length) > most):
+            raise _too_large(most)
+        collected = bytearray()
+        while True:
+            message = await receive()
+            if message["type"] != "http.request":
+                raise _GoneError
+            part: bytes = message.get("body", b"")
+            if len(collected) + len(part) > most:
+                raise _too_large(most)
+            if not message.get("more_body"):
+                return bytes(collected + part if collected else part)
+            collected += part
+
+    async def _serve_other(self, scope: Message, receive: Receive, send: Send) -> None:
+        if scope["type"] == "websocket":
+            await receive()
+            await send({"type": "websocket.close"})
+            return
+        if scope["type"] != "lifespan":
+            raise ValueError(f"the ASGI scope {scope['type']!r} is not served")
+        await receive()
+        try:
+            await self._site.open()
+        except FloError as error:
+            _logger.warning("no connection to the cluster yet; requests try again: %s", error)
+        await send({"type": "lifespan.startup.complete"})
+        await receive()
+        await self._site.close()
+        await send({"type": "lifespan.shutdown.complete"})
+
+
+def _joined(pairs: Headers) -> dict[bytes, bytes]:
+    """Repeated headers count as one with commas between."""
+    values: dict[bytes, list[bytes]] = {}
+    for name, value in pairs:
+        values.setdefault(name, []).append(value)
+    return {name: b", ".join(each) for name, each in values.items()}
+
+
+def _too_large(most: int) -> ProblemError:
+    return ProblemError(413, "too_large", f"the body is too long: at most {most} bytes")
+
+
+def _read_url(request: Request, route: Route, names: list[bytes], query: bytes) -> None:
+    request.names = found = []
+    for field, text in zip(route.names, names, strict=True):
+        found.append(field.kind.of_text(field.name, text))
+    request.args = route.defaults | query_of(query, route.parameters) if query else route.defaults
+    for name in route.required:
+        if request.args[name] is REQUIRED:
+            raise malformed(f"the parameter {name} is missing")
+
+
+def _read_body(request: Request, route: Route, body: bytes) -> None:
+    """For requests that may change something, so that nothing in them is silently ignored."""
+    if b"if-match" in request.headers and "If-Match" not in route.headers:
+        raise malformed("this route takes no If-Match")
+    if b"if-none-match" in request.headers and "If-None-Match" not in route.headers:
+        raise malformed("this route takes no If-None-Match")
+    if request.headers.get(b"content-encoding", b"identity").lower() != b"identity":
+        raise ProblemError(415, "encoded", "the body must not be compressed")
+    if isinstance(route.body, Record):
+        request.args = {**request.args, **route.body.of_json("", _json.parsed(body))}
+    elif route.body is not None:
+        request.body = body
+    elif body and _json.trimmed(body) != b"{}":
+        parameters = ", ".join(route.parameters) or "none"
+        raise malformed(f"this route takes no body; its parameters are {parameters}")
+
+
+def _without_route(
+    scope: Message, path: bytes, methods: dict[str, Route], headers: dict[bytes, bytes]
+) -> Answer:
+    if not path:
+        # The console's URLs are relative to a folder.
+        folder = quote(scope.get("root_path", "").rstrip("/").rpartition("/")[2])
+        return Answer(307, [(b"location", f"./{folder}/".encode()), NO_STORE])
+    if not methods:
+        detail = f"there is no route {shown(path)}: /openapi.json lists them"
+        raise ProblemError(404, "no_route", detail)
+    allowed = ", ".join([*methods, "OPTIONS"])
+    allow = [(b"allow", allowed.encode())]
+    if scope["method"] != "OPTIONS":
+        raise ProblemError(405, "no_method", f"this route takes {allowed}", headers=allow)
+    if b"access-control-request-method" in headers:
+        asked = headers.get(b"access-control-request-headers", b"").lower()
+        allow += [
+            (b"access-control-allow-methods", allowed.encode()),
+            (b"access-control-max-age", b"600"),
+        ]
+        if asked and not asked.translate(None, _HEADER_NAME_BYTES):
+            allow.append((b"access-control-allow-headers", asked))
+    return Answer(204, [*allow, NO_STORE])
+
+
+async def _handled(route: Route, request: Request) -> Document | Answer | Events:
+    return await route.handler(request)
+
+
+async def _while_connected(work: Coroutine[None, None, _T], receive: Receive) -> _T:
+    """Returns the result of `work`; cancels it and raises _GoneError if the client hangs up.
+
+    The work runs in the request's own task, so nothing lies between its result and the answer.
+    """
+
+    async def watch() -> None:
+        while (await receive())["type"] != "http.disconnect":
+            pass
+        connected.reschedule(0)
+
+    try:
+        async with asyncio.timeout(None) as connected:
+            watcher = asyncio.create_task(watch())
+            try:
+                return await work
+            finally:
+                watcher.cancel()
+    except TimeoutError:
+        if connected.expired():
+            raise _GoneError from None
+        raise
+
+
+async def _send_events(
+    events: Events, common: Headers, method: str, receive: Receive, send: Send
+) -> None:
+    async def pass_on() -> None:
+        # Some servers and browsers hold the head back until a part of the body is there.
+        await send({"type": "http.response.body", "body": b": open\n\n", "more_body": True})
+        async for chunk in events.chunks:
+            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+
+    head = [*_EVENT_HEADERS, *common]
+    async with aclosing(events.chunks):
+        await send({"type": "http.response.start", "status": 200, "headers": head})
+        try:
+            if method != "HEAD":
+                await _while_connected(pass_on(), receive)
+        except _GoneError:
+            return
+    await send({"type": "http.response.body", "body": b""})

@@ -1,0 +1,179 @@
+"""Routes about the cluster, and the node that the application runs in."""
+
+import time
+from typing import Any
+
+from flo._version import __version__
+from flo.exceptions import FloError
+from flo.namespace_types import NamespaceListOptions
+from flo.web._answers import (
+    JSON,
+    JSON_HEADERS,
+    NO_STORE,
+    Answer,
+    Document,
+    cursor_of,
+    encoded,
+    not_found,
+)
+from flo.web._inputs import REQUIRED, Field, Integer
+from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._schemas import FLAG, INTEGER, NUMBER, TEXT, array, nullable, page, record, told, words
+from flo.web._site import Site
+from flo.wire.limits import U64_MAX
+
+routes = Routes("Cluster", Field("id", Integer(0, U64_MAX), "The connection.", REQUIRED))
+
+_READY = record(status=words("ready", "not_ready"), issues=array(TEXT))
+_OBJECTS = array({"type": "object"})
+_STATUS = record(
+    hosted=told(FLAG, "Whether the application runs in the node that the document is from."),
+    cluster_id=TEXT,
+    node_id=INTEGER,
+    version=TEXT,
+    partition_count=INTEGER,
+    replication=INTEGER,
+    nodes=_OBJECTS,
+    partitions=_OBJECTS,
+    reports=_OBJECTS,
+    findings=_OBJECTS,
+)
+_SAMPLE = record(
+    at_ms=INTEGER,
+    requests_per_s=NUMBER,
+    failures_per_s=NUMBER,
+    p50_ms=nullable(NUMBER),
+    p99_ms=nullable(NUMBER),
+)
+_CLIENT = record(
+    id=INTEGER,
+    protocol=TEXT,
+    address=TEXT,
+    library=nullable(TEXT),
+    name=nullable(TEXT),
+    connected_ms=INTEGER,
+    unanswered=INTEGER,
+    waiting=INTEGER,
+    unsent_bytes=INTEGER,
+)
+
+
+@routes.add("GET /v1/cluster", "The status document.", answer=_STATUS, is_global=True)
+async def get_cluster(request: Request) -> Document:
+    return {**await request.client.cluster_status(), "hosted": request.site.node is not None}
+
+
+@routes.add(
+    "POST /v1/cluster/hand-over",
+    "Gives this node's leaderships to others.",
+    answer=record(still_led=array(INTEGER)),
+    is_global=True,
+)
+async def hand_over(request: Request) -> Document:
+    return {"still_led": await request.site.host().hand_over()}
+
+
+@routes.add(
+    "GET /v1/namespaces",
+    "Lists the namespaces.",
+    query=PAGE,
+    answer=page(
+        "namespaces", record(namespace=TEXT, history_bytes=nullable(INTEGER), complete=FLAG)
+    ),
+    is_global=True,
+)
+async def list_namespaces(request: Request) -> Document:
+    options = NamespaceListOptions(request.args["limit"], request.args["cursor"])
+    found = await request.client.namespaces.list(options)
+    rows = [
+        {"namespace": each.name, "history_bytes": each.history_bytes, "complete": each.complete}
+        for each in found.namespaces
+    ]
+    return {"namespaces": rows, "cursor": cursor_of(found.cursor)}
+
+
+@routes.add(
+    "GET /v1/rates",
+    "Requests per second and their times in the last hour.",
+    answer=record(samples=array(_SAMPLE)),
+    is_global=True,
+)
+async def get_rates(request: Request) -> Document:
+    return {"samples": request.site.host().rates()}
+
+
+@routes.add(
+    "GET /v1/clients",
+    "Lists this node's connections.",
+    answer=record(clients=array(_CLIENT)),
+    is_global=True,
+)
+async def list_clients(request: Request) -> Document:
+    return {"clients": request.site.host().clients()}
+
+
+@routes.add(
+    "DELETE /v1/clients/{id}", "Ends a connection.", answer=record(id=INTEGER), is_global=True
+)
+async def end_client(request: Request) -> Document:
+    if not request.site.host().end_client(request.names[0]):
+        raise not_found("client", str(request.names[0]))
+    return {"id": request.names[0]}
+
+
+@routes.add(
+    "GET /health",
+    "200 while the process serves.",
+    answer=record(status=words("ok"), version=TEXT, timestamp=told(INTEGER, "Unix milliseconds.")),
+    is_local=True,
+)
+async def get_health(_: Request) -> Document:
+    return {"status": "ok", "version": __version__, "timestamp": time.time_ns() // 1_000_000}
+
+
+@routes.add(
+    "GET /ready",
+    "200 if the node can serve, else 503 with the reasons.",
+    answer=_READY,
+    others={503: _READY},
+    is_local=True,
+)
+async def get_ready(request: Request) -> Document | Answer:
+    site = request.site
+    issues = await _issues_of_cluster(site) if site.node is None else site.node.issues()
+    if not issues:
+        return {"status": "ready", "issues": []}
+    body = encoded({"status": "not_ready", "issues": issues})
+    return Answer(503, [*JSON_HEADERS, (b"retry-after", b"1")], body)
+
+
+async def _issues_of_cluster(site: Site) -> list[str]:
+    try:
+        if not site.is_open:
+            await site.open()
+        status: dict[str, Any] = await site.client.cluster_status()
+    except FloError as error:
+        return [f"The cluster does not answer: {error}"]
+    rows = [*status["partitions"], *status.get("elsewhere", ())]
+    return [f"Partition {row['partition']} has no leader." for row in rows if not row["leader"]]
+
+
+@routes.add(
+    "GET /metrics",
+    "Metrics for Prometheus.",
+    answer=Raw(
+        "OpenMetrics if Accept asks for it.", ("text/plain", "application/openmetrics-text")
+    ),
+    is_local=True,
+)
+async def get_metrics(request: Request) -> Answer:
+    accept = request.headers.get(b"accept", b"").decode("latin-1")
+    body, kind = await request.site.host().metrics(accept)
+    return Answer(200, [(b"content-type", kind.encode()), NO_STORE], body)
+
+
+@routes.add(
+    "GET /openapi.json", "Describes all routes.", answer=Raw("OpenAPI 3.1.", (JSON,)), is_local=True
+)
+async def get_openapi(request: Request) -> Answer:
+    return Answer(200, JSON_HEADERS, request.site.describe())

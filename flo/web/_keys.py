@@ -1,0 +1,236 @@
+"""Routes of single keys."""
+
+from asyncio import get_running_loop
+from typing import cast
+
+from flo._kv_watch import START
+from flo._names import encode_key
+from flo.client import FloClient
+from flo.exceptions import NotFoundError
+from flo.types import (
+    Condition,
+    DeleteOptions,
+    GetOptions,
+    GetResult,
+    KVExpireOptions,
+    KVIncrOptions,
+    PutOptions,
+)
+from flo.web._answers import (
+    BYTES,
+    BYTES_HEADERS,
+    EVENTS,
+    JSON_HEADERS,
+    NO_STORE,
+    PROBLEM,
+    Answer,
+    Document,
+    Events,
+    ProblemError,
+    malformed,
+    not_found,
+    shown,
+)
+from flo.web._conditions import matches, tag_of, version_in
+from flo.web._events import event, following
+from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, Span
+from flo.web._route import STALE, WAIT, Raw, Request, Routes
+from flo.web._schemas import FLAG, INTEGER, nullable, record
+from flo.wire.counters import COUNTER_MARK, number_of
+from flo.wire.kv_watch_messages import KvChange, KvChanges, KvPlace, KvWatch
+from flo.wire.limits import I64_MAX, I64_MIN, TTL_MS_MAX, U64_MAX
+
+KEY = Field("key", Name(), "The key, slashes included.", REQUIRED)
+TTL = Field("ttl", Span(TTL_MS_MAX), "The time to live; 0 is for ever.", 0)
+BY = Field("by", Integer(I64_MIN, I64_MAX), "The amount.", 1)
+VERSION = Integer(0, U64_MAX)
+FAILED = {412: Raw("A condition did not hold.", (PROBLEM,))}
+ETAG = {"ETag": "The version, in quotes."}
+_IF_MATCH = {"If-Match": 'Only at this version, as "7"; with * at any.'}
+_EVENTS = EVENTS.encode()
+
+routes = Routes("Keys", KEY)
+
+
+@routes.add(
+    "GET /v1/kv/{key}",
+    "Returns the value; with `Accept: text/event-stream` also its changes.",
+    query=(WAIT, STALE, Field("expires", Flag(), "With false, Flo-Expires-Ms is left out.", True)),
+    headers={
+        **_IF_MATCH,
+        "If-None-Match": "304 at this version; with wait, waits for another.",
+        "Last-Event-ID": "For events: the version that is known.",
+    },
+    answer=Raw("The value.", (BYTES, EVENTS)),
+    answer_headers={
+        **ETAG,
+        "Flo-Expires-Ms": "The milliseconds until the key expires, if it does.",
+        "Flo-Counter": "The number, if the value is a counter.",
+    },
+    others={304: Raw("The version is still the same.", ()), **FAILED},
+)
+async def get_key(request: Request) -> Answer | Events:
+    client, key, args, headers = request.client, request.names[0], request.args, request.headers
+    if _EVENTS in headers.get(b"accept", b""):
+        return await _follow(request)
+    known = headers.get(b"if-none-match")
+    if args["wait"] and args["stale"]:
+        raise malformed("a stale read cannot wait: leave out stale or wait")
+    if args["wait"] and known is not None:
+        found = await _changed(client, key, known, args["wait"])
+    elif args["wait"] or args["stale"]:
+        found = await client.kv.get(key, GetOptions(wait_ms=args["wait"], stale=args["stale"]))
+    else:
+        found = await client.kv.get(key)
+    if found is None:
+        raise not_found("key", key)
+    tag = tag_of(found.version)
+    if b"if-match" in headers and not matches(headers[b"if-match"], tag, weakly=False):
+        raise ProblemError(412, "cas_mismatch", f"the version is {found.version}")
+    if known is not None and matches(known, tag):
+        return Answer(304, [(b"etag", tag), NO_STORE])
+    head = [*BYTES_HEADERS, (b"etag", tag)]
+    if found.counter is not None:
+        head.append((b"flo-counter", b"%d" % found.counter))
+    if args["expires"] and not args["stale"] and (left_ms := await ttl_of(client, key)) is not None:
+        head.append((b"flo-expires-ms", b"%d" % left_ms))
+    return Answer(200, head, found.value)
+
+
+async def ttl_of(client: FloClient, key: str) -> int | None:
+    """For a key that has just been read: 0 if it is gone since."""
+    try:
+        return await client.kv.ttl(key)
+    except NotFoundError:
+        return 0
+
+
+async def _changed(client: FloClient, key: str, known: bytes, wait_ms: int) -> GetResult | None:
+    """The value, as soon as it has none of the known tags, or when the time is over."""
+    now = get_running_loop().time
+    end = now() + wait_ms / 1000
+    while True:
+        found = await client.kv.get(key)
+        left_ms = int((end - now()) * 1000)
+        if found is None or left_ms <= 0 or not matches(known, tag_of(found.version)):
+            return found
+        if not (await _watch(client, key, _place_at(found.version), left_ms)).changes:
+            return found
+
+
+def _place_at(version: int) -> KvPlace:
+    return KvPlace(version, version, 0, None)
+
+
+async def _watch(client: FloClient, key: str, place: KvPlace, wait_ms: int) -> KvChanges:
+    """One call of `kv.watch`, whose loop would hide both outages and quiet times."""
+    caller, namespace = client._open_caller(), client.kv._default_namespace
+    name = encode_key(namespace, key)
+    partition = caller.partition_of(namespace, name)
+    body = KvWatch(partition, namespace, name, True, place, wait_ms)
+    return cast(KvChanges, await caller.call(body, partition=partition, wait_ms=wait_ms))
+
+
+async def _follow(request: Request) -> Events:
+    if request.args["wait"] or request.args["stale"]:
+        raise malformed("events go on until the client leaves: leave out wait and stale")
+    last = request.headers.get(b"last-event-id")
+    place = _place_at(cast(int, VERSION.of_text("Last-Event-ID", last))) if last else START
+
+    async def fetch(wait_ms: int) -> bytes:
+        nonlocal place
+        answer = await _watch(request.client, request.names[0], place, wait_ms)
+        place = answer.place
+        return b"".join(map(_event_of, answer.changes))
+
+    return following(fetch, await fetch(0))
+
+
+def _event_of(change: KvChange) -> bytes:
+    version = change.version & ~COUNTER_MARK
+    if change.value is None:
+        return event(version, b"", b"deleted")
+    if change.version & COUNTER_MARK:
+        return event(version, b"%d" % number_of(change.value), b"counter")
+    return event(version, change.value)
+
+
+@routes.add(
+    "PUT /v1/kv/{key}",
+    "Stores the body.",
+    query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
+    headers={**_IF_MATCH, "If-None-Match": "With *, only where nothing is."},
+    body=Raw("The value, whatever its content type."),
+    answer=record(version=INTEGER),
+    answer_headers=ETAG,
+    others=FAILED,
+)
+async def put_key(request: Request) -> Answer:
+    args, headers, options = request.args, request.headers, None
+    if args["ttl"] or args["if"] or b"if-match" in headers or b"if-none-match" in headers:
+        options = _put_options(request)
+    stored = await request.client.kv.put(request.names[0], request.body, options)
+    return versioned(stored.version)
+
+
+def versioned(version: int) -> Answer:
+    return Answer(200, [*JSON_HEADERS, (b"etag", tag_of(version))], b'{"version": %d}\n' % version)
+
+
+def _put_options(request: Request) -> PutOptions:
+    state, absent = request.args["if"], request.headers.get(b"if-none-match")
+    if [state, absent, request.headers.get(b"if-match")].count(None) < 2:
+        raise malformed("give only one of if, If-Match and If-None-Match")
+    if absent not in (None, b"*"):
+        raise malformed(f"If-None-Match of {shown(absent)}: a write takes only *")
+    options = PutOptions(ttl_ms=request.args["ttl"], cas_version=_version(request))
+    if absent or state == "absent":
+        options.condition = Condition.IF_ABSENT
+    elif state == "present" or request.headers.get(b"if-match") == b"*":
+        options.condition = Condition.IF_PRESENT
+    return options
+
+
+def _version(request: Request) -> int | None:
+    header = request.headers.get(b"if-match", b"*")
+    return None if header == b"*" else version_in(header)
+
+
+@routes.add(
+    "DELETE /v1/kv/{key}",
+    "Deletes a key.",
+    headers=_IF_MATCH,
+    answer=record(existed=FLAG),
+    others=FAILED,
+)
+async def delete_key(request: Request) -> Document:
+    options = DeleteOptions(cas_version=_version(request))
+    existed = await request.client.kv.delete(request.names[0], options)
+    if not existed and b"if-match" in request.headers:
+        raise ProblemError(412, "condition_failed", "the key does not exist")
+    return {"existed": existed}
+
+
+@routes.add(
+    "POST /v1/incr/{key}",
+    "Adds to a counter.",
+    query=(BY,),
+    answer=record(value=INTEGER, version=INTEGER),
+)
+async def increment(request: Request) -> Document:
+    found = await request.client.kv.incr(request.names[0], KVIncrOptions(delta=request.args["by"]))
+    return {"value": found.value, "version": found.version}
+
+
+@routes.add(
+    "POST /v1/touch/{key}",
+    "Sets the time to live.",
+    query=(TTL._replace(default=REQUIRED),),
+    headers=_IF_MATCH,
+    answer=record(ttl_ms=nullable(INTEGER)),
+    others=FAILED,
+)
+async def touch_key(request: Request) -> Document:
+    options = KVExpireOptions(cas_version=_version(request))
+    await request.client.kv.expire(request.names[0], request.args["ttl"], options)
+    return {"ttl_ms": request.args["ttl"] or None}

@@ -1,0 +1,93 @@
+"""Makes the OpenAPI document of the table of routes."""
+
+from collections.abc import Iterable
+from http import HTTPStatus
+
+from flo._version import __version__
+from flo.web._answers import JSON, PROBLEM, Document
+from flo.web._inputs import REQUIRED, Field, ListOf, Record, Schema
+from flo.web._route import Raw, Route
+from flo.web._schemas import INTEGER, TEXT, record, told, words
+
+_PROBLEM = record(
+    status=INTEGER,
+    title=TEXT,
+    code=told(TEXT, "A stable name, such as cas_mismatch."),
+    ran=told(words("no", "yes", "unknown"), "Whether the request had its effect."),
+    detail=TEXT,
+)
+_PROBLEMS = {
+    "4XX": "The request is refused, and has not run.",
+    "5XX": "503 and 507: it has not run. 504: its outcome is unknown. 501: this server cannot.",
+}
+
+
+def document_of(routes: Iterable[Route]) -> Document:
+    paths: dict[str, Document] = {}
+    for route in routes:
+        paths.setdefault(route.path, {})[route.method.lower()] = _operation(route)
+    return {
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Flo",
+            "version": __version__,
+            "description": "Names are percent-encoded; their limits count bytes. A last `{key}` of"
+            " a path is all that follows, slashes included.",
+        },
+        "servers": [{"url": "."}],
+        "paths": paths,
+        "components": {"schemas": {"Problem": _PROBLEM}},
+    }
+
+
+def _operation(route: Route) -> Document:
+    answers = {str(status): _answer(status, each) for status, each in route.others.items()}
+    answers["200"] = _answer(200, route.answer)
+    if route.answer_headers:
+        answers["200"]["headers"] = {
+            name: {"description": about, "schema": TEXT}
+            for name, about in route.answer_headers.items()
+        }
+    answers |= {status: _answer(0, Raw(about, (PROBLEM,))) for status, about in _PROBLEMS.items()}
+    found: Document = {
+        "operationId": route.handler.__name__,
+        "summary": route.summary,
+        "tags": [route.group],
+        "parameters": [
+            *(_parameter(each, "path") for each in route.names),
+            *(_parameter(each, "query") for each in route.parameters.values()),
+            *(
+                {"name": name, "in": "header", "description": about, "schema": TEXT}
+                for name, about in route.headers.items()
+            ),
+        ],
+        "responses": dict(sorted(answers.items())),
+    }
+    if isinstance(route.body, Record):
+        found["requestBody"] = {"required": True, "content": {JSON: {"schema": route.body.schema}}}
+    elif route.body is not None:
+        found["requestBody"] = {"description": route.body.about, "content": _content(route.body)}
+    return found
+
+
+def _parameter(field: Field, place: str) -> Document:
+    return {
+        "name": field.name,
+        "in": place,
+        "description": field.about,
+        "required": field.default is REQUIRED,
+        "schema": field.schema,
+        **({"explode": False} if isinstance(field.kind, ListOf) else {}),
+    }
+
+
+def _answer(status: int, answer: Schema | Raw) -> Document:
+    if not isinstance(answer, Raw):
+        return {"description": HTTPStatus(status).phrase, "content": {JSON: {"schema": answer}}}
+    return {"description": answer.about, **({"content": _content(answer)} if answer.types else {})}
+
+
+def _content(body: Raw) -> Document:
+    schemas = {JSON: {}, PROBLEM: {"$ref": "#/components/schemas/Problem"}}
+    binary = {"type": "string", "format": "binary"}
+    return {kind: {"schema": schemas.get(kind, binary)} for kind in body.types}

@@ -1,0 +1,106 @@
+"""A row of the table of routes, and the request as its handler gets it."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
+
+from flo.client import FloClient
+from flo.web._answers import BYTES, JSON, Answer, Document, Events
+from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span
+from flo.web._site import Site
+from flo.wire.limits import NAMESPACE_BYTES_MAX, WAIT_MS_MAX
+
+NAMESPACE = Field("namespace", Name(NAMESPACE_BYTES_MAX, least=0), "Without it, default.")
+WAIT = Field("wait", Span(WAIT_MS_MAX), "Holds the answer back until there is one.", 0)
+STALE = Field("stale", Flag(), "Asks the nearest replica, whose answer may be old.", False)
+PREFIX = Field("prefix", Name(least=0), "Only names that begin with this.", "")
+LIMIT = Field("limit", Integer(1, 1000), "At most so many.", 100)
+CURSOR = Field("cursor", Cursor(), "The cursor of the page before.")
+PAGE = (LIMIT, CURSOR)
+
+
+class Request:
+    """`names` has the parameters of the path in their order; `args` those of the query, and the
+    fields of a JSON body. All are checked. `client` has the request's namespace."""
+
+    __slots__ = ("args", "body", "client", "headers", "names", "site")
+
+    site: Site
+    client: FloClient
+    names: list[Any]
+    args: Mapping[str, Any]
+    headers: dict[bytes, bytes]
+    body: bytes
+
+
+Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | Events]]
+
+
+class Raw(NamedTuple):
+    """A body that the handler takes or gives as bytes."""
+
+    about: str
+    types: tuple[str, ...] = (BYTES,)
+
+
+class Details(TypedDict, total=False):
+    query: tuple[Field, ...]
+    body: Record | Raw
+    answer: Schema | Raw
+    others: Mapping[int, Schema | Raw]
+    headers: Mapping[str, str]
+    answer_headers: Mapping[str, str]
+    is_global: bool
+    is_local: bool
+
+
+@dataclass(slots=True)
+class Route:
+    method: str
+    path: str
+    """`{name}` stands for one segment, and a last `{key}` for all that follows."""
+    summary: str
+    handler: Handler
+    group: str
+    names: tuple[Field, ...]
+    query: tuple[Field, ...] = ()
+    body: Record | Raw | None = None
+    answer: Schema | Raw = field(default_factory=lambda: Raw("", (JSON,)))
+    others: Mapping[int, Schema | Raw] = field(default_factory=dict)
+    """Further answers that are no problems, by status."""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    """The headers that the handler reads, with their descriptions."""
+    answer_headers: Mapping[str, str] = field(default_factory=dict)
+    is_global: bool = False
+    """It has no namespace."""
+    is_local: bool = False
+    """It answers without the cluster, and however many requests are under way."""
+    parameters: dict[str, Field] = field(init=False)
+    defaults: dict[str, object] = field(init=False)
+    required: list[str] = field(init=False)
+
+    def __post_init__(self) -> None:
+        query = self.query if self.is_global or self.is_local else (*self.query, NAMESPACE)
+        self.parameters = {each.name: each for each in query}
+        self.defaults = {each.name: each.default for each in query}
+        self.required = [each.name for each in query if each.default is REQUIRED]
+
+
+class Routes(list[Route]):
+    """One part of the table. `names` are the parameters that its paths may have."""
+
+    def __init__(self, group: str, *names: Field) -> None:
+        self._group = group
+        self._names = {f"{{{each.name}}}": each for each in names}
+
+    def add(
+        self, line: str, summary: str, **details: Unpack[Details]
+    ) -> Callable[[Handler], Handler]:
+        method, path = line.split()
+        names = tuple(self._names[part] for part in path.split("/") if part.startswith("{"))
+
+        def add(handler: Handler) -> Handler:
+            self.append(Route(method, path, summary, handler, self._group, names, **details))
+            return handler
+
+        return add
