@@ -1,6 +1,8 @@
 """The fixtures in a project of somebody else: a run of pytest in a directory of its own."""
 
+import getpass
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -17,23 +19,35 @@ TIMEOUT_S = 100
 # Without it pytest-asyncio warns, and warnings are errors.
 ASYNCIO = ("-o", "asyncio_default_fixture_loop_scope=function")
 
+# The last two take seconds to load, in each worker.
+UNUSED_PLUGINS = ("cacheprovider", "hypothesispytest", "schemathesis")
+
 
 def run_pytest(directory: Path, program: str, *arguments: str) -> str:
     """Runs the tests in `program`, which must pass with warnings as errors; what pytest said."""
     (directory / "test_program.py").write_text(dedent(program))
     # Installed or not: pytest takes the plugin once.
     command = [sys.executable, "-m", "pytest", "-p", pytest_plugin.__name__, "-W", "error"]
-    result = subprocess.run(
-        [*command, "-p", "no:cacheprovider", *arguments],
+    # Otherwise it ends by deleting what former runs of the whole suite have left: gigabytes.
+    own_temporaries = f"--basetemp={directory / 'temporary'}"
+    with subprocess.Popen(
+        [*command, *(f"-pno:{name}" for name in UNUSED_PLUGINS), own_temporaries, *arguments],
         cwd=directory,
         env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""},
-        capture_output=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
         text=True,
-        timeout=TIMEOUT_S,
-        check=False,
-    )
-    assert result.returncode == 0, result.stdout + result.stderr
-    return result.stdout
+        process_group=0,
+    ) as process:
+        try:
+            said, _ = process.communicate(timeout=TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            # pytest and its workers print the stacks of their threads, and end.
+            os.killpg(process.pid, signal.SIGABRT)
+            said, _ = process.communicate()
+            pytest.fail(f"pytest still ran after {TIMEOUT_S} s:\n{said}", pytrace=False)
+    assert process.returncode == 0, said
+    return said
 
 
 def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
@@ -91,6 +105,19 @@ def test_each_worker_has_a_cluster(tmp_path: Path) -> None:
     endpoints = [path.read_text() for path in tmp_path.glob("gw*")]
     assert len(endpoints) == 2
     assert len({each for worker in endpoints for each in worker.split(",")}) == 6
+
+
+def test_what_former_runs_have_left_is_not_deleted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That may take longer than `TIMEOUT_S`."""
+    root = tmp_path / f"pytest-of-{getpass.getuser()}"
+    former = [root / f"pytest-{number}" for number in range(3)]
+    for each in former:
+        each.mkdir(parents=True)
+    monkeypatch.setenv("PYTEST_DEBUG_TEMPROOT", str(tmp_path))
+    assert "1 passed" in run_pytest(tmp_path, "def test_it(tmp_path): ...", *ASYNCIO)
+    assert sorted(root.iterdir()) == former
 
 
 def test_the_plugin_alone_loads_no_server() -> None:
