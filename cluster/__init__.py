@@ -19,10 +19,12 @@ from cluster.addresses import Address, Member
 from cluster.config import ConfigError, Limits, NodeConfig
 from cluster.embedded import Node
 from cluster.errors import NodeFailedError, StartError
+from cluster.http_config import HttpConfig
 
 __all__ = [
     "Address",
     "ConfigError",
+    "HttpConfig",
     "Limits",
     "Member",
     "Node",

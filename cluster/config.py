@@ -13,8 +13,11 @@ from cluster.addresses import (
     parse_address,
     parse_members,
 )
+from cluster.errors import ConfigError as ConfigError
+from cluster.http_config import HttpConfig
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.storage.wal_config import WalConfig
+from flo._sites import is_host_name
 from flo.wire.limits import NAMESPACE_BYTES_MAX
 
 PARTITIONS_MAX = 1024
@@ -26,17 +29,6 @@ _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
 """A year."""
-
-
-class ConfigError(ValueError):
-    """An invalid setting, or two incompatible ones; the message names them.
-
-    settings: their names, as in NodeConfig and Limits.
-    """
-
-    def __init__(self, problem: str, *settings: str) -> None:
-        super().__init__(problem)
-        self.settings = settings
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +155,7 @@ class NodeConfig:
     repair: bool
     limits: Limits
     wal: WalConfig
+    http: HttpConfig
 
     def __init__(
         self,
@@ -184,6 +177,7 @@ class NodeConfig:
         repair: bool = False,
         limits: Limits | None = None,
         wal: WalConfig | None = None,
+        http: HttpConfig | None = None,
     ) -> None:
         """Raises ConfigError for invalid settings."""
         listen = _address("listen", listen)
@@ -212,6 +206,7 @@ class NodeConfig:
             "repair": repair,
             "limits": limits or Limits(),
             "wal": wal or WalConfig(),
+            "http": http or HttpConfig(),
         }
         for name, value in values.items():
             object.__setattr__(self, name, value)
@@ -290,6 +285,12 @@ class NodeConfig:
         """Where clients reach this node: the address that it tells them, or else one that is valid
         on this machine."""
         return self.told_address or _on_this_machine(self.listen)
+
+    @property
+    def host_names(self) -> list[str]:
+        """What the Host header of a request may say, beside IP addresses and localhost."""
+        addresses = (self.listen, self.client_address, *(each.address for each in self.members))
+        return [*self.http.hosts, *(each.host for each in addresses if is_host_name(each.host))]
 
     @property
     def told_address(self) -> Address | None:

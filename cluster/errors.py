@@ -16,3 +16,14 @@ class DataDamagedError(StartError):
 
 class NodeFailedError(Exception):
     """The node had to stop; acknowledged writes are not lost."""
+
+
+class ConfigError(ValueError):
+    """An invalid setting, or two incompatible ones; the message names them.
+
+    settings: their names, as in NodeConfig and Limits.
+    """
+
+    def __init__(self, problem: str, *settings: str) -> None:
+        super().__init__(problem)
+        self.settings = settings

@@ -14,6 +14,7 @@ from cluster.control.topology import Topology
 from cluster.data import NodeData
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway
+from cluster.doors.http.server import HttpServer
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import FIRST_BYTE, RespDoor
 from cluster.doors.resp.pool import Pool
@@ -92,6 +93,7 @@ class NodeCore:
     async def stop(self) -> None:
         """Closes all connections and the data. Call `hand_over` first."""
         await self._gateway.close()
+        await self._http.close()
         if self._tick_timer is not None:
             self._tick_timer.cancel()
         await self._network.close()
@@ -161,6 +163,7 @@ class NodeCore:
         self._reports = handler.reports
         self._gateway = self._new_gateway()
         self.monitor = self._new_monitor(topology)
+        self._http = HttpServer(config, self._gateway, self.monitor)
 
     def _new_monitor(self, topology: Topology) -> Monitor:
         sources = Sources(

@@ -3,10 +3,11 @@
 import asyncio
 import logging
 import socket
-from typing import TYPE_CHECKING, Final, Protocol, cast
+from typing import TYPE_CHECKING, Final, cast
 
-from cluster.doors.client_answers import AnswerOwner, ClientAnswers
+from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.client_requests import ClientRequests
+from cluster.doors.connection import Seen, address_of
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
 from flo._keepalive import keep_alive
@@ -14,9 +15,8 @@ from flo._keepalive import keep_alive
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.config import Limits
-    from cluster.doors.door import Door, Link, SerialDoor
-    from cluster.doors.intake import Intake
+    from cluster.doors.door import Link, PushingDoor
+    from cluster.doors.owner import ConnectionOwner
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")
@@ -30,41 +30,12 @@ _FIRST_BYTE_S: Final = 0.1
 """How long a refused connection has to show its protocol."""
 
 
-class ConnectionOwner(AnswerOwner, Protocol):
-    """The part of `Gateway` that a connection uses."""
-
-    @property
-    def intake(self) -> "Intake": ...
-
-    @property
-    def read_buffer(self) -> memoryview: ...
-
-    @property
-    def new_door(self) -> "Callable[[Limits], Door]":
-        """Creates the protocol's side of a connection."""
-        ...
-
-    @property
-    def serial_doors(self) -> "dict[int, Callable[[Link], SerialDoor]]": ...
-
-    def admit(self, connection: "ClientConnection") -> "Refusal | None":
-        """Counts the connection, or returns why it is refused."""
-        ...
-
-    def may_linger(self, connection: "ClientConnection") -> bool:
-        """Whether to wait until this refused client has read the reason."""
-        ...
-
-    def dismiss(self, connection: "ClientConnection", answers: ClientAnswers) -> None:
-        """Forgets a closed connection."""
-        ...
-
-
 class ClientConnection(asyncio.BufferedProtocol):
     """One client connection. It runs requests at once, or queues in `Intake` if there are too many.
 
     It stops reading while the client has too many unanswered requests or does not read its answers.
-    A client that reads nothing for too long is disconnected. Implements `Sender` and `Link`.
+    A client that reads nothing for too long is disconnected. Implements `Connection`, `Sender`
+    and `Link`.
     """
 
     __slots__ = (
@@ -76,6 +47,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_is_starved",
         "_linger_timer",
         "_lost",
+        "_pusher",
         "_read_paused",
         "_refusal",
         "_refused",
@@ -84,10 +56,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_waits",
     )
 
-    def __init__(self, gateway: ConnectionOwner) -> None:
+    def __init__(
+        self, gateway: "ConnectionOwner", new_door: "Callable[[Link], PushingDoor] | None" = None
+    ) -> None:
+        """With `new_door` the protocol is settled; otherwise the first byte selects it."""
         self._gateway = gateway
-        self._requests = ClientRequests(gateway.new_door(gateway.limits))
-        self._is_new = True
+        self._pusher = None if new_door is None else new_door(self)
+        self._requests = ClientRequests(self._pusher or gateway.new_door(gateway.limits))
+        self._is_new = new_door is None
         self._has_sent = False
         """Since the stall time began."""
         self._refusal: Refusal | None = None
@@ -130,10 +106,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         else:
             self._tell_refusal()
 
-    def _tell_refusal(self) -> None:
+    def _tell_refusal(self, refuse: "Callable[[Refusal], bytes] | None" = None) -> None:
         refusal, self._refusal = self._refusal, None
         if refusal is not None and not self._transport.is_closing():
-            self._transport.write(self._requests.door.refuse(refusal))
+            self._transport.write((refuse or self._requests.door.refuse)(refusal))
             self._closing = self._refused = True
             self._end()
 
@@ -161,8 +137,12 @@ class ClientConnection(asyncio.BufferedProtocol):
             new_door = self._gateway.serial_doors.get(data[0])
             if new_door is not None:
                 self._requests.door = self._requests.serial = new_door(self)
+            successor = self._gateway.successors.get(data[0])
             if self._refusal is not None:
-                self._tell_refusal()
+                self._tell_refusal(None if successor is None else successor.refuse)
+                return
+            if successor is not None:
+                successor.take_over(self, self._transport, data)
                 return
         serial = self._requests.serial
         if serial is not None and not self._answers.unanswered and not self._requests.are_pending:
@@ -262,11 +242,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         if item.close is not None:
             self._closing = self._refused = True
             self._drop_requests()
+            if self._pusher is not None:
+                self._answers.leave()  # Nothing may follow the door's last message.
         if item.close:
             logger.info("client %s: %s", self.address(), item.close)
 
     def _drop_requests(self) -> None:
         self._requests.drop()
+        if self._pusher is not None:
+            self._pusher.stop_pushing()
         self._gateway.intake.forget(self)
 
     def _settle(self) -> None:
@@ -312,14 +296,36 @@ class ClientConnection(asyncio.BufferedProtocol):
         return self._answers.has_room(nbytes)
 
     def address(self, end: str = "peername") -> str:
-        name = cast("tuple[object, ...] | None", self._transport.get_extra_info(end))
-        return f"{name[0]}:{name[1]}" if name else "unknown"
+        return address_of(self._transport, end)
+
+    def push(self, item: Received | Replied) -> None:
+        if not self._closing and not self._lost:
+            self._requests.parsed.append(item)
+            self._gateway.flush_later(self._answers)  # Requests run after a flush.
+
+    @property
+    def is_reading(self) -> bool:
+        return not self._read_paused
+
+    def seen(self) -> Seen:
+        protocol, library, name = self._requests.door.introduce()
+        return Seen(
+            "unknown" if self._is_new else protocol,
+            library,
+            name,
+            self.address(),
+            self._answers.unanswered,
+            len(self._answers.blocked),
+            self._transport.get_write_buffer_size(),
+        )
 
     def close(self) -> None:
         """Closes after all running requests are answered, and starts no others."""
         self._drop_requests()
         self._pause_reading()
         self._closing = True
+        if self._pusher is not None:
+            self._answers.stop_blocking()
         if not self._answers.unanswered and not self._requests.are_pending:
             self._close_transport()
 
@@ -348,6 +354,8 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _close_transport(self) -> None:
         """Closes the connection after everything that is written has been sent."""
         self._answers.finish()
+        if self._pusher is not None and not self._transport.is_closing():
+            self._transport.write(self._pusher.farewell())
         self._transport.close()
 
     def _fell_silent(self) -> None:

@@ -11,6 +11,7 @@ from cluster.gate.ask import Ask
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from cluster.doors.connection import Introduction
     from cluster.doors.runner import RequestRunner
     from cluster.gate.ask import Asker
     from cluster.primitives.operation import Answer
@@ -79,9 +80,13 @@ class Door(Protocol):
         """The bytes that tell a client why its connection is refused before its first request."""
         ...
 
+    def introduce(self) -> Introduction:
+        """The protocol's name, and what the client has told of itself."""
+        ...
+
 
 class Link(Protocol):
-    """What a `SerialDoor` may ask of its connection."""
+    """What a `SerialDoor` or a `PushingDoor` may ask of its connection."""
 
     def address(self, end: str) -> str:
         """Host and port of "peername" or "sockname"."""
@@ -92,6 +97,27 @@ class Link(Protocol):
         ...
 
     def abort(self) -> None: ...
+
+    def push(self, item: Received | Replied) -> None:
+        """Queues a request or a message of the door's own, behind those of the client."""
+        ...
+
+    @property
+    def is_reading(self) -> bool:
+        """False while the node leaves unread what the client sends."""
+        ...
+
+
+class PushingDoor(Door):
+    """A protocol that also sends without being asked, through `Link.push`."""
+
+    @abstractmethod
+    def stop_pushing(self) -> None:
+        """Called when the connection begins to close, and when it is lost."""
+
+    @abstractmethod
+    def farewell(self) -> bytes:
+        """The last bytes before the node closes the connection."""
 
 
 class SerialDoor(Door):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.doors.connection import Introduction
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
 from flo.wire import connection as wire
@@ -15,6 +16,7 @@ from flo.wire.limits import (
     V2_VALUE_BYTES_MAX,
     VALUE_BYTES_MAX_DEFAULT,
 )
+from flo.wire.registry import OPS
 from flo.wire.stream import unwrapped
 from flo.wire.stream_messages import StreamAppend
 
@@ -61,19 +63,28 @@ class _Encoder:
 class FloDoor:
     """Implements `Door`."""
 
-    __slots__ = ("_codec", "_is_plain", "_unwraps", "_v2")
+    __slots__ = ("_codec", "_is_plain", "_library", "_unwraps", "_v1", "_v2", "frame_bytes_max")
 
     def __init__(
-        self, limits: Limits, *, v1_append: str = "raw", v1_assignment: str = "caller"
+        self,
+        limits: Limits,
+        *,
+        v1_append: str = "raw",
+        v1_assignment: str = "caller",
+        name: str = "flo",
+        ops: dict[int, Op] = OPS,
     ) -> None:
+        """`name` and `ops` differ where the frames travel inside another protocol."""
+        self._library: str | None = None
         self._is_plain = v1_assignment == "plain"
         """Whether the client is flo-js, which reads assignments without a caller."""
         self._unwraps = v1_append == "auto"
         longer = max(0, limits.value_bytes_max - VALUE_BYTES_MAX_DEFAULT)
-        self._v2 = V2._replace(answer_bytes_max=V2_ANSWER_BYTES_MAX + longer)
+        self._v1 = V1._replace(door=name)
+        self._v2 = V2._replace(answer_bytes_max=V2_ANSWER_BYTES_MAX + longer, door=name)
+        self.frame_bytes_max = wire.REQUEST_BYTES_MAX_DEFAULT + longer
         self._codec = wire.ServerConnection(
-            max_frame_bytes=wire.REQUEST_BYTES_MAX_DEFAULT + longer,
-            max_value_bytes=limits.value_bytes_max,
+            max_frame_bytes=self.frame_bytes_max, max_value_bytes=limits.value_bytes_max, ops=ops
         )
 
     @property
@@ -91,6 +102,8 @@ class FloDoor:
             # so one partition without a leader does not hold up its other calls.
             extended = context is not None
             detailed = context is not None and context.detailed
+            if self._library is None:
+                self._library = "flo" if extended else f"Flo SDK, protocol v{revision}"
             if revision == 1 and not extended:
                 if self._unwraps and type(body) is StreamAppend:
                     body = unwrapped(body)
@@ -99,7 +112,7 @@ class FloDoor:
                 elif self._is_plain and type(body) is ActionAwait:
                     op = PLAIN_AWAIT
             encode = _Encoder(revision, request_id, op, extended, detailed)
-            asker = V1 if revision == 1 else self._v2
+            asker = self._v1 if revision == 1 else self._v2
             items.append(
                 Received(body, context, asker, encode, in_order=not extended, request_id=request_id)
             )
@@ -108,3 +121,6 @@ class FloDoor:
     def refuse(self, refusal: Refusal) -> bytes:
         # Both revisions understand an answer of the second without a request id.
         return wire.Rejected(2, 0, refusal, close=True).encode()
+
+    def introduce(self) -> Introduction:
+        return Introduction(self._v1.door, self._library)

@@ -4,6 +4,7 @@ import asyncio
 import os
 import resource
 import sys
+import time
 from typing import TYPE_CHECKING
 
 from cluster.doors.client_connection import ClientConnection
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
     from cluster.config import Limits
     from cluster.doors.client_answers import ClientAnswers
+    from cluster.doors.connection import Connection, Seen, Successor
     from cluster.doors.door import Door, Link, SerialDoor
     from cluster.doors.runner import RequestRunner
     from flo.wire.status import Refusal
@@ -38,6 +40,8 @@ class Gateway:
     ) -> None:
         """`serial_doors`: further protocols, by the first byte that their clients send."""
         self.serial_doors = serial_doors or {}
+        self.successors: dict[int, Successor] = {}
+        """Protocols with connections of their own, also by the first byte."""
         self.router = router
         self.new_door = new_door
         self.limits = limits
@@ -47,9 +51,12 @@ class Gateway:
         )
         self.unread = router.admission.unread
         self.read_buffer = memoryview(bytearray(READ_BYTES))
-        self._connections: set[ClientConnection] = set()
+        self._connections: dict[Connection, tuple[int, int]] = {}
+        """With their ids, and when they were accepted."""
+        self._accepted = 0
+        self.refused_connections = 0
         self._connections_max = limits.connections_max
-        self._lingering: set[ClientConnection] = set()
+        self._lingering: set[Connection] = set()
         self._to_flush: list[ClientAnswers] = []
         self._unsent: set[ClientAnswers] = set()
         """Clients that may have unread answers."""
@@ -94,24 +101,48 @@ class Gateway:
     def connection_count(self) -> int:
         return len(self._connections)
 
-    def admit(self, connection: ClientConnection) -> "Refusal | None":
+    def connections(self) -> "list[Seen]":
+        """All open connections, in no particular order."""
+        return [
+            connection.seen()._replace(id=number, connected_ms=at_ms)
+            for connection, (number, at_ms) in self._connections.items()
+        ]
+
+    def end_connection(self, number: int) -> bool:
+        """Disconnects a client; false if none has this id."""
+        for connection, (each, _) in self._connections.items():
+            if each == number:
+                connection.abort()
+                return True
+        return False
+
+    def admit(self, connection: "Connection") -> "Refusal | None":
         """Counts the connection, or returns why it is refused."""
+        if connection in self._connections:
+            return None
         if self._stopping:
             return STOPPING
         if len(self._connections) >= self._connections_max:
+            self.refused_connections += 1
             return CONNECTIONS_FULL
-        self._connections.add(connection)
+        self._accepted += 1
+        self._connections[connection] = (self._accepted, time.time_ns() // 1_000_000)
         return None
 
-    def dismiss(self, connection: ClientConnection, answers: "ClientAnswers") -> None:
+    def replace(self, former: "Connection", successor: "Connection") -> None:
+        """Notes that another object handles an admitted connection from now on."""
+        self._connections[successor] = self._connections.pop(former)
+
+    def dismiss(self, connection: "Connection", answers: "ClientAnswers | None") -> None:
         """Forgets a closed connection."""
-        self._unsent.discard(answers)
-        self._connections.discard(connection)
+        if answers is not None:
+            self._unsent.discard(answers)
+        self._connections.pop(connection, None)
         self._lingering.discard(connection)
         if self._stopping and not self._connections:
             self._all_gone.set()
 
-    def may_linger(self, connection: ClientConnection) -> bool:
+    def may_linger(self, connection: "Connection") -> bool:
         """Whether to wait until this refused client has read the reason."""
         if len(self._lingering) >= _LINGERING_MAX and connection not in self._lingering:
             return False

@@ -81,6 +81,10 @@ class Intake:
         """Whether this pass has used up its time."""
         return self._clock() >= self._until
 
+    def charge(self, seconds: float) -> None:
+        """Counts the time of work that was begun in this pass, and runs later."""
+        self._until -= seconds
+
     def wait(self, sender: Sender) -> None:
         """Queues a connection with pending requests."""
         self._new.append(sender)

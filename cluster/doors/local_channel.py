@@ -31,9 +31,6 @@ if TYPE_CHECKING:
     from cluster.routing.relay import Blocked
     from flo._endpoints import Endpoint
 
-_ASKER = Asker()
-"""Objects are not encoded, so only the node's own limits apply."""
-
 
 class LocalConnector:
     """Implements `Connector` for the client of an embedded node.
@@ -49,7 +46,9 @@ class LocalConnector:
         limits: "Limits",
         *,
         partition_count: int,
+        door: str = "flo",
     ) -> None:
+        self._door = door
         self._endpoint = endpoint
         self._router = router
         self._limits = limits
@@ -60,7 +59,9 @@ class LocalConnector:
     async def connect(self, endpoint: "Endpoint", on_lost: LostCallback) -> Channel:
         if endpoint != self._endpoint:
             raise OSError("the client of an embedded node asks that node only")
-        self._channel = LocalChannel(endpoint, self._router, self._limits, self._table, on_lost)
+        self._channel = LocalChannel(
+            endpoint, self._router, self._limits, self._table, on_lost, door=self._door
+        )
         return self._channel
 
     async def ask(self, body: Body, context: CallContext) -> Reply:
@@ -95,7 +96,11 @@ class LocalChannel:
         limits: "Limits",
         table: PartitionTable,
         on_lost: LostCallback,
+        *,
+        door: str,
     ) -> None:
+        self._asker = Asker(door=door)
+        """Objects are not encoded, so only the node's own limits apply."""
         self._endpoint = endpoint
         self._router = router
         self._requests_max = limits.connection_requests_max
@@ -200,7 +205,8 @@ class LocalChannel:
         except ProtocolError as error:
             self._answer(reply, error.refusal)
             return
-        call = self._router.run(Ask(body, context, _ASKER), partial(self._finish, body, reply))
+        ask = Ask(body, context, self._asker)
+        call = self._router.run(ask, partial(self._finish, body, reply))
         if call is not None:
             # Also if its caller was cancelled. What it has taken by then goes back.
             reply.add_done_callback(partial(_stop, call))

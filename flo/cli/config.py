@@ -5,7 +5,8 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_table import CONFIG_ENVIRONMENT, CONFIG_FLAG, SETTINGS, Setting, Value
+from flo.cli.config_setting import Setting, Value
+from flo.cli.config_table import CONFIG_ENVIRONMENT, CONFIG_FLAG, SETTINGS
 from flo.cli.config_values import ValueProblemError, from_text, from_toml
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_table import SETTINGS, TABLES, Setting
+from flo.cli.config_setting import Setting
+from flo.cli.config_table import SETTINGS, TABLES
 
 _HEADER = re.compile(r"\s*\[{1,2}\s*([\w.-]+)\s*\]")
 _KEY = re.compile(r"""\s*["']?([\w-]+)["']?\s*(?:\.\s*["']?([\w-]+)["']?\s*)?=""")

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 
 from flo.cli.config import Configuration
 from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_table import SETTINGS, TABLES, Kind, Setting, Value
+from flo.cli.config_setting import Kind, Setting, Value
+from flo.cli.config_table import SETTINGS, TABLES
 from flo.cli.config_values import pairs_of
 
 

@@ -4,66 +4,12 @@ This imports nothing of the server, so that client commands start fast. A test c
 with `cluster.config` and with docs/configuration.md.
 """
 
-from enum import Enum
-from typing import NamedTuple, TypeAlias
-
 from flo._caller import TIMEOUT_MS_MAX
-
-Value: TypeAlias = str | int | float
+from flo.cli.config_setting import COUNT_MAX, Kind, Setting
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
 """They name the configuration file, and are no settings themselves."""
 PARTITIONS_MAX = 1024
-COUNT_MAX = 1 << 53
-"""Upper limit of all settings; whole numbers up to here stay exact, even as text with a unit."""
-
-
-class Kind(Enum):
-    """The type of a value, described for error messages."""
-
-    TEXT = "text in quotes"
-    LIST = "text in quotes, or an array of such texts"
-    NUMBERED = 'a table such as { 5 = "cache" }, or text such as "5=cache,6=web"'
-    WHOLE = "a whole number"
-    BYTES = 'a whole number of bytes, or text with a unit such as "64 MiB"'
-    MILLISECONDS = 'a number of milliseconds, or text with a unit such as "5s"'
-    SECONDS = 'a number of seconds, or text with a unit such as "500ms"'
-
-
-class Setting(NamedTuple):
-    table: str
-    name: str
-    kind: Kind
-    default: Value | None
-    help: str
-    unset: str = ""
-    """Describes the meaning of None."""
-    flag: str = ""
-    metavar: str = ""
-    least: float = 1
-    most: float = COUNT_MAX
-    choices: tuple[str, ...] = ()
-    variable: str = ""
-    """The environment variable, unless it follows from the name of the setting."""
-    parameter: str = ""
-    """The name in `cluster.config`, if it differs."""
-
-    @property
-    def place(self) -> str:
-        """Its place in the file: `table.name`."""
-        return f"{self.table}.{self.name}"
-
-    @property
-    def environment(self) -> str:
-        """The name of its environment variable."""
-        table = "" if self.table in ("node", "client") else f"{self.table.upper()}_"
-        return self.variable or f"FLO_{table}{self.name.upper()}"
-
-    @property
-    def field(self) -> str:
-        """Its name in `cluster.config`."""
-        return self.parameter or self.name
-
 
 _NODE = (
     Setting(
@@ -349,6 +295,29 @@ _DATABASES = Setting(
     parameter="redis_databases",
 )
 
+_HTTP = (
+    Setting(
+        "http",
+        "origins",
+        Kind.LIST,
+        None,
+        "Other sites whose pages may use this node, as https://shop.example.",
+        unset="none",
+    ),
+    Setting(
+        "http",
+        "hosts",
+        Kind.LIST,
+        None,
+        "Further names of this node in the Host header, such as that of a load balancer.",
+        unset="none",
+    ),
+    Setting(
+        "http", "requests_max", Kind.WHOLE, 1_024, "Requests at once, without those that wait."
+    ),
+    Setting("http", "address_requests_max", Kind.WHOLE, 256, "The same for one client address."),
+)
+
 _CLIENT = (
     Setting(
         "client",
@@ -390,5 +359,5 @@ _CLIENT = (
     ),
 )
 
-SETTINGS = (*_NODE, *_LIMITS, *_WAL, _DATABASES, *_CLIENT)
-TABLES = ("node", "limits", "wal", "redis", "client")
+SETTINGS = (*_NODE, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT)
+TABLES = ("node", "limits", "wal", "redis", "http", "client")

@@ -4,7 +4,7 @@ import re
 from typing import cast
 
 from flo._durations import UNITS_MS, sum_of
-from flo.cli.config_table import COUNT_MAX, Kind, Setting, Value
+from flo.cli.config_setting import COUNT_MAX, Kind, Setting, Value
 
 _NUMBER = re.compile(r"(-?[0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)")
 _PAIR = re.compile(r"\s*(-?[0-9]{1,18})\s*=(.*)")

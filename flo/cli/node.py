@@ -16,7 +16,8 @@ from flo._stopping import StopSignals
 from flo.cli.config import Configuration, load, settings_of, unknown_variables
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_print import to_toml
-from flo.cli.config_table import TABLES, Value
+from flo.cli.config_setting import Value
+from flo.cli.config_table import TABLES
 from flo.cli.config_values import pairs_of
 from flo.cli.output import EXIT_FAILED, need_server
 from flo.cli.settings import Settings, check_host, config_option, option_of
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from cluster.config import ConfigError, NodeConfig
 
 STOP_TIMEOUT_S = 10.0
-NODE_TABLES = ("node", "limits", "wal", "redis")
+NODE_TABLES = ("node", "limits", "wal", "redis", "http")
 _STDIN = 0
 
 _C = TypeVar("_C", bound=Callable[..., object])
@@ -98,11 +99,13 @@ def build_config(
 ) -> "NodeConfig":
     """Creates the node's configuration. Raises ConfigurationError if it is invalid."""
     from cluster.config import ConfigError, Limits, NodeConfig
+    from cluster.http_config import HttpConfig
     from cluster.storage.wal_config import WalConfig
 
     # A test checks that the rows of each table match the class.
     limits = cast("Callable[..., Limits]", Limits)
     wal = cast("Callable[..., WalConfig]", WalConfig)
+    http = cast("Callable[..., HttpConfig]", HttpConfig)
     node = cast("Callable[..., NodeConfig]", NodeConfig)
     (databases,) = settings_of(["redis"])
     try:
@@ -113,6 +116,7 @@ def build_config(
             repair=repair,
             limits=limits(**_parameters(chosen, "limits")),
             wal=wal(**_parameters(chosen, "wal")),
+            http=http(**_parameters(chosen, "http")),
         )
     except ConfigError as error:
         raise ConfigurationError(_with_sources(error, chosen)) from error

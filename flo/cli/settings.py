@@ -11,7 +11,8 @@ import click
 from flo._endpoints import parse_endpoints
 from flo.cli.config import DEFAULT, Configuration, Given, load, settings_of, unknown_variables
 from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_table import CONFIG_ENVIRONMENT, CONFIG_FLAG, Kind, Setting
+from flo.cli.config_setting import Kind, Setting
+from flo.cli.config_table import CONFIG_ENVIRONMENT, CONFIG_FLAG
 from flo.cli.parameters import TAKES_UNITS
 from flo.exceptions import InvalidEndpointError
 

@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-_DEFAULT_PORTS = {"http": ":80", "https": ":443"}
+from flo._sites import checked_host, checked_origin
+
 _SHOWN_MAX = 100
 _HOSTS_KEPT = 64
 
@@ -55,30 +56,6 @@ class Guard:
         except ValueError:
             return False
         return True
-
-
-def checked_origin(origin: str) -> str:
-    """The origin as browsers send it. Raises ValueError."""
-    scheme, _, authority = origin.lower().removesuffix("/").partition("://")
-    if scheme not in _DEFAULT_PORTS or not _is_plain(authority, ":[]"):
-        raise ValueError(
-            f"{origin!r} is no origin: give scheme, host and port without a path or a wildcard, as"
-            ' "http://localhost:5173"'
-        )
-    return f"{scheme}://{authority.removesuffix(_DEFAULT_PORTS[scheme])}"
-
-
-def checked_host(host: str) -> str:
-    """The name as it is compared. Raises ValueError."""
-    if not _is_plain(host, ""):
-        raise ValueError(
-            f'{host!r} is no host name: give it without scheme, port or wildcard, as "flo.example"'
-        )
-    return host.lower().removesuffix(".")
-
-
-def _is_plain(text: str, extra: str) -> bool:
-    return text.isascii() and bool(text) and all(c.isalnum() or c in f"-._{extra}" for c in text)
 
 
 def _shown(header: bytes) -> str:

@@ -101,14 +101,23 @@ class ServerConnection:
     much longer from its header, which ends the connection.
     """
 
-    __slots__ = ("_buffer", "_closed", "_oversized", "_payload_bytes_max", "_value_bytes_max")
+    __slots__ = (
+        "_buffer",
+        "_closed",
+        "_ops",
+        "_oversized",
+        "_payload_bytes_max",
+        "_value_bytes_max",
+    )
 
     def __init__(
         self,
         *,
         max_frame_bytes: int = REQUEST_BYTES_MAX_DEFAULT,
         max_value_bytes: int = VALUE_BYTES_MAX_DEFAULT,
+        ops: dict[int, Op] = OPS,
     ) -> None:
+        self._ops = ops
         self._buffer = FrameBuffer()
         self._closed = False
         self._oversized: Oversized | None = None
@@ -207,7 +216,7 @@ class ServerConnection:
         _, length, request_id, _, code, version, flags, table = header
         start = at + HEADER_BYTES
         end = start + length
-        op = OPS.get(code)
+        op = self._ops.get(code)
         payload = EMPTY_PAYLOAD
         context: CallContext | None = None
         try:

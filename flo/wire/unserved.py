@@ -9,7 +9,6 @@ _RANGES = (
     (range(0x003, 0x004), "authentication is"),
     (range(0x010, 0x020), "operations on namespaces are"),
     (range(0x030, 0x040), "administration of the cluster by clients is"),
-    (range(0x136, 0x138), "subscriptions to streams are"),
     (range(0x1A0, 0x1C0), "time series are"),
     (range(0x340, 0x360), "workflows are"),
     (range(0x360, 0x380), "processing jobs are"),
@@ -19,7 +18,9 @@ _RANGES = (
 def not_served(code: int, revision: int) -> ProtocolError:
     """The error for an operation without a codec in this revision."""
     what = next((what for codes, what in _RANGES if code in codes), None)
-    if what is None:
+    if 0x136 <= code <= 0x138:
+        message = f"subscriptions to streams need a WebSocket and v1 (operation 0x{code:04x})"
+    elif what is None:
         message = f"operation 0x{code:04x} is not served in v{revision}"
     else:
         message = f"{what} not served yet (operation 0x{code:04x})"

@@ -5,8 +5,10 @@ from __future__ import annotations
 
 from collections import deque
 from functools import partial
+from time import monotonic
 from typing import TYPE_CHECKING, Final, cast
 
+from cluster.doors.connection import Introduction, text_of
 from cluster.doors.door import Received, Replied, SerialDoor
 from cluster.doors.resp import transactions
 from cluster.doors.resp.burst import Burst
@@ -16,7 +18,8 @@ from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
 from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
 from cluster.doors.resp.table import find, why_not
-from cluster.gate.refusals import UNREAD_FULL
+from cluster.gate.counts import RESP
+from cluster.gate.refusals import UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.state.packing import pack
 from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
@@ -38,6 +41,11 @@ BATCH_BYTES_MAX: Final = 256 << 10
 _REPLIED_BYTES_MAX: Final = 16 << 10
 """After so many bytes of the node's own replies, other connections have their turn."""
 
+NO_COMMAND: Final = "unknown"
+"""The operation in metrics for what is not in the table."""
+_ERROR: Final = 45
+"""A minus, the first byte of an error."""
+_WRONG: Final = malformed("the command is wrong, or does not fit its keys")
 _AT_NODE: Final = -1
 _IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
 _new_tuple: Final = tuple.__new__
@@ -52,6 +60,11 @@ class RespDoor(SerialDoor):
         self._reader = Reader(self._queue, server.config.limits.value_bytes_max)
         self._burst = Burst(server.clock)
         self._batch: list[Words] = []
+        self._counts = runner.admission.counts
+        self._tallies = server.tallies
+        self._names: list[str] = []
+        self._began = 0.0
+        """The commands under way, and since when."""
         self._batch_max = BATCH_COMMANDS_MAX
         self._writes = False
         """Of the request under way."""
@@ -98,6 +111,10 @@ class RespDoor(SerialDoor):
     def refuse(self, refusal: Refusal) -> bytes:
         return refused(refusal, may_repeat=True)
 
+    def introduce(self) -> Introduction:
+        library = b" ".join(self._client.library.values()).strip()
+        return Introduction("resp", text_of(library), text_of(self._client.name))
+
     def begin_anew(self) -> None:
         if not self._reader.buffered_bytes:
             self._burst.begin()
@@ -107,7 +124,17 @@ class RespDoor(SerialDoor):
         self._queue.clear()
         self._client.server.clients.pop(self._client.id, None)
 
-    def _say(self, reply: bytes) -> bytes:
+    def _say(self, name: str, reply: bytes, refusal: Refusal | None = None) -> bytes:
+        tally = self._tallies.get(name)
+        if tally is None:
+            tally = self._tallies[name] = self._counts.tally(RESP, name, is_work=name != "ping")
+        if reply and reply[0] == _ERROR:
+            tally.count(refusal or _WRONG, self._began)
+        else:
+            # As in `Tally.count`: one call less for each command.
+            tally.prompt += 1
+            if tally.prompt >= tally.next_timed:
+                tally.time(self._began)
         client = self._client
         client.server.commands += 1
         if client.skips:
@@ -118,18 +145,19 @@ class RespDoor(SerialDoor):
     def _take_next(self, items: list[Received | Replied]) -> bytes:
         """Begins the next command; returns its reply if that is there at once."""
         client, item = self._client, self._queue.popleft()
+        self._began = monotonic()
         if type(item) is Fault:
             client.is_leaving = item.is_fatal
-            return self._say(transactions.refuse(client, item.text))
+            return self._say(NO_COMMAND, transactions.refuse(client, item.text))
         words = cast("Words", item)
         row = find(words)
         if row is None:
-            return self._say(transactions.refuse(client, why_not(words)))
+            return self._say(NO_COMMAND, transactions.refuse(client, why_not(words)))
         mistake = row.mistake_in(words, client.space.namespace, client.space.is_tagged)
         if mistake is not None:
-            return self._say(transactions.refuse(client, mistake, row))
+            return self._say(row.name, transactions.refuse(client, mistake, row))
         if client.is_queueing and row.name not in transactions.NEVER_QUEUED:
-            return self._say(transactions.queue(client, row, words))
+            return self._say(row.name, transactions.queue(client, row, words))
         home = self._home_of(row, words)
         if home != _AT_NODE:
             return self._send_batch(items, row, words, home)
@@ -138,8 +166,8 @@ class RespDoor(SerialDoor):
         except CommandError as failure:
             served = error(str(failure))
         if isinstance(served, bytes):
-            return self._say(served)
-        self._steps = served
+            return self._say(row.name, served)
+        self._steps, self._names = served, [row.name]
         return self._step(None)
 
     def _home_of(self, row: Command, words: Words) -> int:
@@ -168,7 +196,7 @@ class RespDoor(SerialDoor):
     def _send_batch(
         self, items: list[Received | Replied], row: Command, words: Words, home: int
     ) -> bytes:
-        self._batch, self._writes = [words], row.is_write
+        self._batch, self._names, self._writes = [words], [row.name], row.is_write
         if self._queue:
             self._extend_batch(home)
         self.awaited = 1
@@ -198,6 +226,7 @@ class RespDoor(SerialDoor):
                 return
             self._writes = self._writes or row.is_write
             batch.append(words)
+            self._names.append(row.name)
             queue.popleft()
 
     def _end_batch(self, answer: object) -> bytes:
@@ -205,7 +234,7 @@ class RespDoor(SerialDoor):
         outcome = self._accept(answer)
         if isinstance(outcome, Refusal):
             reply = self._burst.refuse(outcome)
-            return b"".join([self._say(reply) for _ in batch])
+            return b"".join([self._say(name, reply, outcome) for name in self._names])
         replies = outcome.replies
         if len(replies) < len(batch):
             self._queue.extendleft(reversed(batch[len(replies) :]))
@@ -214,8 +243,8 @@ class RespDoor(SerialDoor):
         else:
             self._batch_max = min(BATCH_COMMANDS_MAX, 2 * self._batch_max)
         if len(replies) == 1:
-            return self._say(replies[0])
-        return b"".join([self._say(reply) for reply in replies])
+            return self._say(self._names[0], replies[0])
+        return b"".join([self._say(self._names[at], reply) for at, reply in enumerate(replies)])
 
     def _accept(self, answer: object) -> Outcome:
         self.awaited -= 1
@@ -251,6 +280,7 @@ class RespDoor(SerialDoor):
         """Goes on to the next step, or returns the reply."""
         steps = self._steps
         assert steps is not None, "no command is under way"
+        cause: Refusal | None = None
         try:
             # Compiled, `next` would drop the value of the end.
             self._asks = steps.__next__() if outcomes is None else steps.send(outcomes)
@@ -260,6 +290,7 @@ class RespDoor(SerialDoor):
         except CommandError as failure:
             reply = error(str(failure))
         except RefusedError as refusal:
-            reply = self._burst.refuse(refusal.args[0])
+            cause = cast(Refusal, refusal.args[0])
+            reply = self._burst.refuse(cause)
         self._steps = None
-        return self._say(reply)
+        return self._say(self._names[0], reply, cause)

@@ -10,8 +10,10 @@ import pytest
 from cluster import config as server
 from cluster.addresses import NODE_ID_MAX
 from cluster.config import Limits, NodeConfig
+from cluster.http_config import HttpConfig
 from cluster.storage.wal_config import WalConfig
-from flo.cli.config_table import PARTITIONS_MAX, SETTINGS, TABLES, Kind, Setting
+from flo.cli.config_setting import Kind, Setting
+from flo.cli.config_table import PARTITIONS_MAX, SETTINGS, TABLES
 
 ROOT = Path(__file__).parents[3]
 DOCUMENT = ROOT / "docs" / "configuration.md"
@@ -62,7 +64,7 @@ def test_each_field_of_the_server_has_a_row_with_its_default(
 def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     parameters = dict(signature(NodeConfig).parameters)
     # Repairing is done once; it is no setting that stays.
-    for other in ("secret", "repair", "limits", "wal"):
+    for other in ("secret", "repair", "limits", "wal", "http"):
         del parameters[other]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
     del settings["secret_file"]
@@ -70,6 +72,11 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     for name, setting in settings.items():
         default = parameters[name].default
         assert name == "data_dir" or setting.default == (None if default == () else default)
+
+
+def test_each_field_of_http_has_a_row_with_its_default() -> None:
+    defaults = {each.name: each.default or None for each in fields(HttpConfig)}
+    assert {setting.field: setting.default for setting in rows("http")} == defaults
 
 
 def test_the_bounds_are_those_of_the_server() -> None:

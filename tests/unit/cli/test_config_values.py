@@ -2,7 +2,8 @@
 
 import pytest
 
-from flo.cli.config_table import COUNT_MAX, SETTINGS, Setting
+from flo.cli.config_setting import COUNT_MAX, Setting
+from flo.cli.config_table import SETTINGS
 from flo.cli.config_values import ValueProblemError, from_text, from_toml
 
 ROWS = {setting.place: setting for setting in SETTINGS}

@@ -4,6 +4,7 @@ It is all that another protocol needs: nothing in `cluster/` knows of it.
 """
 
 from cluster.config import Limits
+from cluster.doors.connection import Introduction
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
 from flo.wire import messages as wire
@@ -66,6 +67,9 @@ class LineDoor:
 
     def refuse(self, refusal):
         return self.write(refusal)
+
+    def introduce(self):
+        return Introduction("lines")
 
 
 async def talk(*sent, limits=None):

@@ -1,0 +1,68 @@
+"""What the gateway knows of a client connection, whatever its protocol."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from flo.wire.status import Refusal
+
+_TEXT_BYTES_MAX: Final = 200
+
+
+class Introduction(NamedTuple):
+    """What a client has shown of itself."""
+
+    protocol: str
+    library: str | None = None
+    name: str | None = None
+
+
+class Seen(NamedTuple):
+    """One connection, for operators."""
+
+    protocol: str
+    library: str | None
+    name: str | None
+    address: str
+    unanswered: int
+    waiting: int
+    unsent_bytes: int
+    id: int = 0
+    connected_ms: int = 0
+
+
+class Connection(Protocol):
+    def seen(self) -> Seen: ...
+
+    def close(self) -> None:
+        """Closes after all running requests are answered, and starts no others."""
+        ...
+
+    def abort(self) -> None:
+        """Disconnects at once."""
+        ...
+
+
+class Successor(Protocol):
+    """A protocol that takes a connection over, since it does its own I/O: HTTP."""
+
+    def take_over(self, former: Connection, transport: asyncio.Transport, data: bytes) -> None:
+        """`data` is what the client has sent so far."""
+        ...
+
+    def refuse(self, refusal: Refusal) -> bytes:
+        """The bytes that tell a client why its connection is refused."""
+        ...
+
+
+def address_of(transport: asyncio.Transport, end: str = "peername") -> str:
+    name = cast("tuple[object, ...] | None", transport.get_extra_info(end))
+    return f"{name[0]}:{name[1]}" if name else "unknown"
+
+
+def text_of(told: bytes) -> str | None:
+    """The start of what a client calls itself."""
+    return told[:_TEXT_BYTES_MAX].decode(errors="replace") or None

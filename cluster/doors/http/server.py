@@ -1,0 +1,186 @@
+"""Serves the application of `flo.web` on the client port, with a client inside the node."""
+
+import asyncio
+import importlib
+from dataclasses import replace
+from email.utils import formatdate
+from typing import TYPE_CHECKING, Protocol, cast
+
+from cluster.doors.client_connection import ClientConnection
+from cluster.doors.http.connection import HttpConnection
+from cluster.doors.http.heads import problem
+from cluster.doors.local_channel import LocalConnector
+from cluster.gate.refusals import STOPPING
+from flo._endpoints import Endpoint
+from flo.client import FloClient
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from cluster.config import NodeConfig
+    from cluster.doors.connection import Connection
+    from cluster.doors.gateway import Gateway
+    from cluster.doors.http.reader import Request
+    from flo.web._guard import Guard
+    from flo.web._node import Connected, Sample
+    from flo.wire.status import Refusal
+
+    App = Callable[..., Awaitable[None]]
+
+FIRST_BYTES = b"DGHOP"
+"""Of DELETE, GET, HEAD, OPTIONS, PATCH, POST and PUT."""
+LOOK_S = 1.0
+_MODULES = ("flo.web", "cluster.doors.websocket.door", "cluster.doors.websocket.handshake")
+_HERE = Endpoint("localhost", 9000)
+"""A name for the node in its own client, which opens no socket."""
+
+
+class Monitor(Protocol):
+    """The part of `HostNode` that `cluster.monitor` implements."""
+
+    def issues(self) -> list[str]: ...
+
+    async def metrics(self, accept: str) -> tuple[bytes, str]: ...
+
+    def rates(self) -> "list[Sample]": ...
+
+    async def hand_over(self) -> list[int]: ...
+
+
+class HttpServer:
+    """Implements `Successor` and `Site`. The application is loaded with the first request, so nodes
+    without HTTP clients start sooner."""
+
+    def __init__(self, config: "NodeConfig", gateway: "Gateway", monitor: Monitor) -> None:
+        self._config = config
+        self._gateway = gateway
+        self._node = _ThisNode(gateway, monitor)
+        self.app: App | None = None
+        self._guard: Guard
+        self._loading: asyncio.Task[App] | None = None
+        self._connections: set[HttpConnection] = set()
+        self._timer: asyncio.TimerHandle | None = None
+        self._date_line = b""
+        # All HTTP clients share this one, so the limit of one connection does not fit.
+        limits = replace(config.limits, connection_requests_max=config.limits.calls_max)
+        self._client = FloClient(
+            str(_HERE),
+            timeout_ms=config.request_timeout_ms,
+            in_flight_max=limits.calls_max,
+            tracing=False,
+            connector=LocalConnector(
+                _HERE, gateway.router, limits, partition_count=config.partition_count, door="http"
+            ),
+        )
+        gateway.successors.update(dict.fromkeys(FIRST_BYTES, self))
+
+    def take_over(self, former: "Connection", transport: asyncio.Transport, data: bytes) -> None:
+        connection = HttpConnection(self._gateway, self, transport)
+        self._gateway.replace(former, connection)
+        self._connections.add(connection)
+        transport.set_protocol(connection)
+        if self._timer is None:
+            self._look()
+        connection.received(data)
+
+    def refuse(self, refusal: "Refusal") -> bytes:
+        return problem(503, refusal.reason.name.lower(), refusal.message)
+
+    def forget(self, connection: HttpConnection) -> None:
+        self._connections.discard(connection)
+
+    def date_line(self) -> bytes:
+        return self._date_line
+
+    async def load(self) -> "App":
+        if self._loading is None:
+            self._loading = asyncio.create_task(self._load(), name="flo web")
+        return await asyncio.shield(self._loading)
+
+    def upgrade(self, connection: HttpConnection, request: "Request") -> None:
+        """Answers the opening handshake of a WebSocket, and hands the connection on."""
+        from cluster.doors.websocket.door import WebSocketDoor
+        from cluster.doors.websocket.handshake import answer_handshake
+
+        gateway = self._gateway
+        is_accepted, answer = answer_handshake(request, self._guard)
+        if not is_accepted or not connection.can_hand_on:
+            connection.refuse(self.refuse(STOPPING) if is_accepted else answer)
+            return
+        agent = request.header(b"user-agent")
+        successor = ClientConnection(
+            gateway, lambda link: WebSocketDoor(self._config, gateway.loop, link, agent)
+        )
+        gateway.replace(connection, successor)
+        unread = connection.hand_on(successor)
+        successor.connection_made(connection.transport)
+        connection.transport.write(answer)
+        successor.received(unread)
+
+    async def close(self) -> None:
+        """Ends what is still running. Close the gateway first."""
+        if self._timer is not None:
+            self._timer.cancel()
+        tasks = [each.task for each in self._connections if each.task is not None]
+        for task in tasks:
+            task.cancel()
+        if self._loading is not None:
+            await asyncio.wait([self._loading, *tasks])
+        await self._client.close()
+
+    async def _load(self) -> "App":
+        for module in _MODULES:
+            # In a thread: on a slow machine this takes longer than an election timeout.
+            await asyncio.to_thread(importlib.import_module, module)
+        from flo.web import create_app
+        from flo.web._guard import Guard
+
+        config, limits = self._config, self._config.limits
+        self._guard = Guard(config.http.origins, config.host_names)
+        await self._client.reconnect()
+        self.app = create_app(
+            self._client,
+            node=self._node,
+            origins=config.http.origins,
+            hosts=config.host_names,
+            body_bytes_max=max(limits.value_bytes_max, limits.batch_bytes_max),
+            requests_max=config.http.requests_max,
+            address_requests_max=config.http.address_requests_max,
+        )
+        return self.app
+
+    def _look(self) -> None:
+        """One timer for all connections, so that a request sets none."""
+        loop = self._gateway.loop
+        self._timer = loop.call_later(LOOK_S, self._look) if self._connections else None
+        self._date_line = f"date: {formatdate(usegmt=True)}\r\n".encode()
+        now = loop.time()
+        for connection in list(self._connections):
+            connection.look(now)
+
+
+class _ThisNode:
+    """Implements `HostNode`."""
+
+    def __init__(self, gateway: "Gateway", monitor: Monitor) -> None:
+        self._gateway = gateway
+        self._monitor = monitor
+
+    def issues(self) -> list[str]:
+        return self._monitor.issues()
+
+    async def metrics(self, accept: str) -> tuple[bytes, str]:
+        return await self._monitor.metrics(accept)
+
+    def rates(self) -> "list[Sample]":
+        return self._monitor.rates()
+
+    def clients(self) -> "list[Connected]":
+        found = sorted(self._gateway.connections(), key=lambda each: each.id)
+        return [cast("Connected", each._asdict()) for each in found]
+
+    def end_client(self, number: int) -> bool:
+        return self._gateway.end_connection(number)
+
+    async def hand_over(self) -> list[int]:
+        return await self._monitor.hand_over()

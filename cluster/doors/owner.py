@@ -1,0 +1,50 @@
+"""What a client connection needs of the gateway."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from cluster.doors.client_answers import AnswerOwner
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.config import Limits
+    from cluster.doors.client_answers import ClientAnswers
+    from cluster.doors.connection import Connection, Successor
+    from cluster.doors.door import Door, Link, SerialDoor
+    from cluster.doors.intake import Intake
+    from flo.wire.status import Refusal
+
+
+class ConnectionOwner(AnswerOwner, Protocol):
+    """The part of `Gateway` that a connection uses."""
+
+    @property
+    def intake(self) -> Intake: ...
+
+    @property
+    def read_buffer(self) -> memoryview: ...
+
+    @property
+    def new_door(self) -> Callable[[Limits], Door]:
+        """Creates the protocol's side of a connection."""
+        ...
+
+    @property
+    def serial_doors(self) -> dict[int, Callable[[Link], SerialDoor]]: ...
+
+    @property
+    def successors(self) -> dict[int, Successor]: ...
+
+    def admit(self, connection: Connection) -> Refusal | None:
+        """Counts the connection, or returns why it is refused."""
+        ...
+
+    def may_linger(self, connection: Connection) -> bool:
+        """Whether to wait until this refused client has read the reason."""
+        ...
+
+    def dismiss(self, connection: Connection, answers: ClientAnswers) -> None:
+        """Forgets a closed connection."""
+        ...

@@ -1,0 +1,1 @@
+"""HTTP and WebSocket connections on the client port, byte by byte and in a browser."""
