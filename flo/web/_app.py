@@ -75,9 +75,9 @@ def create_app(
     """
     if min(body_bytes_max, requests_max, address_requests_max) < 1:
         raise ValueError("body_bytes_max, requests_max and address_requests_max are at least 1")
-    site = Site(client, node, _description)
+    site = Site(client, node, _description, body_bytes_max)
     load = _Load(requests_max, address_requests_max)
-    return _App(site, tuple(origins), hosts, load, body_bytes_max)
+    return _App(site, tuple(origins), hosts, load)
 
 
 @cache
@@ -121,12 +121,10 @@ class _App:
         origins: tuple[str, ...],
         hosts: Iterable[str],
         load: _Load,
-        body_bytes_max: int,
     ) -> None:
         self._site = site
         self._guard = Guard(origins, hosts)
         self._load = load
-        self._body_bytes_max = body_bytes_max
         self._find = Router([*TABLE, *FILES]).find
         self._common: Headers = (*_ALWAYS, (b"vary", b"Origin")) if origins else _ALWAYS
 
@@ -199,7 +197,7 @@ class _App:
                 self._load.leave(address)
 
     async def _body(self, headers: dict[bytes, bytes], receive: Receive) -> bytes:
-        most = self._body_bytes_max
+        most = self._site.body_bytes_max
         length = headers.get(b"content-length", b"").lstrip(b"0")
         if length.isdigit() and (len(length) > 18 or int(length) > most):
             raise _too_large(most)

@@ -82,6 +82,17 @@ class Flag(Kind):
         return given
 
 
+class Yes(Kind):
+    def __init__(self) -> None:
+        self.schema = {"type": "boolean", "const": True}
+        self.wanted = "true, or leave it out"
+
+    def of_json(self, name: str, given: object) -> object:
+        if given is not True:
+            raise self.wrong(name, given)
+        return given
+
+
 class Choice(Kind):
     def __init__(self, *words: str) -> None:
         self._words = words

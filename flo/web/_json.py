@@ -55,3 +55,9 @@ _decode = json.JSONDecoder(
     parse_float=lambda text: float(_short(text)),
     parse_constant=_refuse,
 ).decode
+
+
+def checked(data: bytes) -> bytes:
+    """The JSON as it was written: encoding it again would round numbers. Raises ProblemError."""
+    parsed(data)
+    return trimmed(data)

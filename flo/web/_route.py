@@ -6,9 +6,9 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
 
 from flo.client import FloClient
 from flo.web._answers import BYTES, JSON, Answer, Document, Events
-from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span
+from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span, Yes
 from flo.web._site import Site
-from flo.wire.limits import NAMESPACE_BYTES_MAX, WAIT_MS_MAX
+from flo.wire.limits import LEASE_MS_MAX, NAMESPACE_BYTES_MAX, WAIT_MS_MAX
 
 NAMESPACE = Field("namespace", Name(NAMESPACE_BYTES_MAX, least=0), "Without it, default.")
 WAIT = Field("wait", Span(WAIT_MS_MAX), "Holds the answer back until there is one.", 0)
@@ -17,6 +17,9 @@ PREFIX = Field("prefix", Name(least=0), "Only names that begin with this.", "")
 LIMIT = Field("limit", Integer(1, 1000), "At most so many.", 100)
 CURSOR = Field("cursor", Cursor(), "The cursor of the page before.")
 PAGE = (LIMIT, CURSOR)
+FORCE = Field("force", Flag(), "Also if it is not empty.", False)
+PAUSE = Field("delay", Span(LEASE_MS_MAX), "They are delivered again after this time.", 0)
+ALL = Field("all", Yes(), "All dead letters.")
 
 
 class Request:

@@ -11,12 +11,17 @@ _VIEWS_MAX = 256
 
 class Site:
     def __init__(
-        self, client: FloClient, node: HostNode | None, describe: Callable[[], bytes]
+        self,
+        client: FloClient,
+        node: HostNode | None,
+        describe: Callable[[], bytes],
+        body_bytes_max: int,
     ) -> None:
         self.client = client
         self.node = node
         self.describe = describe
         """Returns the OpenAPI document."""
+        self.body_bytes_max = body_bytes_max
         self.is_open = False
         self._has_opened = False
         self._views: dict[str, FloClient] = {}

@@ -1,0 +1,266 @@
+"""Routes of consumer groups."""
+
+from typing import TYPE_CHECKING, cast
+
+from flo._group_admin import group_name
+from flo._names import decode_key
+from flo.stream_types import (
+    FIRST_ID,
+    StreamClaimResult,
+    StreamGroupAckOptions,
+    StreamGroupNackOptions,
+    StreamGroupReadOptions,
+    StreamGroupTouchOptions,
+    StreamID,
+)
+from flo.web._answers import Document, malformed, not_found
+from flo.web._inputs import REQUIRED, Field, Integer, ListOf, Name, Record, Span
+from flo.web._queues import ASKED, REMOVED
+from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
+from flo.web._rows import rows_after
+from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
+from flo.web._streams import FROM, ID, MODE, RECORD, STREAM, record_fields
+from flo.wire.export_messages import ENTRY_PARKED, Kind
+from flo.wire.limits import (
+    GROUP_IDS_MAX,
+    GROUP_NAME_BYTES_MAX,
+    LEASE_MS_MAX,
+    READ_LIMIT_MAX,
+    U64_MAX,
+)
+from flo.wire.routing import stream_home
+
+if TYPE_CHECKING:
+    from flo.wire.export_messages import Place
+
+_CLAIMED_IDS_MAX = 100
+_PENDING_SHOWN = 100
+_PENDING_PAGES_MAX = 40
+"""Dead letters lie among the pending records, and are read too."""
+_PAGE_BYTES = 32 << 10
+
+_NAME = Name(GROUP_NAME_BYTES_MAX)
+_CONSUMER = Field("consumer", _NAME, "The consumer.", REQUIRED)
+_HOLDER = _CONSUMER._replace(default="")
+_IDS = Field("ids", ListOf(ID, GROUP_IDS_MAX), "The records.", REQUIRED)
+_COUNT = Field("count", Integer(1, READ_LIMIT_MAX), "At most so many.", 100)
+_PENDING = record(
+    id=TEXT,
+    consumer=TEXT,
+    delivery_count=INTEGER,
+    delivered_ms=told(INTEGER, "When it was delivered last."),
+    due_ms=told(nullable(INTEGER), "When it is delivered again."),
+)
+_GROUP = record(
+    stream=TEXT,
+    group=TEXT,
+    mode=MODE,
+    cursor=told(TEXT, "The id of the last record that was delivered."),
+    pending=INTEGER,
+    lag=INTEGER,
+    dead=INTEGER,
+    ack_timeout_ms=INTEGER,
+    max_deliver=INTEGER,
+    consumers=array(record(consumer=TEXT, pending=INTEGER, active=FLAG)),
+    more_consumers=FLAG,
+    pending_records=told(array(_PENDING), f"The first {_PENDING_SHOWN}."),
+)
+_PAGE = record(
+    records=array(RECORD), next=told(nullable(TEXT), "The from of the next page; null at the end.")
+)
+_AT = "/v1/streams/{stream}/groups/{group}"
+
+routes = Routes("Groups", STREAM, Field("group", _NAME, "The consumer group.", REQUIRED))
+
+
+def _page(found: StreamClaimResult) -> Document:
+    following = None if found.done else str(found.next_cursor)
+    return {"records": list(map(record_fields, found.records)), "next": following}
+
+
+async def _pending(
+    request: Request, after: StreamID, limit: int
+) -> tuple[list[Document], str | None]:
+    """Pending records after an id, and the id to go on after."""
+    namespace, name = request.client.stream._place(request.names[0], None)
+    head = (Kind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
+    place: Place | None = (*head, (after.timestamp_ms, after.sequence))
+    found: list[Document] = []
+    last = None
+    for _ in range(_PENDING_PAGES_MAX):
+        if place is None:
+            return found, None
+        rows, place = await rows_after(request.client, name, stream_home(name), place, _PAGE_BYTES)
+        for row in rows:
+            if row[:4] != head:
+                return found, None
+            if len(found) == limit:
+                return found, last
+            last = str(StreamID(*row[4]))
+            state, due_ms, count, delivered_ms, consumer = row[5:10]
+            is_dead = len(row) > 12 and row[12]
+            if state != ENTRY_PARKED and not is_dead:
+                who = {"id": last, "consumer": decode_key(consumer), "delivery_count": count}
+                found.append({**who, "delivered_ms": delivered_ms, "due_ms": due_ms})
+    return found, last
+
+
+@routes.add(f"GET {_AT}", "Returns lag, members, and what is pending with whom.", answer=_GROUP)
+async def get_group(request: Request) -> Document:
+    stream, group = request.names
+    streams = request.client.stream
+    info = await streams.group_info(stream, group)
+    if not info.consumers and all(each.name != group for each in await streams.groups(stream)):
+        raise not_found("group", group)
+    pending = (await _pending(request, FIRST_ID, _PENDING_SHOWN))[0] if info.pending else []
+    return {
+        "stream": stream,
+        "group": group,
+        "mode": info.mode.name.lower(),
+        "cursor": str(info.cursor),
+        "pending": info.pending,
+        "lag": info.lag,
+        "dead": info.dead,
+        "ack_timeout_ms": info.ack_timeout_ms,
+        "max_deliver": info.max_deliver,
+        "consumers": [
+            {"consumer": each.name, "pending": each.pending, "active": each.active}
+            for each in info.consumers
+        ],
+        "more_consumers": info.has_more,
+        "pending_records": pending,
+    }
+
+
+@routes.add(f"DELETE {_AT}", "Deletes a group; the records stay.", answer=record(existed=FLAG))
+async def delete_group(request: Request) -> Document:
+    return {"existed": await request.client.stream.group_delete(*request.names)}
+
+
+@routes.add(
+    f"GET {_AT}/pending",
+    "Lists records that are delivered and not acknowledged.",
+    query=(LIMIT, Field("cursor", ID, "The cursor of the page before.", FIRST_ID)),
+    answer=page("pending", _PENDING),
+)
+async def list_pending(request: Request) -> Document:
+    found, cursor = await _pending(request, request.args["cursor"], request.args["limit"])
+    return {"pending": found, "cursor": cursor}
+
+
+@routes.add(
+    f"POST {_AT}/read",
+    "Takes records for a consumer; creates the group if needed.",
+    query=(_CONSUMER, _COUNT, WAIT),
+    answer=record(records=array(RECORD)),
+)
+async def read_group(request: Request) -> Document:
+    (stream, group), args = request.names, request.args
+    options = StreamGroupReadOptions(None, args["count"], args["wait"])
+    found = await request.client.stream.group_read(stream, group, args["consumer"], options)
+    return {"records": list(map(record_fields, found.records))}
+
+
+@routes.add(f"POST {_AT}/ack", "Acknowledges records.", body=Record(_IDS, _HOLDER), answer=ASKED)
+async def ack_records(request: Request) -> Document:
+    (stream, group), args = request.names, request.args
+    options = StreamGroupAckOptions(None, args["consumer"])
+    await request.client.stream.group_ack(stream, group, args["ids"], options)
+    return {"asked": len(args["ids"])}
+
+
+@routes.add(f"POST {_AT}/nack", "Returns records.", body=Record(_IDS, _HOLDER, PAUSE), answer=ASKED)
+async def nack_records(request: Request) -> Document:
+    (stream, group), args = request.names, request.args
+    options = StreamGroupNackOptions(None, args["consumer"], args["delay"])
+    await request.client.stream.group_nack(stream, group, args["ids"], options)
+    return {"asked": len(args["ids"])}
+
+
+@routes.add(
+    f"POST {_AT}/touch",
+    "Extends the time to acknowledge records.",
+    body=Record(
+        _IDS,
+        _HOLDER,
+        Field("extend", Span(LEASE_MS_MAX), "From now; without it, the group's setting."),
+    ),
+    answer=ASKED,
+)
+async def touch_records(request: Request) -> Document:
+    (stream, group), args = request.names, request.args
+    options = StreamGroupTouchOptions(None, args["consumer"], args["extend"])
+    await request.client.stream.group_touch(stream, group, args["ids"], options)
+    return {"asked": len(args["ids"])}
+
+
+@routes.add(
+    f"POST {_AT}/claim",
+    "Moves pending records to a consumer: those with these ids, or those that are idle.",
+    body=Record(
+        _CONSUMER,
+        Field("ids", ListOf(ID, _CLAIMED_IDS_MAX), "The records, in place of from and count."),
+        Field("idle", Span(LEASE_MS_MAX, least_ms=1), "Only if delivered so long ago.", 1),
+        FROM,
+        _COUNT._replace(default=None),
+    ),
+    answer=_PAGE,
+)
+async def claim(request: Request) -> Document:
+    (stream, group), args, streams = request.names, request.args, request.client.stream
+    who = (stream, group, args["consumer"], args["idle"])
+    if args["ids"] is None:
+        return _page(
+            await streams.group_claim(*who, args["from"] or FIRST_ID, args["count"] or 100)
+        )
+    if args["from"] is not None or args["count"] is not None:
+        raise malformed("give either ids, or from and count")
+    return {"records": await _claim_ids(request), "next": None}
+
+
+async def _claim_ids(request: Request) -> list[Document]:
+    """A claim takes the first idle record from an id on, so each id is looked up before."""
+    (stream, group), args, client = request.names, request.args, request.client
+    claimed: list[Document] = []
+    for wanted in sorted(set(args["ids"])):
+        pending, _ = await _pending(request, _before(wanted), 1)
+        if not pending or pending[0]["id"] != str(wanted):
+            continue
+        is_own = pending[0]["consumer"] == args["consumer"]
+        idle_ms = client.runs._gateway.now_ms() - cast(int, pending[0]["delivered_ms"])
+        if is_own or idle_ms > args["idle"]:
+            who = (stream, group, args["consumer"], 0 if is_own else args["idle"])
+            claimed += map(
+                record_fields, (await client.stream.group_claim(*who, wanted, 1)).records
+            )
+    return claimed
+
+
+def _before(of: StreamID) -> StreamID:
+    if of.sequence or not of.timestamp_ms:
+        return StreamID(of.timestamp_ms, max(of.sequence - 1, 0))
+    return StreamID(of.timestamp_ms - 1, U64_MAX)
+
+
+@routes.add(f"GET {_AT}/dead", "Shows dead letters.", query=(FROM, LIMIT), answer=_PAGE)
+async def list_dead_records(request: Request) -> Document:
+    (stream, group), args = request.names, request.args
+    start = args["from"] or FIRST_ID
+    return _page(await request.client.stream.group_dlq_list(stream, group, start, args["limit"]))
+
+
+@routes.add(
+    f"POST {_AT}/requeue",
+    "Delivers dead letters again.",
+    body=Record(_IDS._replace(default=None), ALL, PAUSE, one_of=("ids", "all")),
+    answer=ASKED,
+)
+async def requeue_records(request: Request) -> Document:
+    (stream, group), args, streams = request.names, request.args, request.client.stream
+    asked = await streams.group_dlq_requeue(stream, group, args["ids"], delay_ms=args["delay"])
+    return {"asked": asked}
+
+
+@routes.add(f"DELETE {_AT}/dead", "Forgets all dead letters.", answer=REMOVED)
+async def purge_dead_records(request: Request) -> Document:
+    return {"removed": await request.client.stream.group_dlq_purge(*request.names)}

@@ -1,0 +1,214 @@
+"""Routes of several keys, of a key's versions, and of parts of its value."""
+
+from collections.abc import Sequence
+from typing import Any, cast
+
+from flo._kv_forms import put_with
+from flo._names import encode_key, encode_text
+from flo.client import FloClient
+from flo.exceptions import BadRequestError
+from flo.types import (
+    GetResult,
+    HistoryOptions,
+    KVMGetOptions,
+    MGetEntry,
+    PutOptions,
+    ScanOptions,
+    VersionEntry,
+)
+from flo.web import _inputs, _json
+from flo.web._answers import (
+    JSON,
+    JSON_HEADERS,
+    Answer,
+    Document,
+    ProblemError,
+    cursor_of,
+    shown,
+    value_fields,
+)
+from flo.web._conditions import tag_of
+from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record, value_in
+from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
+from flo.web._route import PAGE, PREFIX, STALE, Raw, Request, Routes
+from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told, value
+from flo.wire.kv_messages import KvJsonGet
+from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_MAX
+from flo.wire.messages import KvDelete, KvIncr, KvPut, Value
+from flo.wire.run_messages import Commit
+
+OPERATIONS_MAX = 256
+VALUES_BYTES = 1 << 20
+"""A page with values ends after so many bytes of them."""
+
+_VALUE = {**value("value"), "counter": told(INTEGER, "The number, if the value is a counter.")}
+_ENTRY = record({**_VALUE, "version": INTEGER}, key=TEXT, found=FLAG)
+_PATH = Field("path", Name(JSON_PATH_BYTES_MAX), "As $.items[0].name; without it, $.", "$")
+_IF_VERSION = Field("if_version", VERSION, "Only at this version; 0: only where nothing is.")
+_PUT = Record(
+    KEY,
+    *_inputs.value_fields("value", "The value."),
+    TTL,
+    _IF_VERSION,
+    one_of=("value", "value_base64"),
+)
+_OPERATION = Record(
+    Field("put", _PUT, "Stores a value."),
+    Field("delete", Record(KEY, _IF_VERSION), "Deletes a key."),
+    Field("incr", Record(KEY, BY), "Adds to a counter."),
+    one_of=("put", "delete", "incr"),
+)
+
+routes = Routes("Keys", KEY)
+
+
+def _value_fields(found: GetResult | MGetEntry | VersionEntry) -> Document:
+    counter = {} if found.counter is None else {"counter": found.counter}
+    return {**value_fields(found.value, "value"), **counter, "version": found.version}
+
+
+def _entry(found: MGetEntry) -> Document:
+    return {"key": found.key, "found": found.found, **(_value_fields(found) if found.found else {})}
+
+
+@routes.add(
+    "GET /v1/kv",
+    "Lists keys by name.",
+    query=(PREFIX, Field("values", Flag(), "Adds entries with the values.", False), *PAGE, STALE),
+    answer=record({"entries": array(_ENTRY)}, keys=array(TEXT), cursor=nullable(TEXT)),
+)
+async def list_keys(request: Request) -> Document:
+    args, kv = request.args, request.client.kv
+    options = ScanOptions(cursor=args["cursor"], limit=args["limit"], stale=args["stale"])
+    while True:
+        found = await kv.scan(args["prefix"], options)
+        answer: Document = {"keys": found.names, "cursor": cursor_of(found.cursor)}
+        if not args["values"]:
+            return answer
+        entries = await _first_entries(request.client, found.names, stale=args["stale"])
+        if len(entries) == len(found.names):
+            return {**answer, "entries": list(map(_entry, entries))}
+        # Only a scan can make the cursor of a shorter page.
+        options.limit = len(entries)
+
+
+async def _first_entries(
+    client: FloClient, names: Sequence[str], *, stale: bool
+) -> list[MGetEntry]:
+    """Reads a few at a time, since each value may have the size of a whole answer."""
+    entries: list[MGetEntry] = []
+    room, count = VALUES_BYTES, 1
+    while len(entries) < len(names) and room > 0:
+        some = names[len(entries) : len(entries) + count]
+        try:
+            found = await client.kv.mget(some, KVMGetOptions(stale=stale))
+        except BadRequestError:
+            if len(some) == 1:
+                raise
+            count = 1
+            continue
+        entries += found
+        room -= sum(len(each.value) for each in found)
+        count = min(count * 4, MGET_KEYS_MAX)
+    return entries
+
+
+@routes.add(
+    "POST /v1/mget",
+    "Reads several keys.",
+    query=(STALE,),
+    body=Record(Field("keys", ListOf(Name(), MGET_KEYS_MAX), "The keys.", REQUIRED)),
+    answer=record(entries=array(_ENTRY)),
+)
+async def get_keys(request: Request) -> Document:
+    options = KVMGetOptions(stale=request.args["stale"])
+    found = await request.client.kv.mget(request.args["keys"], options)
+    return {"entries": list(map(_entry, found))}
+
+
+@routes.add(
+    "GET /v1/history/{key}",
+    "Lists the versions of a key, newest first.",
+    query=(Field("limit", Integer(1, HISTORY_ENTRIES_MAX), "At most so many.", 10),),
+    answer=record(entries=array(record(_VALUE, version=INTEGER, at_ms=INTEGER))),
+)
+async def get_history(request: Request) -> Document:
+    options = HistoryOptions(limit=request.args["limit"])
+    found = await request.client.kv.history(request.names[0], options)
+    return {"entries": [{**_value_fields(each), "at_ms": each.at_ms} for each in found]}
+
+
+@routes.add(
+    "GET /v1/json/{key}",
+    "Returns a part of a JSON document.",
+    query=(_PATH,),
+    answer=Raw("The part, as it is stored.", (JSON,)),
+    answer_headers=ETAG,
+)
+async def get_json(request: Request) -> Answer:
+    key, path = request.names[0], request.args["path"]
+    caller, namespace = request.client._open_caller(), request.client.kv._default_namespace
+    # Not `json_get`, which parses the part.
+    body = KvJsonGet(namespace, encode_key(namespace, key), encode_text(path, "path"))
+    found = cast(Value, await caller.call(body, partition=caller.partition_of(namespace, body.key)))
+    return Answer(200, [*JSON_HEADERS, (b"etag", tag_of(found.version))], found.value)
+
+
+@routes.add(
+    "PUT /v1/json/{key}",
+    "Sets a part of a JSON document.",
+    query=(_PATH,),
+    body=Raw("The part.", (JSON,)),
+    answer=record(version=INTEGER),
+    answer_headers=ETAG,
+)
+async def put_json(request: Request) -> Answer:
+    part = _json.checked(request.body)
+    stored = await request.client.kv.json_set(request.names[0], request.args["path"], part)
+    return versioned(stored.version)
+
+
+@routes.add(
+    "DELETE /v1/json/{key}",
+    "Deletes a part of a JSON document.",
+    query=(_PATH,),
+    answer=record(version=told(nullable(INTEGER), "Null if the key was deleted.")),
+)
+async def delete_json(request: Request) -> Document:
+    left = await request.client.kv.json_del(request.names[0], request.args["path"])
+    return {"version": None if left is None else left.version}
+
+
+@routes.add(
+    "POST /v1/transactions",
+    "Changes keys of one partition, all or none.",
+    body=Record(Field("operations", ListOf(_OPERATION, OPERATIONS_MAX), "In order.", REQUIRED)),
+    answer=record(operations=INTEGER, version=INTEGER),
+    others=FAILED,
+)
+async def commit(request: Request) -> Document:
+    gateway = request.client.runs._gateway
+    namespace, partition_of = gateway.namespace, request.client._open_caller().partition_of
+    changes = tuple(_change(namespace, each) for each in request.args["operations"])
+    partition = partition_of(namespace, changes[0].key)
+    for change in changes:
+        if partition_of(namespace, change.key) != partition:
+            raise ProblemError(
+                400,
+                "wrong_routing_key",
+                f"{shown(changes[0].key)} and {shown(change.key)} are in different partitions:"
+                " give the keys of a transaction one tag, as {order:7}state and {order:7}total",
+            )
+    version, _ = await gateway.write(Commit(namespace, partition, changes=changes), partition)
+    return {"operations": len(changes), "version": version}
+
+
+def _change(namespace: bytes, operation: dict[str, Any]) -> KvPut | KvDelete | KvIncr:
+    fields = operation["put"] or operation["delete"] or operation["incr"]
+    key = encode_key(namespace, fields["key"])
+    if operation["put"]:
+        options = PutOptions(ttl_ms=fields["ttl"], cas_version=fields["if_version"])
+        return put_with(namespace, key, value_in(fields, "value"), options)
+    if operation["delete"]:
+        return KvDelete(namespace, key, fields["if_version"])
+    return KvIncr(namespace, key, fields["by"])

@@ -1,0 +1,252 @@
+"""Routes of queues."""
+
+import asyncio
+
+from flo._names import encode_key
+from flo.client import FloClient
+from flo.queue_types import (
+    DequeueOptions,
+    DequeueResult,
+    DlqListOptions,
+    DlqRequeueOptions,
+    EnqueueOptions,
+    NackOptions,
+    QueueInfo,
+    QueueListOptions,
+    QueueTouchOptions,
+)
+from flo.web._answers import Document, cursor_of, malformed, not_found, value_fields
+from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record, Span
+from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, Raw, Request, Routes
+from flo.web._rows import rows_after
+from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
+from flo.wire.export_messages import Kind
+from flo.wire.limits import (
+    LEASE_MS_MAX,
+    QUEUE_COUNT_MAX,
+    QUEUE_SEQUENCES_MAX,
+    TTL_MS_MAX,
+    U8_MAX,
+    U64_MAX,
+)
+
+_DETAILS_AT_ONCE = 16
+_LEASE = Span(LEASE_MS_MAX, least_ms=1)
+_SEQS = Field("seqs", ListOf(Integer(0, U64_MAX), QUEUE_SEQUENCES_MAX), "The messages.", REQUIRED)
+_COUNTS = {
+    "queue": TEXT,
+    **dict.fromkeys(("ready", "delayed", "leased", "dead"), INTEGER),
+    "delivery": words("lease", "consume"),
+}
+_DETAILS = {
+    "last_seq": told(INTEGER, "The number of the latest message; each enqueue adds one."),
+    "oldest_ms": told(nullable(INTEGER), "When the message was enqueued that is delivered next."),
+    "visibility_ms": INTEGER,
+    "max_attempts": INTEGER,
+}
+_MESSAGE = record(
+    value("payload"), seq=INTEGER, priority=INTEGER, delivery_count=INTEGER, enqueued_at_ms=INTEGER
+)
+_MESSAGES = record(messages=array(_MESSAGE))
+ASKED = record(asked=told(INTEGER, "How many were named; those in another state are ignored."))
+REMOVED = record(removed=INTEGER)
+
+routes = Routes("Queues", Field("queue", Name(), "The queue.", REQUIRED))
+
+
+def _counts(info: QueueInfo) -> Document:
+    return {
+        "queue": info.name,
+        "ready": info.ready,
+        "delayed": info.delayed,
+        "leased": info.leased,
+        "dead": info.dead,
+        "delivery": info.delivery.name.lower(),
+    }
+
+
+async def _details(client: FloClient, info: QueueInfo) -> Document:
+    """Empty if the queue does not exist."""
+    namespace = client.kv._default_namespace
+    name = encode_key(namespace, info.name)
+    rows, _ = await rows_after(client, name, name, (Kind.QUEUE.value, namespace, name[:-1]), 1)
+    if not rows or rows[0][:3] != (Kind.QUEUE, namespace, name):
+        return {}
+    visibility_ms, max_attempts, last_seq = rows[0][4:7]
+    first = (await client.queue.peek(info.name)).messages if info.ready else []
+    return {
+        "last_seq": last_seq,
+        "oldest_ms": first[0].enqueued_at_ms if first else None,
+        "visibility_ms": visibility_ms,
+        "max_attempts": max_attempts,
+    }
+
+
+def _messages(found: DequeueResult) -> Document:
+    rows = [
+        {
+            "seq": int(each.seq),
+            **value_fields(each.payload, "payload"),
+            "priority": each.priority,
+            "delivery_count": each.delivery_count,
+            "enqueued_at_ms": each.enqueued_at_ms,
+        }
+        for each in found.messages
+    ]
+    return {"messages": rows}
+
+
+@routes.add(
+    "GET /v1/queues",
+    "Lists queues with their counts.",
+    query=(PREFIX, *PAGE, Field("details", Flag(), "Adds what one queue's route has.", False)),
+    answer=page("queues", record(_DETAILS, **_COUNTS)),
+)
+async def list_queues(request: Request) -> Document:
+    args, client = request.args, request.client
+    found = await client.queue.list(
+        QueueListOptions(None, args["prefix"], args["limit"], args["cursor"])
+    )
+    rows = list(map(_counts, found.queues))
+    for start in range(0, len(rows) if args["details"] else 0, _DETAILS_AT_ONCE):
+        some = found.queues[start : start + _DETAILS_AT_ONCE]
+        details = await asyncio.gather(*(_details(client, each) for each in some))
+        for at, each in enumerate(details, start):
+            rows[at] |= each
+    return {"queues": rows, "cursor": cursor_of(found.cursor)}
+
+
+@routes.add(
+    "GET /v1/queues/{queue}",
+    "Counts ready, delayed, leased and dead messages.",
+    answer=record(None, **_COUNTS, **_DETAILS),
+)
+async def get_queue(request: Request) -> Document:
+    info = await request.client.queue.info(request.names[0])
+    details = await _details(request.client, info)
+    if not details:
+        raise not_found("queue", info.name)
+    return _counts(info) | details
+
+
+@routes.add(
+    "DELETE /v1/queues/{queue}", "Deletes a queue.", query=(FORCE,), answer=record(existed=FLAG)
+)
+async def delete_queue(request: Request) -> Document:
+    existed = await request.client.queue.delete(request.names[0], force=request.args["force"])
+    return {"existed": existed}
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/messages",
+    "Enqueues the body.",
+    query=(
+        Field("priority", Integer(0, U8_MAX), "The lowest is delivered first.", 0),
+        Field("delay", Span(TTL_MS_MAX), "It is delivered after this time.", 0),
+        Field("dedup", Name(255), "A message with the same one within five minutes is skipped."),
+    ),
+    body=Raw("The payload, whatever its content type."),
+    answer=record({"repeated": told(FLAG, "With dedup: whether it was skipped.")}, seq=INTEGER),
+)
+async def enqueue(request: Request) -> Document:
+    args = request.args
+    dedup = args["dedup"] and args["dedup"].encode("utf-8", "surrogateescape")
+    options = EnqueueOptions(None, args["priority"], args["delay"], dedup)
+    seq = await request.client.queue.enqueue(request.names[0], request.body, options)
+    return {"seq": int(seq), "repeated": seq.repeated} if dedup else {"seq": int(seq)}
+
+
+@routes.add(
+    "GET /v1/queues/{queue}/messages",
+    "Shows the next messages without taking them.",
+    query=(Field("limit", Integer(1, QUEUE_COUNT_MAX), "At most so many.", QUEUE_COUNT_MAX),),
+    answer=_MESSAGES,
+)
+async def peek(request: Request) -> Document:
+    return _messages(await request.client.queue.peek(request.names[0], request.args["limit"]))
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/dequeue",
+    "Takes messages, which come back unless they are acknowledged.",
+    query=(
+        Field("count", Integer(1, QUEUE_COUNT_MAX), "At most so many.", 1),
+        WAIT,
+        Field("visibility", _LEASE, "The lease; without it, the queue's setting."),
+    ),
+    answer=_MESSAGES,
+)
+async def dequeue(request: Request) -> Document:
+    args = request.args
+    options = DequeueOptions(None, args["wait"], args["visibility"])
+    return _messages(await request.client.queue.dequeue(request.names[0], args["count"], options))
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/ack", "Deletes leased messages.", body=Record(_SEQS), answer=ASKED
+)
+async def ack_messages(request: Request) -> Document:
+    await request.client.queue.ack(request.names[0], request.args["seqs"])
+    return {"asked": len(request.args["seqs"])}
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/nack",
+    "Returns leased messages, or makes them dead letters.",
+    body=Record(_SEQS, Field("dead", Flag(), "They become dead letters.", False), PAUSE),
+    answer=ASKED,
+)
+async def nack_messages(request: Request) -> Document:
+    args = request.args
+    if args["dead"] and args["delay"]:
+        raise malformed("dead letters are not delivered again: leave out dead or delay")
+    options = NackOptions(None, args["dead"], args["delay"])
+    await request.client.queue.nack(request.names[0], args["seqs"], options)
+    return {"asked": len(args["seqs"])}
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/touch",
+    "Extends leases.",
+    body=Record(_SEQS, Field("visibility", _LEASE, "From now; without it, the queue's setting.")),
+    answer=ASKED,
+)
+async def touch_messages(request: Request) -> Document:
+    options = QueueTouchOptions(None, request.args["visibility"])
+    await request.client.queue.touch(request.names[0], request.args["seqs"], options)
+    return {"asked": len(request.args["seqs"])}
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/purge", "Deletes all messages but dead letters.", answer=REMOVED
+)
+async def purge(request: Request) -> Document:
+    return {"removed": await request.client.queue.purge(request.names[0])}
+
+
+@routes.add(
+    "GET /v1/queues/{queue}/dead",
+    "Shows dead letters, oldest first.",
+    query=(LIMIT,),
+    answer=_MESSAGES,
+)
+async def list_dead_messages(request: Request) -> Document:
+    options = DlqListOptions(None, request.args["limit"])
+    return _messages(await request.client.queue.dlq_list(request.names[0], options))
+
+
+@routes.add(
+    "POST /v1/queues/{queue}/requeue",
+    "Puts dead letters back.",
+    body=Record(_SEQS._replace(default=None), ALL, PAUSE, one_of=("seqs", "all")),
+    answer=ASKED,
+)
+async def requeue_messages(request: Request) -> Document:
+    args, queue = request.args, request.client.queue
+    options = DlqRequeueOptions(None, args["delay"])
+    return {"asked": await queue.dlq_requeue(request.names[0], args["seqs"], options)}
+
+
+@routes.add("DELETE /v1/queues/{queue}/dead", "Deletes all dead letters.", answer=REMOVED)
+async def purge_dead_messages(request: Request) -> Document:
+    return {"removed": await request.client.queue.dlq_purge(request.names[0])}

@@ -1,0 +1,296 @@
+"""Routes of the numbered Redis databases: strings and sorted sets."""
+
+import asyncio
+import math
+from collections.abc import Sequence
+from typing import Any, TypeAlias
+
+from flo._names import decode_key
+from flo.web import _inputs
+from flo.web._answers import (
+    BYTES_HEADERS,
+    Answer,
+    Document,
+    ProblemError,
+    cursor_of,
+    malformed,
+    not_found,
+    value_fields,
+)
+from flo.web._inputs import (
+    REQUIRED,
+    Choice,
+    Field,
+    Flag,
+    Integer,
+    Kind,
+    ListOf,
+    Name,
+    Pattern,
+    Record,
+    value_in,
+)
+from flo.web._keys import FAILED, TTL
+from flo.web._route import LIMIT, PAGE, Raw, Request, Routes
+from flo.web._schemas import (
+    FLAG,
+    INTEGER,
+    NUMBER,
+    TEXT,
+    array,
+    nullable,
+    page,
+    record,
+    told,
+    value,
+    words,
+)
+from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX, U32_MAX
+from flo.wire.redis_messages import ATOMIC, DATABASES, TAG, TAGGED, RedisRead, RedisWrite
+from flo.wire.resp import ReplyError, decode_reply
+from flo.wire.shapes import pack
+
+MEMBERS_MAX = 1000
+_KEY_BYTES_MAX = KEY_WITH_NAMESPACE_BYTES_MAX - len(DATABASES[-1]) - len(TAG)
+_INFINITE = ("inf", "-inf")
+
+_Command: TypeAlias = tuple[bytes | str | int, ...]
+
+
+class _Score(Kind):
+    def __init__(self) -> None:
+        finite = {"type": "number", "minimum": -1.7e308, "maximum": 1.7e308}
+        self.schema = {"anyOf": [finite, words(*_INFINITE)]}
+        self.wanted = 'a number from -1.7e308 to 1.7e308, "inf" or "-inf"'
+
+    def of_json(self, name: str, given: object) -> object:
+        if given in _INFINITE:
+            return given
+        if isinstance(given, bool) or not isinstance(given, int | float) or abs(given) > 1.7e308:
+            raise self.wrong(name, given)
+        return repr(float(given))
+
+
+_SCORE = _Score()
+_BOUND = Pattern(
+    r"\(?-?(?:inf|[0-9]{1,30}(?:\.[0-9]{1,30})?(?:e[-+]?[0-9]{1,2})?)",
+    "a score; after ( it is left out",
+    70,
+)
+_MEMBER = _inputs.value_fields("member", "The member.")
+_ONE_FORM = ("member", "member_base64")
+_ADDED = Record(*_MEMBER, Field("score", _SCORE, "Its score.", REQUIRED), one_of=_ONE_FORM)
+_KEY = record(
+    key=TEXT,
+    type=words("string", "zset"),
+    ttl_ms=nullable(INTEGER),
+    size=told(INTEGER, "The bytes of a string, or the members of a sorted set."),
+)
+_AT = "/v1/redis/{database}"
+
+routes = Routes(
+    "Redis",
+    Field("database", Integer(0, len(DATABASES) - 1), "The number of the database.", REQUIRED),
+    Field("key", Name(_KEY_BYTES_MAX), "The key, slashes included.", REQUIRED),
+)
+
+
+async def _run(
+    request: Request, database: int, commands: Sequence[_Command], *, writes: bool = False
+) -> list[Any]:
+    """The replies. Writes are one transaction. Raises ProblemError for an error among them."""
+    gateway = request.site.view(DATABASES[database].decode()).runs._gateway
+    namespace, slot = gateway.namespace, gateway.home(TAG)
+    rows = [[_bytes(word) for word in command] for command in commands]
+    replies: list[Any] = []
+    # A busy partition puts commands off.
+    while rest := rows[len(replies) :]:
+        if writes:
+            body = RedisWrite(namespace, slot, TAGGED | ATOMIC, pack(rest))
+            answer = await gateway.write(body, slot)
+        else:
+            answer = await gateway.ask(RedisRead(namespace, slot, TAGGED, pack(rest)), slot)
+        replies += map(decode_reply, answer.replies)
+    for reply in replies:
+        if isinstance(reply, ReplyError):
+            if reply.message.startswith("WRONGTYPE"):
+                raise ProblemError(409, "wrong_type", "the key holds another type of value")
+            raise malformed(reply.message.removeprefix("ERR "))
+    return replies
+
+
+def _bytes(word: bytes | str | int) -> bytes:
+    return word if isinstance(word, bytes) else str(word).encode("utf-8", "surrogateescape")
+
+
+async def _describe(request: Request, keys: Sequence[bytes]) -> list[Document]:
+    """Those of the keys that still exist."""
+    database = request.names[0]
+    facts = await _run(request, database, [(ask, key) for key in keys for ask in ("TYPE", "PTTL")])
+    rows = [row for row in zip(keys, facts[::2], facts[1::2], strict=True) if row[1] != b"none"]
+    asks = [("ZCARD" if kind == b"zset" else "STRLEN", key) for key, kind, _ in rows]
+    sizes = await _run(request, database, asks)
+    return [
+        {"key": decode_key(key), "type": kind.decode(), "ttl_ms": _ttl(ms), "size": size}
+        for (key, kind, ms), size in zip(rows, sizes, strict=True)
+    ]
+
+
+def _ttl(reply: int) -> int | None:
+    return None if reply == -1 else max(reply, 0)
+
+
+@routes.add(
+    "GET /v1/redis",
+    "Counts the keys of the databases that have any.",
+    answer=record(databases=array(record(database=INTEGER, keys=INTEGER))),
+    is_global=True,
+)
+async def list_databases(request: Request) -> Document:
+    sizes = await asyncio.gather(
+        *(_run(request, at, [("DBSIZE",)]) for at in range(len(DATABASES)))
+    )
+    return {"databases": [{"database": at, "keys": n} for at, (n,) in enumerate(sizes) if n]}
+
+
+@routes.add(
+    f"GET {_AT}/keys",
+    "Lists keys with type, size and time to live.",
+    query=(
+        Field("match", Name(), "A pattern as of SCAN, such as user:*.", "*"),
+        Field("type", Choice("string", "zset"), "Only keys of this type."),
+        *PAGE,
+    ),
+    answer=page("keys", _KEY),
+    is_global=True,
+)
+async def list_redis_keys(request: Request) -> Document:
+    args = request.args
+    kind = ("TYPE", args["type"]) if args["type"] else ()
+    # SCAN without the node's table of cursors.
+    scan = ("FLO.PAGE", args["cursor"] or b"", "MATCH", args["match"], "COUNT", args["limit"])
+    ((cursor, keys),) = await _run(request, request.names[0], [(*scan, *kind)])
+    return {"keys": await _describe(request, keys), "cursor": cursor_of(cursor or None)}
+
+
+@routes.add(
+    f"GET {_AT}/keys/{{key}}", "Returns type, size and time to live.", answer=_KEY, is_global=True
+)
+async def get_redis_key(request: Request) -> Document:
+    found = await _describe(request, [_bytes(request.names[1])])
+    if not found:
+        raise not_found("key", request.names[1])
+    return found[0]
+
+
+@routes.add(
+    f"DELETE {_AT}/keys/{{key}}",
+    "Deletes a key of any type.",
+    answer=record(existed=FLAG),
+    is_global=True,
+)
+async def delete_redis_key(request: Request) -> Document:
+    database, key = request.names
+    return {"existed": await _run(request, database, [("DEL", key)], writes=True) == [1]}
+
+
+@routes.add(
+    f"POST {_AT}/touch/{{key}}",
+    "Sets the time to live.",
+    query=(TTL._replace(default=REQUIRED),),
+    answer=record(ttl_ms=nullable(INTEGER)),
+    is_global=True,
+)
+async def touch_redis_key(request: Request) -> Document:
+    (database, key), ms = request.names, request.args["ttl"]
+    change: _Command = ("PEXPIRE", key, ms) if ms else ("PERSIST", key)
+    exists, _ = await _run(request, database, [("EXISTS", key), change], writes=True)
+    if not exists:
+        raise not_found("key", key)
+    return {"ttl_ms": ms or None}
+
+
+@routes.add(
+    f"GET {_AT}/strings/{{key}}",
+    "Returns a string.",
+    answer=Raw("The value."),
+    answer_headers={"Flo-Expires-Ms": "The milliseconds until the key expires, if it does."},
+    is_global=True,
+)
+async def get_string(request: Request) -> Answer:
+    database, key = request.names
+    found, left_ms = await _run(request, database, [("GET", key), ("PTTL", key)])
+    if found is None:
+        raise not_found("key", key)
+    expires = [] if left_ms < 0 else [(b"flo-expires-ms", b"%d" % left_ms)]
+    return Answer(200, [*BYTES_HEADERS, *expires], found)
+
+
+@routes.add(
+    f"PUT {_AT}/strings/{{key}}",
+    "Stores the body as a string, in place of any value.",
+    query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
+    body=Raw("The value, whatever its content type."),
+    answer=record(ttl_ms=nullable(INTEGER)),
+    others=FAILED,
+    is_global=True,
+)
+async def put_string(request: Request) -> Document:
+    (database, key), ms, state = request.names, request.args["ttl"], request.args["if"]
+    condition = {None: (), "present": ("XX",), "absent": ("NX",)}[state]
+    command = ("SET", key, request.body, *condition, *(("PX", ms) if ms else ()))
+    if await _run(request, database, [command], writes=True) == [None]:
+        raise ProblemError(412, "condition_failed", f"the key is not {state}")
+    return {"ttl_ms": ms or None}
+
+
+@routes.add(
+    f"GET {_AT}/zsets/{{key}}",
+    "Reads members of a sorted set, by score.",
+    query=(
+        Field("min", _BOUND, "The lowest score; after ( it is left out.", "-inf"),
+        Field("max", _BOUND, "The highest score; after ( it is left out.", "inf"),
+        Field("reverse", Flag(), "The highest first.", False),
+        Field("offset", Integer(0, U32_MAX), "Skips so many.", 0),
+        LIMIT,
+    ),
+    answer=record(
+        count=told(INTEGER, "Of the whole set."),
+        members=array(record(value("member"), score={"anyOf": [NUMBER, words(*_INFINITE)]})),
+    ),
+    is_global=True,
+)
+async def get_members(request: Request) -> Document:
+    (database, key), args = request.names, request.args
+    ends = (args["max"], args["min"], "REV") if args["reverse"] else (args["min"], args["max"])
+    read = ("ZRANGE", key, *ends, "BYSCORE", "WITHSCORES", "LIMIT", args["offset"], args["limit"])
+    count, flat = await _run(request, database, [("ZCARD", key), read])
+    if not count:
+        raise not_found("key", key)
+    members = [
+        {**value_fields(member, "member"), "score": str(score) if math.isinf(score) else score}
+        for member, score in zip(flat[::2], map(float, flat[1::2]), strict=True)
+    ]
+    return {"count": count, "members": members}
+
+
+@routes.add(
+    f"POST {_AT}/zsets/{{key}}",
+    "Adds members to a sorted set or sets their scores, or removes members.",
+    body=Record(
+        Field("add", ListOf(_ADDED, MEMBERS_MAX), "Members with their scores."),
+        Field("remove", ListOf(Record(*_MEMBER, one_of=_ONE_FORM), MEMBERS_MAX), "Members."),
+        one_of=("add", "remove"),
+    ),
+    answer=record(added=INTEGER, removed=INTEGER),
+    is_global=True,
+)
+async def change_members(request: Request) -> Document:
+    (database, key), added, removed = request.names, request.args["add"], request.args["remove"]
+    if added:
+        pairs = [word for each in added for word in (each["score"], value_in(each, "member"))]
+        (count,) = await _run(request, database, [("ZADD", key, *pairs)], writes=True)
+        return {"added": count, "removed": 0}
+    members = [value_in(each, "member") for each in removed]
+    (count,) = await _run(request, database, [("ZREM", key, *members)], writes=True)
+    return {"added": 0, "removed": count}

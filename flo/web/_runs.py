@@ -1,0 +1,344 @@
+"""Routes of functions, actions, their runs and their workers."""
+
+from dataclasses import asdict
+from typing import Any
+
+from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
+from flo.functions._arguments import id_of, name_of
+from flo.functions._forms import status_of
+from flo.functions._values import UNKNOWN, text_of
+from flo.functions.run import Run
+from flo.functions.run_types import STATES, RunDetails, RunStep
+from flo.web import _json
+from flo.web._answers import JSON, Document, cursor_of, value_fields
+from flo.web._inputs import REQUIRED, Choice, Field, Integer, Kind, ListOf, Name, Pattern, Span
+from flo.web._route import PAGE, PREFIX, WAIT, Raw, Request, Routes
+from flo.web._run_pages import page_of_runs
+from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
+from flo.wire.labels import offered_labels
+from flo.wire.limits import TTL_MS_MAX, U8_MAX
+from flo.wire.run_ids import slot_of_id
+from flo.wire.run_messages import RunAwait
+from flo.wire.run_terms import (
+    DEFAULT_PRIORITY,
+    NAME_BYTES_MAX,
+    STEPS_MAX,
+    TEXT_BYTES_MAX,
+    RunState,
+)
+
+
+class _Labels(Kind):
+    def __init__(self) -> None:
+        self._text = Name(TEXT_BYTES_MAX, least=2)
+        self.schema = {**self._text.schema, "contentMediaType": JSON, "examples": ['{"gpu": true}']}
+        self.wanted = 'a JSON object, as {"gpu": true}'
+
+    def of_text(self, name: str, text: bytes) -> object:
+        self._text.of_text(name, text)
+        if not isinstance(found := _json.parsed(text, name), dict):
+            raise self.wrong(name, text)
+        return found
+
+
+_NAME = Name(NAME_BYTES_MAX)
+_START = (
+    Field("key", _NAME, "The same key is the same run."),
+    Field("delay", Span(TTL_MS_MAX), "It begins after this time.", 0),
+    Field("priority", Integer(0, U8_MAX), "The highest is taken first.", DEFAULT_PRIORITY),
+    Field("labels", _Labels(), "A JSON object: only for a worker with these labels."),
+)
+_TIME = nullable(INTEGER)
+_RUN = {
+    "id": TEXT,
+    "function": TEXT,
+    "state": words(*STATES),
+    "paused": FLAG,
+    **dict.fromkeys(("version", "priority", "attempt", "failures"), INTEGER),
+    "worker": nullable(TEXT),
+    "created_ms": INTEGER,
+    **dict.fromkeys(("taken_ms", "ended_ms", "due_ms"), _TIME),
+    **dict.fromkeys(("step_count", "waits", "messages"), INTEGER),
+}
+_STEP = record(
+    value("output"),
+    number=INTEGER,
+    id=TEXT,
+    name=TEXT,
+    kind=told(TEXT, "step, sleep, receive, call, try, value or post."),
+    status=told(TEXT, "open, done, failed, elapsed, abandoned, cut or dropped."),
+    child=nullable(TEXT),
+    detail=TEXT,
+    began_ms=INTEGER,
+    ended_ms=told(_TIME, "While it is open: when its time is over."),
+)
+_OUTPUT = {**value("output"), "output": told(nullable(TEXT), "Null unless it has completed.")}
+_DETAILS = record(
+    {**value("input"), **_OUTPUT},
+    **_RUN,
+    why=told(array(TEXT), "What it waits for, in sentences."),
+    outcome=TEXT,
+    error=nullable(TEXT),
+    labels=array(TEXT),
+    parent=nullable(TEXT),
+    steps=array(_STEP),
+    notes=array(record(kind=TEXT, detail=TEXT, at_ms=INTEGER)),
+)
+_FUNCTION = record(
+    function=TEXT,
+    app=told(nullable(TEXT), "Null for an action."),
+    deleted=FLAG,
+    attempts=INTEGER,
+    counts=record(None, **dict.fromkeys(STATES, INTEGER)),
+)
+_WORKER = record(
+    worker=TEXT,
+    state=words("active", "idle", "draining", "unhealthy"),
+    load=INTEGER,
+    concurrency=INTEGER,
+    functions=array(TEXT),
+    labels=array(TEXT),
+    machine=nullable(TEXT),
+    registered_ms=INTEGER,
+    heartbeat_ms=INTEGER,
+)
+_ACTION = record(action=TEXT, timeout_ms=INTEGER, max_retries=INTEGER, owner=nullable(TEXT))
+_CHANGED = record(id=TEXT, changed=told(FLAG, "False if there was nothing to do."))
+
+routes = Routes(
+    "Runs",
+    Field("function", _NAME, "The function.", REQUIRED),
+    Field("action", _NAME, "The action.", REQUIRED),
+    Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run.", REQUIRED),
+    Field("message", _NAME, "The name of the message.", REQUIRED),
+)
+
+
+def _run(request: Request) -> Run[Any]:
+    # With `existed`, a missing run is told at once.
+    return Run(request.client.runs._gateway, id_of(request.names[0]), UNKNOWN, existed=True)
+
+
+def _input(request: Request) -> bytes:
+    return _json.checked(request.body) if _json.trimmed(request.body) else b""
+
+
+@routes.add(
+    "GET /v1/functions",
+    "Lists functions and actions, with the numbers of their runs.",
+    answer=record(functions=array(_FUNCTION)),
+)
+async def list_functions(request: Request) -> Document:
+    rows = [
+        {
+            "function": each.name,
+            "app": each.app,
+            "deleted": each.deleted,
+            "attempts": each.attempts,
+            "counts": each.counts,
+        }
+        for each in await request.client.runs.functions()
+    ]
+    return {"functions": rows}
+
+
+@routes.add(
+    "POST /v1/functions/{function}/runs",
+    "Starts a run with the body as its input.",
+    query=_START,
+    body=Raw("The input, or nothing.", (JSON,)),
+    answer=record(id=TEXT, existed=told(FLAG, "A run with this key was there.")),
+)
+async def start_run(request: Request) -> Document:
+    args = request.args
+    run = await request.client.start(
+        request.names[0],
+        _input(request),
+        key=args["key"],
+        delay=f"{args['delay']}ms",
+        priority=args["priority"],
+        labels=args["labels"],
+    )
+    return {"id": run.id, "existed": run.existed}
+
+
+@routes.add(
+    "GET /v1/runs",
+    "Lists runs, newest first.",
+    query=(
+        Field("function", _NAME, "Only those of this function or action."),
+        Field("state", ListOf(Choice(*STATES), len(STATES)), "Only those in these states.", ()),
+        *PAGE,
+    ),
+    answer=page("runs", record(None, **_RUN)),
+)
+async def list_runs(request: Request) -> Document:
+    args = request.args
+    function = name_of("function", args["function"]) if args["function"] else b""
+    runs, cursor = await page_of_runs(
+        request.client, function, args["state"], args["limit"], args["cursor"] or b""
+    )
+    return {"runs": [asdict(status_of(each)) for each in runs], "cursor": cursor_of(cursor)}
+
+
+@routes.add(
+    "GET /v1/runs/{run}", "Returns a run with its input, output and steps.", answer=_DETAILS
+)
+async def get_run(request: Request) -> Document:
+    run = await _run(request).details()
+    return {
+        **asdict(run.status),
+        "why": await _reasons(request, run),
+        **value_fields(run.input, "input"),
+        **_output(run.output),
+        "outcome": run.outcome,
+        "error": run.error,
+        "labels": run.labels,
+        "parent": run.parent,
+        "steps": list(map(_step, run.steps)),
+        "notes": list(map(asdict, run.notes)),
+    }
+
+
+async def _reasons(request: Request, run: RunDetails) -> list[str]:
+    if run.status.ended:
+        return []
+    # Not earlier: the command line takes long to import.
+    from flo.cli.run_reasons import read_reasons
+
+    return await read_reasons(request.client, run)
+
+
+def _output(output: bytes | None) -> Document:
+    return {"output": None} if output is None else value_fields(output, "output")
+
+
+def _step(step: RunStep) -> Document:
+    fields = {name: getattr(step, name) for name in _STEP["required"]}
+    return fields | value_fields(step.output, "output")
+
+
+@routes.add(
+    "GET /v1/runs/{run}/result",
+    "Returns how a run has ended.",
+    query=(WAIT,),
+    answer=record(
+        _OUTPUT,
+        id=TEXT,
+        state=told(nullable(TEXT), "Null if it has not ended."),
+        error=nullable(TEXT),
+    ),
+)
+async def get_result(request: Request) -> Document:
+    gateway, run = request.client.runs._gateway, id_of(request.names[0])
+    body = RunAwait(gateway.namespace, run, request.args["wait"])
+    state, output, _ = await gateway.ask(body, slot_of_id(run), body.wait_ms)
+    has_failed = state not in (None, RunState.COMPLETED)
+    return {
+        "id": request.names[0],
+        "state": None if state is None else STATES[state],
+        **_output(output if state == RunState.COMPLETED else None),
+        "error": text_of(output) if has_failed else None,
+    }
+
+
+@routes.add(
+    "POST /v1/runs/{run}/messages/{message}",
+    "Sends the body to a run.",
+    body=Raw("The message, or nothing.", (JSON,)),
+    answer=record(id=TEXT, sent=TEXT),
+)
+async def send_message(request: Request) -> Document:
+    await _run(request).send(request.names[1], _input(request))
+    return {"id": request.names[0], "sent": request.names[1]}
+
+
+@routes.add(
+    "POST /v1/runs/{run}/cancel",
+    "Ends a run.",
+    query=(Field("reason", Name(TEXT_BYTES_MAX, least=0), "The run keeps it as its error.", ""),),
+    answer=_CHANGED,
+)
+async def cancel_run(request: Request) -> Document:
+    return {"id": request.names[0], "changed": await _run(request).cancel(request.args["reason"])}
+
+
+@routes.add(
+    "POST /v1/runs/{run}/retry",
+    "Runs an ended run again; steps that succeeded stay.",
+    query=(Field("from_step", Integer(0, STEPS_MAX), "Repeats the steps from this one on."),),
+    answer=_CHANGED,
+)
+async def retry_run(request: Request) -> Document:
+    return {"id": request.names[0], "changed": await _run(request).retry(request.args["from_step"])}
+
+
+@routes.add("POST /v1/runs/{run}/pause", "Lets no worker take a run.", answer=_CHANGED)
+async def pause_run(request: Request) -> Document:
+    return {"id": request.names[0], "changed": await _run(request).pause()}
+
+
+@routes.add("POST /v1/runs/{run}/resume", "Ends the pause.", answer=_CHANGED)
+async def resume_run(request: Request) -> Document:
+    return {"id": request.names[0], "changed": await _run(request).resume()}
+
+
+@routes.add(
+    "GET /v1/actions",
+    "Lists actions.",
+    query=(PREFIX._replace(kind=Name(NAME_BYTES_MAX, least=0)), *PAGE),
+    answer=page("actions", _ACTION),
+)
+async def list_actions(request: Request) -> Document:
+    args = request.args
+    options = ActionListOptions(None, args["limit"], args["prefix"], args["cursor"])
+    found = await request.client.action.list(options)
+    rows = [
+        {
+            "action": each.name,
+            "timeout_ms": each.timeout_ms,
+            "max_retries": each.max_retries,
+            "owner": each.description,
+        }
+        for each in found.actions
+    ]
+    return {"actions": rows, "cursor": cursor_of(found.cursor)}
+
+
+@routes.add(
+    "POST /v1/actions/{action}/invoke",
+    "Starts a run of an action; the routes of runs tell its status.",
+    query=_START,
+    body=Raw("The input, whatever its content type."),
+    answer=record(id=TEXT),
+)
+async def invoke_action(request: Request) -> Document:
+    args = request.args
+    how = ActionInvokeOptions(None, args["labels"], args["priority"], args["delay"], args["key"])
+    return {"id": (await request.client.action.invoke(request.names[0], request.body, how)).run_id}
+
+
+@routes.add(
+    "GET /v1/workers",
+    "Lists workers, as of their latest heartbeats.",
+    query=PAGE,
+    answer=page("workers", _WORKER),
+)
+async def list_workers(request: Request) -> Document:
+    options = WorkerListOptions(None, request.args["limit"], request.args["cursor"])
+    found = await request.client.worker.list(options)
+    rows = [
+        {
+            "worker": each.worker_id,
+            "state": each.status.name.lower(),
+            "load": each.current_load,
+            "concurrency": each.max_concurrency,
+            "functions": each.task_types,
+            "labels": list(map(text_of, offered_labels((each.metadata or "").encode()))),
+            "machine": each.machine_id,
+            "registered_ms": each.registered_at_ms,
+            "heartbeat_ms": each.last_heartbeat_ms,
+        }
+        for each in found.workers
+    ]
+    return {"workers": rows, "cursor": cursor_of(found.cursor)}

@@ -1,0 +1,284 @@
+"""Routes of streams."""
+
+from codecs import BOM_UTF8
+from collections.abc import Iterable
+from typing import cast
+
+from flo.client import FloClient
+from flo.stream_types import (
+    FIRST_ID,
+    GroupSummary,
+    StreamID,
+    StreamInfo,
+    StreamListOptions,
+    StreamReadOptions,
+    StreamRecord,
+    StreamTrimOptions,
+)
+from flo.web._answers import (
+    BYTES,
+    EVENTS,
+    Document,
+    Events,
+    ProblemError,
+    cursor_of,
+    encoded,
+    malformed,
+    not_found,
+    out_of_range,
+    shown,
+    value_fields,
+)
+from flo.web._events import event, following
+from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, RecordId
+from flo.web._route import FORCE, LIMIT, PAGE, PREFIX, WAIT, Raw, Request, Routes
+from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
+from flo.wire import stream_messages as wire
+from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, RETENTION_MAX, STREAM_PARTITIONS_MAX
+
+LINES = "application/x-ndjson"
+_HEADER = b"flo-header-"
+_FOLLOW_COUNT = 100
+
+STREAM = Field("stream", Name(), "The stream.", REQUIRED)
+ID = RecordId()
+FROM = Field("from", ID, "The first id, included.")
+_TAIL = Field("tail", Flag(), "Only records that are appended from now on.", False)
+_PARTITION = Field("partition", Integer(0, STREAM_PARTITIONS_MAX - 1), "Only this partition.")
+
+MODE = words("shared", "exclusive", "key_shared")
+RECORD = record(
+    value("payload"),
+    id=TEXT,
+    headers={"type": "object", "additionalProperties": TEXT},
+    partition=INTEGER,
+)
+_GROUP = record(
+    group=TEXT,
+    mode=MODE,
+    consumers=INTEGER,
+    pending=INTEGER,
+    lag=INTEGER,
+    dead=INTEGER,
+    kept=told(FLAG, "Its stream was deleted; only the settings are left."),
+)
+_SIZE = {"stream": TEXT, "count": INTEGER, "bytes": INTEGER, "partitions": INTEGER, "last_id": TEXT}
+
+routes = Routes("Streams", STREAM)
+
+
+def record_fields(found: StreamRecord) -> Document:
+    return {
+        "id": str(found.id),
+        **value_fields(found.payload, "payload"),
+        "headers": found.headers or {},
+        "partition": found.partition,
+    }
+
+
+def _groups(groups: Iterable[GroupSummary]) -> list[Document]:
+    return [
+        {
+            "group": each.name,
+            "mode": each.mode.name.lower(),
+            "consumers": each.consumers,
+            "pending": each.pending,
+            "lag": each.lag,
+            "dead": each.dead,
+            "kept": each.kept,
+        }
+        for each in groups
+    ]
+
+
+@routes.add(
+    "GET /v1/streams",
+    "Lists streams with their sizes.",
+    query=(PREFIX, *PAGE),
+    answer=page("streams", record(None, **_SIZE)),
+)
+async def list_streams(request: Request) -> Document:
+    args = request.args
+    options = StreamListOptions(None, args["prefix"], args["limit"], args["cursor"])
+    found = await request.client.stream.list(options)
+    rows = [
+        {
+            "stream": each.name,
+            "count": each.count,
+            "bytes": each.bytes_size,
+            "partitions": each.partition_count,
+            "last_id": str(each.last_id),
+        }
+        for each in found.streams
+    ]
+    return {"streams": rows, "cursor": cursor_of(found.cursor)}
+
+
+async def _info(client: FloClient, name: str) -> StreamInfo:
+    info = await client.stream.info(name)
+    if not info.count:
+        # A missing stream looks like an empty one. If it exists, it is the first with its prefix.
+        listed = await client.stream.list(StreamListOptions(prefix=name, limit=1))
+        if not any(each.name == name for each in listed.streams):
+            raise not_found("stream", name)
+    return info
+
+
+@routes.add(
+    "GET /v1/streams/{stream}",
+    "Returns ids, size and groups.",
+    answer=record(None, **_SIZE, first_id=TEXT, groups=array(_GROUP)),
+)
+async def get_stream(request: Request) -> Document:
+    name = request.names[0]
+    info = await _info(request.client, name)
+    return {
+        "stream": name,
+        "count": info.count,
+        "bytes": info.bytes_size,
+        "partitions": info.partition_count,
+        "first_id": str(info.first_id),
+        "last_id": str(info.last_id),
+        "groups": _groups(await request.client.stream.groups(name)),
+    }
+
+
+@routes.add(
+    "DELETE /v1/streams/{stream}", "Deletes a stream.", query=(FORCE,), answer=record(existed=FLAG)
+)
+async def delete_stream(request: Request) -> Document:
+    existed = await request.client.stream.delete(request.names[0], force=request.args["force"])
+    return {"existed": existed}
+
+
+@routes.add(
+    "POST /v1/streams/{stream}/records",
+    "Appends the body; headers `Flo-Header-NAME` become its headers.",
+    query=(Field("key", Name(), "Records with the same key go to one partition."), _PARTITION),
+    body=Raw(f"The payload. With {LINES}, each line is a record.", (BYTES, LINES)),
+    answer=record(id=told(TEXT, "That of the first record."), ids=array(TEXT)),
+)
+async def append(request: Request) -> Document:
+    kind = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
+    payloads = lines_of(request.body) if kind == LINES.encode() else [request.body]
+    headers, streams = _headers_of(request), request.client.stream
+    # Each line repeats the headers, which must not multiply the request.
+    size = sum(len(name) + len(text) for name, text in headers) * len(payloads)
+    if size > request.site.body_bytes_max:
+        raise ProblemError(413, "too_large", f"the headers of all lines have {size} bytes")
+    namespace, name = streams._place(request.names[0], None)
+    key = request.args["key"] and request.args["key"].encode("utf-8", "surrogateescape")
+    # Not `append_batch`, which may take several steps: these are appended all or none.
+    items = tuple(wire.StreamItem(each, headers) for each in payloads)
+    body = wire.StreamAppend(namespace, name, items, request.args["partition"], key)
+    at_ms, first = cast(wire.Appended, await streams._write(body, name, None)).id
+    ids = [f"{at_ms}-{number}" for number in range(first, first + len(items))]
+    return {"id": ids[0], "ids": ids}
+
+
+def lines_of(body: bytes) -> list[bytes]:
+    """The lines that are not blank, without their ends. Raises ProblemError."""
+    lines = [each.removesuffix(b"\r") for each in body.removeprefix(BOM_UTF8).split(b"\n") if each]
+    lines = [each for each in lines if each.strip()]
+    if not 1 <= len(lines) <= APPEND_RECORDS_MAX:
+        raise out_of_range(f"a body of {len(lines)} lines: 1 to {APPEND_RECORDS_MAX}")
+    return lines
+
+
+def _headers_of(request: Request) -> tuple[tuple[bytes, bytes], ...]:
+    found = tuple(
+        (name.removeprefix(_HEADER), text)
+        for name, text in request.headers.items()
+        if name.startswith(_HEADER)
+    )
+    if len(found) > HEADERS_MAX:
+        raise out_of_range(f"{len(found)} headers of a record: at most {HEADERS_MAX}")
+    for name, text in found:
+        if not name or text.decode(errors="replace").encode() != text:
+            raise malformed(f"Flo-Header-NAME of {shown(name)}: give a name, and a value in UTF-8")
+    return found
+
+
+def _check_start(request: Request) -> None:
+    if request.args["tail"] and request.args["from"] is not None:
+        raise malformed("give only one of from and tail")
+
+
+@routes.add(
+    "GET /v1/streams/{stream}/records",
+    "Reads records, oldest first.",
+    query=(FROM, Field("to", ID, "The last id, included."), LIMIT, WAIT, _TAIL, _PARTITION),
+    answer=record(
+        records=array(RECORD),
+        next=told(nullable(TEXT), "The from of the following records; null if there were none."),
+    ),
+)
+async def read_records(request: Request) -> Document:
+    _check_start(request)
+    args = request.args
+    options = StreamReadOptions(
+        None, args["from"], args["to"], args["tail"], args["partition"], args["limit"], args["wait"]
+    )
+    found = (await request.client.stream.read(request.names[0], options)).records
+    following_id = str(found[-1].id.next()) if found else None
+    return {"records": list(map(record_fields, found)), "next": following_id}
+
+
+@routes.add(
+    "GET /v1/streams/{stream}/follow",
+    "Sends records as server-sent events, until the client leaves.",
+    query=(
+        FROM,
+        _TAIL,
+        _PARTITION,
+        Field("format", Choice("payload", "json"), "With json, the data is the whole record."),
+    ),
+    headers={"Last-Event-ID": "Goes on after this id, in place of from and tail."},
+    answer=Raw("An event for each record.", (EVENTS,)),
+)
+async def follow(request: Request) -> Events:
+    _check_start(request)
+    args, name, streams = request.args, request.names[0], request.client.stream
+    start: StreamID = args["from"] or FIRST_ID
+    first = b""
+    # Asked in any case: a refusal is told better by a status than by an event.
+    end = (await streams.info(name)).last_id
+    if last := request.headers.get(b"last-event-id"):
+        start = cast(StreamID, ID.of_text("Last-Event-ID", last)).next()
+    elif args["tail"]:
+        # With this id, a browser that connects again before the first record misses none.
+        start, first = end.next(), f"id: {end}\n\n".encode()
+
+    async def fetch(wait_ms: int) -> bytes:
+        nonlocal start
+        options = StreamReadOptions(
+            start=start, partition=args["partition"], count=_FOLLOW_COUNT, block_ms=wait_ms
+        )
+        found = (await streams.read(name, options)).records
+        if found:
+            start = found[-1].id.next()
+        if args["format"] == "json":
+            return b"".join(event(each.id, encoded(record_fields(each))[:-1]) for each in found)
+        return b"".join(event(each.id, each.payload) for each in found)
+
+    return following(fetch, first)
+
+
+@routes.add(
+    "POST /v1/streams/{stream}/trim",
+    "Deletes all but the newest records.",
+    query=(Field("keep", Integer(1, RETENTION_MAX), "How many stay.", REQUIRED),),
+    answer=record(removed=INTEGER),
+)
+async def trim(request: Request) -> Document:
+    options = StreamTrimOptions(max_len=request.args["keep"])
+    return {"removed": (await request.client.stream.trim(request.names[0], options)).removed}
+
+
+@routes.add(
+    "GET /v1/streams/{stream}/groups",
+    "Lists consumer groups with their lag.",
+    answer=record(groups=array(_GROUP)),
+)
+async def list_groups(request: Request) -> Document:
+    return {"groups": _groups(await request.client.stream.groups(request.names[0]))}
