@@ -20,7 +20,7 @@ from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
 from flo.web._streams import FROM, ID, MODE, RECORD, STREAM, record_fields
-from flo.wire.export_messages import ENTRY_PARKED, Kind
+from flo.wire.export_messages import ENTRY_LEASED, ENTRY_PARKED, Kind
 from flo.wire.limits import (
     GROUP_IDS_MAX,
     GROUP_NAME_BYTES_MAX,
@@ -48,6 +48,7 @@ _PENDING = record(
     id=TEXT,
     consumer=TEXT,
     delivery_count=INTEGER,
+    leased=told(FLAG, "False if it was returned, or its time is over."),
     delivered_ms=told(INTEGER, "When it was delivered last."),
     due_ms=told(nullable(INTEGER), "When it is delivered again."),
 )
@@ -101,7 +102,8 @@ async def _pending(
             is_dead = len(row) > 12 and row[12]
             if state != ENTRY_PARKED and not is_dead:
                 who = {"id": last, "consumer": decode_key(consumer), "delivery_count": count}
-                found.append({**who, "delivered_ms": delivered_ms, "due_ms": due_ms})
+                times = {"delivered_ms": delivered_ms, "due_ms": due_ms}
+                found.append({**who, "leased": state == ENTRY_LEASED, **times})
     return found, last
 
 
@@ -224,7 +226,7 @@ async def _claim_ids(request: Request) -> list[Document]:
     claimed: list[Document] = []
     for wanted in sorted(set(args["ids"])):
         pending, _ = await _pending(request, _before(wanted), 1)
-        if not pending or pending[0]["id"] != str(wanted):
+        if not pending or pending[0]["id"] != str(wanted) or not pending[0]["leased"]:
             continue
         is_own = pending[0]["consumer"] == args["consumer"]
         idle_ms = client.runs._gateway.now_ms() - cast(int, pending[0]["delivered_ms"])
