@@ -3,7 +3,9 @@
 import json
 from typing import TYPE_CHECKING, cast
 
-from cluster import findings, knowledge
+from cluster import knowledge
+from cluster.findings.rows import Finding
+from cluster.findings.table import find
 from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
@@ -53,7 +55,12 @@ class NodeDescription:
         self._pending_upgrade = pending_upgrade
         self._leaders: list[NodeId] = []
         self._leader_changes = 0
-        self._findings: list[findings.Finding] = []
+        self.known = knowledge.Known((), ())
+        self.findings: list[Finding] = []
+        """Both as of the last `find`."""
+        self.vitals = knowledge.Vitals()
+        self.traffic: tuple[int, ...] = ()
+        """Both are set by the monitor, and told to other nodes."""
 
     def partition_table(self) -> PartitionTable:
         topology = self._topology
@@ -103,20 +110,45 @@ class NodeDescription:
                     if self._reports.of(member.node_id) is not None
                 ],
                 "releases_differ_s": self._reports.releases_differ_s(self._version),
-                "findings": [each._asdict() for each in self._findings],
+                "findings": [each._asdict() for each in self.findings],
+                "vitals": self._vitals().document(),
             }
         return json.dumps(document).encode()
 
     def own_report(self) -> bytes:
         """The message that tells other nodes about this one."""
         rows = [self._replica(number, digest=False) for number in sorted(self._partitions)]
-        return self._reports.encode(self._version, build(), self._pending_upgrade(), rows)
+        return self._reports.encode(
+            self._version,
+            build(),
+            self._pending_upgrade(),
+            rows,
+            vitals=self._vitals(),
+            traffic=self.traffic,
+        )
 
-    def find(self) -> list[findings.Finding]:
+    def find(self) -> list[Finding]:
         """Looks what is wrong, as far as this node knows; the status tells it until the next
         look."""
-        self._findings = findings.find(self._known())
-        return self._findings
+        self.known = self._known()
+        self.findings = find(self.known)
+        return self.findings
+
+    def _vitals(self) -> knowledge.Vitals:
+        own = self._topology.node_id
+        others = [each.node_id for each in self._topology.members if each.node_id != own]
+        missing = tuple(node for node in others if not self._network.connected(node))
+        return self.vitals._replace(missing=missing)
+
+    def _apart(self, node: "NodeId") -> tuple[int, ...]:
+        """The nodes that lack a connection to `node`, although this one has one to both."""
+        report = self._reports.of(node)
+        # Both must say so: either report may be from before they met.
+        return tuple(
+            other
+            for other in (report.vitals.missing if report is not None else ())
+            if (theirs := self._reports.of(other)) is not None and node in theirs.vitals.missing
+        )
 
     def _known(self) -> knowledge.Known:
         topology = self._topology
@@ -125,24 +157,26 @@ class NodeDescription:
         for number in self._partitions:
             rows.setdefault(number, {})[own] = self._replica(number, digest=False)
         there = {own}
-        nodes = [knowledge.Node(own, version=self._version)]
+        nodes = [knowledge.Node(own, version=self._version, vitals=self.vitals)]
         for member in topology.members:
             node = member.node_id
             if node == own:
                 continue
-            version = self._reports.version(node)
+            version, report = self._reports.version(node), self._reports.of(node)
             if self._network.connected(node):
                 there.add(node)
                 ahead_ms = self._clocks.offsets_ms.get(node, 0)
-                nodes.append(knowledge.Node(node, None, version, ahead_ms))
+                vitals = report.vitals if report is not None else knowledge.Vitals()
+                apart = self._apart(node)
+                nodes.append(knowledge.Node(node, None, version, ahead_ms, apart, vitals))
             else:
                 nodes.append(knowledge.Node(node, self._absence(node), version))
-            report = self._reports.of(node)
             for cells in report.rows if report is not None else ():
                 row = dict(zip(COLUMNS, cells, strict=False))
                 rows.setdefault(cast("int", row["partition"]), {})[node] = row
+        cuts = {each.node: each.apart for each in nodes}
         partitions = [
-            self._partition(number, replicas, rows.get(number, {}), there)
+            self._partition(number, replicas, rows.get(number, {}), there, cuts)
             for number, replicas in enumerate(topology.replicas)
         ]
         differ_s = self._reports.releases_differ_s(self._version)
@@ -154,6 +188,7 @@ class NodeDescription:
         nodes: "tuple[NodeId, ...]",
         rows: dict[int, dict[str, object]],
         there: set[int],
+        cuts: dict[int, tuple[int, ...]],
     ) -> knowledge.Partition:
         told = {node: row for node, row in rows.items() if node in nodes and node in there}
         leader = max(
@@ -179,6 +214,7 @@ class NodeDescription:
             ),
             away=tuple(sorted(node for node in nodes if node not in there)),
             untold=tuple(sorted(node for node in nodes if node in there and node not in told)),
+            cut=tuple(node for node in cuts.get(leader, ()) if node in nodes),
         )
 
     def _absence(self, node: "NodeId") -> str:
@@ -209,6 +245,7 @@ class NodeDescription:
             "upgrade": report.upgrade,
             "columns": list(COLUMNS),
             "rows": report.rows,
+            "vitals": report.vitals.document(),
         }
 
     def _node(self, member: "Member") -> dict[str, object]:

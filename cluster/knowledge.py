@@ -1,7 +1,7 @@
 """What nodes know of their cluster, in the form in which findings are looked for."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 
 class Replica(NamedTuple):
@@ -18,6 +18,10 @@ class Replica(NamedTuple):
     """By how much the partition's time is ahead of the clock of this node."""
     time_ahead_by: int = 0
     """The node whose clock was wrong; 0 if that is not known."""
+
+    @property
+    def votes(self) -> bool:
+        return self.takes_part and not self.learning and self.broken is None
 
 
 class Partition(NamedTuple):
@@ -50,6 +54,73 @@ class Partition(NamedTuple):
         stopped = {each.node for each in self.replicas if each.broken is not None}
         return self.leader != 0 and self.leader not in stopped.union(self.away)
 
+    @property
+    def unfit(self) -> tuple[int, ...]:
+        """Nodes with a replica on which the leader cannot count."""
+        silent = [each.node for each in self.replicas if not each.votes]
+        return tuple(sorted({*self.away, *self.cut, *silent}))
+
+    @property
+    def spare_voters(self) -> int:
+        """How many more replicas may fail; negative if too many have."""
+        return self.size - len(self.unfit) - self.majority
+
+
+class Busy(NamedTuple):
+    """A partition whose leader has been refusing work."""
+
+    partition: int = 0
+    done_per_s: int = 0
+    refused_per_s: int = 0
+    names: str = ""
+    """Keys, queues or streams that stand out among the refused requests."""
+
+
+class Stalled(NamedTuple):
+    """A snapshot that a leader does not get through to a follower."""
+
+    partition: int = 0
+    node: int = 0
+    sent_bytes: int = 0
+    size_bytes: int = 0
+    """0 if the leader has no snapshot to send."""
+
+
+class Vitals(NamedTuple):
+    """What a node has noticed of itself. With the defaults, nothing is wrong."""
+
+    data_dir: str = ""
+    device: str = ""
+    free_bytes: int = 0
+    state_bytes: int = 0
+    log_bytes: int = 0
+    snapshot_bytes: int = 0
+    full_in_s: int = 0
+    """When its disk is full at the present rate; 0 if the free space does not shrink steadily."""
+    slow_syncs_percent: int = 0
+    """0 unless syncs have been slow for minutes."""
+    lacked_boot_id: bool = False
+    """Whether it rebuilt a state at its start, since it could not tell if the machine restarted."""
+    log_too_long: bool = False
+    rests: bool = False
+    """Whether it was asked to lead nothing for now."""
+    missing: tuple[int, ...] = ()
+    """Nodes that it has no connection to."""
+    behind: tuple[int, ...] = ()
+    """Partitions in which it has not been level with the leader for long."""
+    busy: tuple[Busy, ...] = ()
+    stalled: tuple[Stalled, ...] = ()
+
+    def document(self) -> dict[str, object]:
+        """For reports and the status document."""
+        return {
+            **self._asdict(),
+            "missing": list(self.missing),
+            "behind": list(self.behind),
+            "busy": [each._asdict() for each in self.busy],
+            "stalled": [each._asdict() for each in self.stalled],
+        }
+
 
 class Node(NamedTuple):
     """One node of the cluster."""
@@ -62,6 +133,7 @@ class Node(NamedTuple):
     """By how much its clock is ahead of that of the node that tells; negative if behind."""
     apart: tuple[int, ...] = ()
     """Nodes that run as well, to which it has no connection."""
+    vitals: Vitals = Vitals()
 
 
 class Known(NamedTuple):
@@ -71,3 +143,29 @@ class Known(NamedTuple):
     partitions: Sequence[Partition]
     releases_differ_s: float = 0.0
     """For how long nodes of different releases have been seen."""
+
+
+def vitals_of(document: object) -> Vitals:
+    """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
+    form is passed over."""
+    told = _fields(document, Vitals())
+    told["missing"] = tuple(each for each in _items(told, "missing") if type(each) is int)
+    told["behind"] = tuple(each for each in _items(told, "behind") if type(each) is int)
+    told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
+    told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))
+    return Vitals(**told)
+
+
+def _fields(document: object, defaults: "Vitals | Busy | Stalled") -> dict[str, Any]:
+    """The members of `document` that have the name and the type of a field."""
+    if not isinstance(document, dict):
+        return {}
+    return {
+        name: document[name]
+        for name, default in defaults._asdict().items()
+        if type(document.get(name)) is (list if type(default) is tuple else type(default))
+    }
+
+
+def _items(fields: dict[str, Any], name: str) -> list[Any]:
+    return list(fields.get(name, ()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.gate import refusals
+from cluster.gate.counts import Counts
 from cluster.room import Room
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ class AdmissionLimits(Protocol):
 class Admission:
     """One per node, shared by all protocols and the in-process client."""
 
-    __slots__ = ("_limits", "blocked", "calls", "gathered", "unread", "writes")
+    __slots__ = ("_limits", "blocked", "calls", "counts", "gathered", "unread", "writes")
 
     def __init__(self, limits: AdmissionLimits) -> None:
         self._limits = limits
@@ -45,6 +46,8 @@ class Admission:
         """Byte budget for results of some partitions, kept until the others have answered."""
         self.unread = Room(limits.answers_bytes_max)
         """Byte budget for answers that clients have not read."""
+        self.counts = Counts()
+        """Answered requests, for metrics."""
 
     def admit(self, write_bytes: int, *, blocks: bool) -> Refusal | None:
         """Counts one more call until `release`, or returns why it is refused."""

@@ -1,59 +1,198 @@
 """What a node tells load balancers, Prometheus and the console about itself."""
 
-from typing import TYPE_CHECKING, TypedDict
+import asyncio
+import re
+from typing import TYPE_CHECKING, Final
 
-from cluster.findings import listed
+from cluster.findings.rows import listed
+from cluster.gate.counts import Histogram
+from cluster.monitor import readings
+from cluster.monitor.disk import DiskWatch
+from cluster.monitor.rates import Rates, Sample, traffic_of
+from cluster.monitor.readings import Readings
+from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch
+from cluster.monitor.survey import Survey, Surveyor
 
 if TYPE_CHECKING:
     from cluster.monitor.sources import Sources
 
-_HAND_OVER_S = 2.0
-
-
-class Sample(TypedDict):
-    """The requests to all nodes during one interval, which ends at `at_ms`."""
-
-    at_ms: int
-    requests_per_s: float
-    failures_per_s: float
-    p50_ms: float | None
-    p99_ms: float | None
+TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
+OPENMETRICS: Final = "application/openmetrics-text; version=1.0.0; charset=utf-8"
+LOOK_EVERY_S = 1.0
+SAMPLE_EVERY_S = 5.0
+REST_S = 60.0
+"""How long a node that has handed over gets no leadership back."""
+_HAND_OVER_S: Final = 2.0
+_ISSUES_GOOD_S: Final = 0.05
+"""However often clients ask, the answer is worked out only so often."""
+_STOPPING: Final = "this node is stopping"
+_OF_REPLICA: Final = frozenset(
+    ("replica_stopped", "not_accepted", "replica_learning", "replica_behind", "disk_full")
+)
+"""Findings that say why a replica is not ready, if they name its node."""
+_QUALITY: Final = re.compile(r";\s*q=([01](?:\.\d{0,3})?)")
 
 
 class Monitor:
     """Call `tick` with every tick of the node."""
 
     def __init__(self, sources: "Sources") -> None:
-        self._sources = sources
         self.is_stopping = False
+        self._sources = sources
+        self._parts = sources.parts
+        self._clock = sources.clock
+        self._started_at = sources.clock.monotonic()
+        self._next_look = 0.0
+        self._next_sample = 0.0
+        self._rests_until = 0.0
+        self._delays = Histogram()
+        self._disk = DiskWatch(sources)
+        self._level = LevelWatch(sources)
+        self._copies = CopyWatch(sources)
+        self._busy = BusyWatch(sources)
+        self._rates = Rates()
+        self._surveyor = Surveyor(sources.parts.partitions, self._is_closed)
+        self._scrapes: dict[str, asyncio.Task[bytes]] = {}
+        """Those under way, by content type."""
+        self._issues: list[str] = []
+        self._issues_until = 0.0
 
     def tick(self, late_s: float) -> None:
         """`late_s`: by how much this tick is late."""
-
-    def issues(self) -> list[str]:
-        """Why the node is not ready, a sentence each."""
-        if self.is_stopping or self._sources.gateway.is_stopping:
-            return ["this node is stopping"]
-        partitions = self._sources.parts.partitions
-        numbers = sorted(
-            n for n, each in partitions.items() if each.broken or not each.group.leader
+        self._delays.add(max(0.0, late_s))
+        now = self._clock.monotonic()
+        if now < self._next_look:
+            return
+        self._next_look = now + LOOK_EVERY_S
+        describe = self._parts.describe
+        self._level.look(now)
+        describe.vitals = self._disk.look(now, describe.vitals)._replace(
+            log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
+            rests=now < self._rests_until,
+            behind=self._level.behind(now),
+            busy=self._busy.look(now),
+            stalled=self._copies.look(now),
         )
-        return [f"{listed('partition', numbers)}: no leader"] if numbers else []
+        describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
+        self._hear_others(now)
 
-    async def metrics(self, accept: str) -> tuple[bytes, str]:
-        """The body and content type of a scrape with this Accept header."""
-        lines = ["# HELP flo_raft_term The term of a replica.", "# TYPE flo_raft_term gauge"]
-        for number, each in self._sources.parts.partitions.items():
-            lines.append(f'flo_raft_term{{partition="{number}"}} {each.group.term}')
-        return "\n".join([*lines, ""]).encode(), "text/plain; version=0.0.4; charset=utf-8"
+    def _hear_others(self, now: float) -> None:
+        topology = self._sources.topology
+        traffic = {topology.node_id: self._parts.describe.traffic}
+        resting: set[int] = set()
+        for member in topology.members:
+            report = self._sources.reports.of(member.node_id)
+            if report is not None:
+                traffic[member.node_id] = report.traffic
+                if report.vitals.rests:
+                    resting.add(member.node_id)
+        self._parts.leadership.resting = resting
+        if now >= self._next_sample:
+            self._rates.note(traffic)
+            if self._next_sample:
+                self._rates.sample(self._clock.wall_ms())
+            self._next_sample = now + SAMPLE_EVERY_S
 
     def rates(self) -> list[Sample]:
         """The last hour, oldest first."""
-        return []
+        return list(self._rates.samples)
 
     async def hand_over(self) -> list[int]:
-        """Gives this node's leaderships to other nodes; returns the partitions that it still
-        leads."""
-        parts = self._sources.parts
-        await parts.leadership.hand_over_all(_HAND_OVER_S)
-        return sorted(n for n, each in parts.partitions.items() if each.group.is_leader)
+        """Gives this node's leaderships to other nodes; returns the partitions that it still leads.
+
+        They come back about a minute later, unless the node stops.
+        """
+        self._rests_until = self._clock.monotonic() + REST_S
+        self._parts.describe.vitals = self._parts.describe.vitals._replace(rests=True)
+        self._sources.reports.hurry()
+        await self._parts.leadership.hand_over_all(_HAND_OVER_S)
+        return sorted(self._led())
+
+    # --- readiness ---
+
+    def issues(self) -> list[str]:
+        """Why the node is not ready, a sentence each."""
+        if self.is_stopping or self._is_closed():
+            return [_STOPPING]
+        now = self._clock.monotonic()
+        if now >= self._issues_until:
+            self._issues, self._issues_until = self._find_issues(now), now + _ISSUES_GOOD_S
+        return list(self._issues)
+
+    def _find_issues(self, now: float) -> list[str]:
+        self._level.look(now)
+        unready: dict[int, str] = {}
+        for number, partition in sorted(self._parts.partitions.items()):
+            if not self._level.has_leader(partition):
+                unready[number] = "this node knows no leader"
+            elif partition.group.learner is not None or not self._level.is_level(number, now):
+                unready[number] = "this node has not been level with the leader for five seconds"
+        if not unready:
+            return []
+        own = self._sources.topology.node_id
+        found = [
+            each
+            for each in self._parts.describe.find()
+            if (each.code == "no_leader" or (each.code in _OF_REPLICA and own in each.nodes))
+            and not unready.keys().isdisjoint(each.partitions)
+        ]
+        explained = {number for each in found for number in each.partitions}
+        # What is too brief for a finding, or known to this node only.
+        others: dict[str, list[int]] = {}
+        for number, why in unready.items():
+            if number not in explained:
+                others.setdefault(why, []).append(number)
+        return [each.sentence for each in found] + [
+            f"{listed('partition', numbers)}: {why}" for why, numbers in others.items()
+        ]
+
+    # --- metrics ---
+
+    async def metrics(self, accept: str) -> tuple[bytes, str]:
+        """The body and content type of a scrape with this Accept header."""
+        content_type = _chosen_by(accept)
+        scrape = self._scrapes.get(content_type)
+        if scrape is None or scrape.done():
+            scrape = asyncio.create_task(self._scrape(content_type), name="flo scrape")
+            self._scrapes[content_type] = scrape
+        return await asyncio.shield(scrape), content_type
+
+    async def _scrape(self, content_type: str) -> bytes:
+        survey = await self._surveyor.recent()
+        sources, found = self._sources, Readings()
+        found.add("flo_ready", (), int(not self.issues()))
+        if not self._is_closed():
+            self._parts.describe.find()
+            readings.read_requests(sources, found)
+            readings.read_connections(sources, found)
+            readings.read_partitions(sources, found)
+            readings.read_node(sources, found)
+            found.add("flo_snapshot_bytes", (), self._disk.snapshot_bytes())
+            found.add_histogram("flo_event_loop_delay_seconds", (), self._delays)
+        return await asyncio.to_thread(_written, found, survey, self._led(), content_type)
+
+    def _led(self) -> set[int]:
+        partitions = self._parts.partitions.items()
+        return {number for number, each in partitions if each.group.is_leader and not each.broken}
+
+    def _is_closed(self) -> bool:
+        """Whether the data may be closed at any moment."""
+        return self._sources.gateway.is_stopping
+
+
+def _written(found: Readings, survey: Survey, led: set[int], content_type: str) -> bytes:
+    # Late, and in a thread: the library takes memory, and a while to load.
+    from cluster.monitor.exposition import written
+
+    readings.read_survey(survey, led, found)
+    return written(found.series, as_openmetrics=content_type == OPENMETRICS)
+
+
+def _chosen_by(accept: str) -> str:
+    """OpenMetrics if the client names it, and does not like the text format better."""
+    qualities: dict[str, float] = {}
+    for part in accept.lower().split(","):
+        kind, quality = part.partition(";")[0].strip(), _QUALITY.search(part)
+        qualities[kind] = max(qualities.get(kind, 0.0), float(quality[1]) if quality else 1.0)
+    wanted = qualities.get("application/openmetrics-text", 0.0)
+    return OPENMETRICS if wanted and wanted >= qualities.get("text/plain", 0.0) else TEXT

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Sources:
-    """Nothing here is changed by the monitor."""
+    """The monitor sets only what `describe` tells others, and who rests for `leadership`."""
 
     def __init__(
         self,

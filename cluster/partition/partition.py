@@ -112,6 +112,7 @@ class Partition:
         )
         self._commands = WaitingCommands(limits, clock, room or Room(limits.calls_bytes_max))
         self.withdraw = self._commands.withdraw
+        self.load = self._commands.load
         self.waiting = Waiting(limits.partition_waiting_max)
         """Blocked calls: they found nothing and wait for data."""
         self.transactions = Transactions(partition_id, clock, transaction_budget or Budget())
@@ -140,14 +141,14 @@ class Partition:
         elif command[0] in SINCE and self.refuse_new(self, command):
             TooNew(partial(self.refuse_new, self, command), waiter).confirm(self.read)
         elif not self._commands.add(command, size, waiter):
-            waiter.on_result((Reason.SHARD_BUSY,))
+            self.load.refuse(waiter, command[0], command[4:6])
 
     def read(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         """Queues a linearizable read."""
         if not self.group.is_leader or self.broken:
             waiter.on_not_leader(self.group.leader if not self.broken else 0)
         elif not self._reads.has_room:
-            waiter.on_result((Reason.SHARD_BUSY,))
+            self.load.refuse(waiter, code, args)
         else:
             self._reads.add(code, args, waiter)
 

@@ -87,6 +87,11 @@ class Replica:
         return self._machine.applied_index
 
     @property
+    def backing(self) -> Store:
+        """Its store, to ask about the files; the content is read through `view`."""
+        return self._store
+
+    @property
     def unstored_bytes(self) -> int:
         """Approximate memory taken by changes that are not stored yet."""
         return self._changes.nbytes

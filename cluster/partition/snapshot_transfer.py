@@ -84,6 +84,15 @@ class SnapshotSender:
         snapshot."""
         return min((each.source.info.last_index for each in self._sending.values()), default=None)
 
+    def progress(self) -> dict[NodeId, tuple[int, int]]:
+        """For each follower that needs a snapshot: the bytes that it has confirmed, and the size;
+        zeros while there is no snapshot to send."""
+        found: dict[NodeId, tuple[int, int]] = {}
+        for peer in self._group.needing_snapshot:
+            sending = self._sending.get(peer)
+            found[peer] = (sending.answered or 0, sending.source.info.size) if sending else (0, 0)
+        return found
+
     def advance(self) -> list[Outgoing]:
         """Messages that may be sent now. Raises OSError when the snapshot cannot be read."""
         needing = self._group.needing_snapshot
@@ -283,6 +292,11 @@ class SnapshotTransfer:
     def received(self) -> tuple[int, int]:
         """See `SnapshotReceiver.progress`."""
         return self._receiver.progress
+
+    @property
+    def sent(self) -> dict[NodeId, tuple[int, int]]:
+        """See `SnapshotSender.progress`."""
+        return self._sender.progress()
 
     @property
     def wants_snapshot(self) -> bool:

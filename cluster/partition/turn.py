@@ -20,6 +20,7 @@ from concurrent.futures import Executor, Future
 from math import inf
 from typing import TYPE_CHECKING, Final, Protocol
 
+from cluster.gate.counts import Histogram
 from cluster.peers.packing import pack_message
 from cluster.storage.wal_errors import WalFull
 
@@ -71,9 +72,11 @@ class SyncPolicy:
         self._count = 0
         self._stalls = 0
         self.in_thread = False
+        self.durations = Histogram()
 
     def took(self, seconds: float) -> None:
         """Notes the duration of a sync."""
+        self.durations.add(seconds)
         self._stalls = self._stalls + 1 if seconds > self.STALL_S else 0
         if self._stalls == 2:
             # Two stalls in a row are no accident: do not block the loop for the rest of the window.

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
+from cluster.partition.load import Load
 from cluster.partition.pace import Pace
 from cluster.primitives.table import announced_by, work_of
 from cluster.raft.pending import PendingTable
@@ -66,6 +67,7 @@ class WaitingCommands:
         self._clock = clock
         self._room = room
         self._pace = Pace.of(limits)
+        self.load = Load()
         self._queue: list[Command] = []
         self._waiters: list[Waiter] = []
         self._sizes: list[int] = []
@@ -152,6 +154,8 @@ class WaitingCommands:
         self._room.give(proposed.nbytes)
         took_s = self._clock.monotonic() - proposed.at
         self._pace.done(proposed.waiting, proposed.waiting_bytes, took_s)
+        self.load.answered += len(proposed.waiters)
+        self.load.waited_s += len(proposed.waiters) * took_s
         return proposed
 
     def give_up(self) -> "tuple[list[Waiter], list[Waiter]]":

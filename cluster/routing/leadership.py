@@ -58,6 +58,8 @@ class Leadership:
         """Per partition, when a node with a full disk may transfer leadership again. The pause is
         for the case that the next leader's disk is no better."""
         self._drains: dict[int, _Drain] = {}
+        self.resting: set[NodeId] = set()
+        """Nodes that an operator has asked to lead nothing for now."""
         self._unstable_until = dict.fromkeys(partitions, self._next_check)
 
     def tick(self, *, disk_is_stuck: bool = False) -> None:
@@ -81,6 +83,7 @@ class Leadership:
                 continue
             ready = (
                 preferred != self._node_id
+                and preferred not in self.resting
                 and partition.group.is_ready
                 and self._network.connected(preferred)
                 and self._keeps_up(number, partition, preferred)
@@ -152,6 +155,7 @@ class Leadership:
         peers = [peer for peer in group.config.peers if self._network.connected(peer)]
         if not peers:
             return False
+        peers = [peer for peer in peers if peer not in self.resting] or peers
         if group.accepts_proposals and (ends_transactions or not len(partition.transactions)):
             group.transfer_leadership(max(peers, key=group.level_of))
             self._request_turn(partition.partition_id)

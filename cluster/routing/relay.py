@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.gate.ask import Ask, Asker
+from cluster.gate.counts import OWN
 from flo.wire.messages import CallContext
 from flo.wire.routing import slot_of
 from flo.wire.status import Refusal
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer, DoneCallback
     from flo.wire.messages import Body, Result
 
-_ASKER = Asker()
+_ASKER = Asker(door=OWN)
 
 
 class Blocked(Protocol):
@@ -62,4 +63,5 @@ def translating(translate: Callable[[Result], Answer], done: DoneCallback) -> Do
 
 
 def ignore(_answer: Answer) -> None:
-    """The callback of a request whose failure does no harm."""
+    """The callback of a request whose failure does no harm. No client waits for it, so metrics do
+    not count it."""

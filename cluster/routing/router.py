@@ -1,9 +1,11 @@
 """Sends each request to where it runs: to one partition, to several, or on this node itself."""
 
 from random import Random
+from time import monotonic
 from typing import TYPE_CHECKING, Protocol, cast
 
 from cluster.gate import refusals
+from cluster.gate.counts import DOORS, NOT_TIMED, OWN, Tally
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.queries import MGET
@@ -18,7 +20,7 @@ from cluster.routing.import_calls import code_of_import, refuse_import, refuse_m
 from cluster.routing.key_calls import KeyCalls
 from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
-from cluster.routing.relay import Blocked, Relay
+from cluster.routing.relay import Blocked, Relay, ignore
 from cluster.routing.scans import Scans
 from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
@@ -54,7 +56,7 @@ if TYPE_CHECKING:
     from cluster.config import Limits
     from cluster.gate.admission import Admission
     from cluster.gate.ask import Ask
-    from cluster.primitives.operation import Arguments, DoneCallback
+    from cluster.primitives.operation import Answer, Arguments, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.scan_cursors import ScanCursors
@@ -73,16 +75,44 @@ class Describe(Protocol):
 
 
 class _Answering:
-    """Makes the client's answer of the outcome of a call."""
+    """Makes the client's answer of the outcome of a call, and counts it."""
 
-    __slots__ = ("done", "operation")
+    __slots__ = ("began", "done", "operation", "tally")
 
-    def __init__(self, operation: Operation, done: "DoneCallback") -> None:
+    def __init__(
+        self, operation: Operation, done: "DoneCallback", tally: Tally, began: float
+    ) -> None:
         self.operation = operation
         self.done = done
+        self.tally = tally
+        self.began = began
 
     def __call__(self, outcome: Outcome) -> None:
-        self.done(outcome if type(outcome) is Refusal else to_answer(self.operation, outcome))
+        answer = outcome if type(outcome) is Refusal else to_answer(self.operation, outcome)
+        tally = self.tally
+        if type(answer) is Refusal or not self.began:
+            tally.count(answer, self.began)
+        else:
+            # As in `Tally.count`: one call less for each request.
+            tally.prompt += 1
+            if tally.prompt >= tally.next_timed:
+                tally.time(self.began)
+        self.done(answer)
+
+
+class _Counting:
+    """Counts the answer to a request that is not one call."""
+
+    __slots__ = ("began", "done", "tally")
+
+    def __init__(self, done: "DoneCallback", tally: Tally, began: float) -> None:
+        self.done = done
+        self.tally = tally
+        self.began = began
+
+    def __call__(self, answer: "Answer") -> None:
+        self.tally.count(answer, self.began)
+        self.done(answer)
 
 
 class Router:
@@ -106,6 +136,7 @@ class Router:
         self._rng = rng
         self._limits = limits
         self.admission = admission
+        self._tallies: dict[str, dict[type, Tally]] = {door: {} for door in (*DOORS, OWN)}
         self._transactions = TransactionCalls(dispatcher, partition_count)
         listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count)
@@ -148,18 +179,25 @@ class Router:
         Returns a call that may block for long, so that it can be cancelled when its client
         disconnects.
         """
-        operation = REQUESTS.get(type(ask.body))
+        request, door = type(ask.body), OWN if done is ignore else ask.asker.door
+        try:
+            tally = self._tallies[door][request]
+        except KeyError:
+            tally = self._new_tally(door, request)
+        operation = REQUESTS.get(request)
         if operation is None:
-            return self._others.get(type(ask.body), _not_served)(ask, done)
+            began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
+            return self._others.get(request, _not_served)(ask, _Counting(done, tally, began))
         body = cast("Placed", ask.body)
         early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
         refusal = early(body) if early is not None else None
         if refusal is not None:
+            tally.count(refusal, monotonic())
             done(refusal)
             return None
         txn = txn_of(body) if txn_of is not None else None
         if txn is not None:
-            self._transactions.operate(ask, operation, txn, done)
+            self._transactions.operate(ask, operation, txn, _Counting(done, tally, monotonic()))
             return None
         wait_ms = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
@@ -171,12 +209,17 @@ class Router:
         else:
             partition = partition_of_slot(operation.slot(body), self._partition_count)
         dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
-        finished = _Answering(operation, done)
+        finished = _Answering(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
         if operation.effect == "write":
             call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
         else:
             call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
         return call if wait_ms else None
+
+    def _new_tally(self, door: str, request: type) -> Tally:
+        tally = self.admission.counts.of_request(door, request)
+        self._tallies.setdefault(door, {})[request] = tally
+        return tally
 
     def _arguments(self, operation: Operation, ask: "Ask") -> "Arguments":
         args = operation.arguments(cast(Placed, ask.body))

@@ -190,6 +190,7 @@ class LmdbStore:
         self._file = self.path / "data.mdb"
         self._trust = Trust(self.path, boot_id)
         self._trust.prepare(source, begin_anew)
+        self.lacked_boot_id = self._trust.lacked_boot_id
         is_new = not self._file.exists() or not self._file.stat().st_size
         try:
             self._env = lmdb.open(

@@ -67,6 +67,8 @@ class Trust:
         self._content = (path / "data.mdb", path / "lock.mdb")
         self._is_clean = False
         self._is_disowned = False
+        self.lacked_boot_id = False
+        """Whether content was discarded only because the boot id cannot be read."""
 
     def prepare(self, source: Path | None, begin_anew: Callable[[], Path | None]) -> None:
         """Before LMDB opens: replaces content that may not be intact, and records the boot id.
@@ -85,6 +87,9 @@ class Trust:
                 why = self._lost_writes()
             elif boot is None:
                 why = "not trusted after damage or a failure of the disk"
+            elif self._boot_id is None:
+                why = "not stopped cleanly, and the boot id cannot be read to rule out a reboot"
+                self.lacked_boot_id = True
             else:
                 why = "not stopped cleanly before a reboot"
             if why is not None:

@@ -1,7 +1,8 @@
 """What nodes tell each other about themselves, so that each can tell an operator about all of them.
 
-Every node sends a report to all connected ones every few seconds: its release, and the state of its
-replicas. Nothing but status, findings and log depends on it.
+Every node sends a report to all connected ones every few seconds: its release, the state of its
+replicas, its vitals, and how many requests it has answered. Nothing but what operators see, and a
+hand-over that one has asked for, depends on it.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.findings import release
+from cluster.knowledge import Vitals, vitals_of
 from cluster.levels import release_of
 from cluster.peers.packing import pack_message
 from cluster.raft.messages import MalformedMessageError
@@ -59,6 +61,9 @@ class Report(NamedTuple):
     upgrade: str | None
     rows: list[list[object]]
     """One per replica, with `COLUMNS`."""
+    vitals: Vitals = Vitals()
+    traffic: tuple[int, ...] = ()
+    """The counters of `cluster.monitor.rates`. Nodes up to 0.6.0 tell neither."""
 
 
 class Reports:
@@ -110,12 +115,24 @@ class Reports:
         self._next_at = now + _EVERY_S * (1 + partitions / _PARTITIONS_PER_INTERVAL)
         return [each for each in self._connected if self._levels.get(each, 0) >= SINCE_LEVEL]
 
+    def hurry(self) -> None:
+        """Makes the next report due now."""
+        self._next_at = 0.0
+
     def encode(
-        self, version: str, build: str, upgrade: str | None, rows: Iterable[dict[str, object]]
+        self,
+        version: str,
+        build: str,
+        upgrade: str | None,
+        rows: Iterable[dict[str, object]],
+        *,
+        vitals: Vitals | None = None,
+        traffic: tuple[int, ...] = (),
     ) -> bytes:
         """The message with this node's own report; `rows` as in the status document."""
         cells = [[_short(row[name]) for name in COLUMNS] for row in rows]
-        return pack_message([REPORT, version, build, upgrade, cells])
+        told = (vitals or Vitals()).document()
+        return pack_message([REPORT, version, build, upgrade, cells, told, traffic])
 
     # --- receiving ---
 
@@ -136,7 +153,15 @@ class Reports:
         now = self._clock.monotonic()
         self._heard_at[node_id] = now
         self._versions[node_id] = version
-        self._reports[node_id] = Report(version, build, upgrade, cast("list[list[object]]", rows))
+        vitals, traffic = [*message[5:], None, None][:2]
+        self._reports[node_id] = Report(
+            version,
+            build,
+            upgrade,
+            cast("list[list[object]]", rows),
+            vitals_of(vitals),
+            _numbers(traffic),
+        )
 
     # --- asking ---
 
@@ -182,6 +207,11 @@ class Reports:
 
 def _short(value: object) -> object:
     return value[:_TEXT_MAX] if isinstance(value, str) else value
+
+
+def _numbers(told: object) -> tuple[int, ...]:
+    is_fit = isinstance(told, list) and all(type(each) is int for each in told)
+    return tuple(cast("list[int]", told)) if is_fit else ()
 
 
 def _is_row(row: object) -> bool:

@@ -61,6 +61,12 @@ def _completion() -> click.Command:
     return completion_command
 
 
+def _doctor() -> click.Command:
+    from flo.cli.doctor import doctor_command
+
+    return doctor_command
+
+
 def _export() -> click.Command:
     from flo.cli.export import export_command
 
@@ -126,6 +132,7 @@ main.loaders = {
     "action": _action,
     "cluster": _cluster,
     "completion": _completion,
+    "doctor": _doctor,
     "export": _export,
     "import": _import,
     "kv": _kv,

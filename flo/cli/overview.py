@@ -223,6 +223,7 @@ def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
                 cast("str | None", views.program(node, "version")),
                 views.ahead_ms(node),
                 views.apart(node),
+                knowledge.vitals_of(views.program(node, "vitals")),
             )
             for node in members
         ],

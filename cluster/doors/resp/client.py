@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from cluster.clock import Clock
     from cluster.config import NodeConfig
     from cluster.doors.door import Link
+    from cluster.gate.counts import Tally
     from cluster.primitives.redis.command import Command, Words
 
 SPREAD: Final = -1
@@ -71,6 +72,8 @@ class Server:
         self.connections = 0
         self.commands = 0
         """Both since the start."""
+        self.tallies: dict[str, Tally] = {}
+        """Those of this node's `Counts`, by command."""
 
 
 class Transaction:

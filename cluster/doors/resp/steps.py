@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from cluster.gate.ask import Ask, Asker
+from cluster.gate.counts import RESP
 from cluster.gate.refusals import answer_lost
 from cluster.primitives.redis.command import NO_KEYS, Command
 from cluster.primitives.redis.replies import CommandError
@@ -25,7 +26,7 @@ Steps: TypeAlias = "Generator[list[Ask], list[Outcome], T]"
 """Yields requests that run at the same time, and gets their outcomes."""
 Serve: TypeAlias = "Callable[[Client, Words], bytes | Steps[bytes]]"
 
-ASKER: Final = Asker()
+ASKER: Final = Asker(door=RESP)
 
 
 class NodeCommand(Command):

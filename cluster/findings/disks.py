@@ -1,0 +1,75 @@
+"""Findings about the disks of nodes."""
+
+from collections.abc import Iterable
+
+from cluster.findings.rows import Trouble, by_partition, size, span
+from cluster.knowledge import Known, Partition, Vitals
+
+FULL_WITHIN_S = 86_400
+SLOW_SYNC_S = 0.1
+
+
+def full(known: Known) -> list[Trouble]:
+    uses = {each.node: f" ({_use(each.vitals)})" for each in known.nodes if each.vitals.data_dir}
+
+    def look(partition: Partition) -> Iterable[Trouble]:
+        return [
+            Trouble(
+                f"node {each.node} takes no writes: its disk is full{uses.get(each.node, '')}",
+                f"free space on the disk of node {each.node}; it then goes on by itself",
+                (each.node,),
+            )
+            for each in partition.replicas
+            if each.disk_full
+        ]
+
+    return by_partition(known, look)
+
+
+def filling(known: Known) -> list[Trouble]:
+    are_full = {node for each in full(known) for node in each.nodes}
+    return [
+        Trouble(
+            f"the disk of node {each.node} is full in {span(max(each.vitals.full_in_s, 120))} at"
+            f" the present rate: {size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
+            f"free space on the disk of node {each.node}, or enlarge it; if the state grows, look"
+            " for what piles up with `flo queue ls` and `flo stream ls`",
+            (each.node,),
+        )
+        for each in known.nodes
+        if 0 < each.vitals.full_in_s <= FULL_WITHIN_S and each.node not in are_full
+    ]
+
+
+def _use(vitals: Vitals) -> str:
+    return (
+        f"{vitals.data_dir} has {size(vitals.state_bytes)} of state, {size(vitals.log_bytes)} of"
+        f" log and {size(vitals.snapshot_bytes)} of snapshots"
+    )
+
+
+def slow_syncs(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"{each.vitals.slow_syncs_percent} % of the syncs of node {each.node} take more than"
+            f" {SLOW_SYNC_S * 1000:.0f} ms, on {each.vitals.device or 'the disk'} with"
+            f" {each.vitals.data_dir}: writes that wait for this node take as long",
+            f"stop what else writes to this disk, or give node {each.node} a faster one",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.slow_syncs_percent
+    ]
+
+
+def no_boot_id(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} rebuilt its state at its start, although the machine may not have"
+            " restarted: the boot id cannot be read, so every start after a crash takes as long",
+            f"let node {each.node} read /proc/sys/kernel/random/boot_id, and restart it",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.lacked_boot_id
+    ]

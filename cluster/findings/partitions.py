@@ -1,0 +1,111 @@
+"""Findings about one partition: its leader, its voters and its time."""
+
+from collections.abc import Iterable
+
+from cluster.findings.nodes import CLOCKS_DIFFER_MS
+from cluster.findings.rows import Trouble, listed, span
+from cluster.knowledge import Partition
+
+
+def no_leader(partition: Partition) -> Iterable[Trouble]:
+    if partition.has_leader:
+        return
+    able = len(partition.replicas) + len(partition.untold)
+    if not partition.size:
+        yield Trouble("no leader: no node that answers has a replica", "start the other nodes")
+        return
+    if able < partition.majority:
+        are = "is" if len(partition.away) == 1 else "are"
+        yield Trouble(
+            f"no leader: {listed('node', partition.away)} {are} unreachable,"
+            f" {partition.majority} of {partition.size} replicas are needed",
+            f"start {listed('node', partition.away, last='or')}",
+            partition.away,
+        )
+        return
+    unfit = tuple(each.node for each in partition.replicas if not each.votes)
+    if able - len(unfit) < partition.majority:
+        yield Trouble(
+            f"no leader: {listed('node', unfit)} cannot vote, {partition.majority} of"
+            f" {partition.size} replicas are needed",
+            "see the problems below",
+            unfit,
+        )
+    elif partition.leader in partition.away:
+        yield Trouble(
+            f"no leader: node {partition.leader} led it and is unreachable, the others elect a new"
+            " one",
+            "wait a few seconds",
+            (partition.leader,),
+        )
+    else:
+        yield Trouble("no leader: an election is under way", "wait a few seconds")
+
+
+def no_spare(partition: Partition) -> Iterable[Trouble]:
+    # With one or two replicas there is never one to spare.
+    if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
+        names = partition.unfit
+        yield Trouble(
+            f"no spare replica while {listed('node', names)} {'is' if len(names) == 1 else 'are'}"
+            " missing: another failure would stop it",
+            f"bring back {listed('node', names)}, and stop no other node until then",
+            names,
+        )
+
+
+def stopped(partition: Partition) -> Iterable[Trouble]:
+    for each in partition.replicas:
+        if each.broken is not None:
+            yield Trouble(
+                f"the replica on node {each.node} has stopped: {each.broken}",
+                f"the log of node {each.node} names the file, and the commands that help",
+                (each.node,),
+            )
+
+
+def not_accepted(partition: Partition) -> Iterable[Trouble]:
+    others = partition.away
+    for each in partition.replicas:
+        if each.takes_part:
+            continue
+        if others:
+            # It may be new, like the whole cluster: say nothing of lost data.
+            yield Trouble(
+                f"node {each.node} does not take part before it has met {listed('node', others)}",
+                f"start {listed('node', others)}; if that runs, see the log of node {each.node}",
+                (each.node,),
+            )
+        else:
+            yield Trouble(
+                f"node {each.node} does not take part: not enough replicas have accepted its data"
+                " directory (its log says why)",
+                f"start node {each.node} with its former data directory; if that is lost, on an"
+                " empty one with `flo node --repair`",
+                (each.node,),
+            )
+
+
+def learning(partition: Partition) -> Iterable[Trouble]:
+    for each in partition.replicas:
+        if each.learning:
+            yield Trouble(
+                f"node {each.node} is being repaired, and does not vote yet",
+                "keep the other nodes running until it has caught up",
+                (each.node,),
+            )
+
+
+def time_ahead(partition: Partition) -> Iterable[Trouble]:
+    ahead = [each for each in partition.replicas if each.time_ahead_ms > CLOCKS_DIFFER_MS]
+    if ahead:
+        # The leader's clock goes on with it.
+        first = min(ahead, key=lambda each: each.node != partition.leader)
+        by = first.time_ahead_by
+        whose = f"the clock of node {by}" if by else "the clock of a former leader"
+        yield Trouble(
+            f"time is {span(first.time_ahead_ms / 1000)} ahead, since {whose} was wrong; it"
+            " goes at half speed, so leases, delays and times to live last longer",
+            "run a time service such as chrony on all nodes",
+            (by,) if by else (),
+        )

@@ -1,0 +1,99 @@
+"""The form of a finding and of a row of the table, and the words that all rows use."""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Literal, NamedTuple, TypeAlias
+
+from cluster.knowledge import Known, Partition
+
+Severity: TypeAlias = Literal["critical", "warning"]
+"""`critical`: some requests fail now. `warning`: none does, but somebody should look."""
+
+_RUN = 3
+"""Longer runs of numbers are written as a range."""
+_PARTS_MAX = 12
+
+
+class Finding(NamedTuple):
+    """One thing that is wrong."""
+
+    code: str
+    severity: Severity
+    sentence: str
+    advice: str
+    """What helps: a command where there is one."""
+    nodes: tuple[int, ...] = ()
+    partitions: tuple[int, ...] = ()
+
+
+class Trouble(NamedTuple):
+    """What a row's function says: a finding without the row's code and severity."""
+
+    sentence: str
+    advice: str
+    nodes: tuple[int, ...] = ()
+    partitions: tuple[int, ...] = ()
+
+
+class Row(NamedTuple):
+    """One row of the table. Codes are stable: alerts and scripts name them."""
+
+    code: str
+    severity: Severity
+    condition: str
+    look: Callable[[Known], Iterable[Trouble]]
+    helps: str
+    """The advice for an alert, which knows neither nodes nor partitions."""
+    pages: bool = False
+    """Whether its alert wakes somebody."""
+
+    def find(self, known: Known) -> list[Finding]:
+        return [Finding(self.code, self.severity, *each) for each in self.look(known)]
+
+
+def by_partition(known: Known, look: Callable[[Partition], Iterable[Trouble]]) -> list[Trouble]:
+    """Makes one trouble of the equal ones of all partitions."""
+    found: dict[Trouble, list[int]] = {}
+    for partition in known.partitions:
+        for trouble in look(partition):
+            found.setdefault(trouble, []).append(partition.number)
+    return [about(numbers, trouble) for trouble, numbers in found.items()]
+
+
+def about(partitions: Sequence[int], trouble: Trouble) -> Trouble:
+    """Names the partitions that have the trouble."""
+    sentence = f"{listed('partition', partitions)}: {trouble.sentence}"
+    return Trouble(sentence, trouble.advice, trouble.nodes, tuple(partitions))
+
+
+def listed(what: str, numbers: Sequence[int], last: str = "and") -> str:
+    """`partition 3`, `partitions 0-7, 9 and 12`, from sorted numbers. With `last` "or", they are
+    alternatives: `node 2 or 3`."""
+    runs: list[list[int]] = []
+    for number in numbers:
+        if runs and runs[-1][-1] == number - 1:
+            runs[-1].append(number)
+        else:
+            runs.append([number])
+    parts: list[str] = []
+    for run in runs:
+        parts += [f"{run[0]}-{run[-1]}"] if len(run) > _RUN else [str(each) for each in run]
+    if len(parts) > _PARTS_MAX:
+        parts = [*parts[:_PARTS_MAX], "others"]
+    head = what if len(numbers) == 1 or last == "or" else f"{what}s"
+    return f"{head} {f' {last} '.join([', '.join(parts[:-1]), parts[-1]] if parts[1:] else parts)}"
+
+
+def span(seconds: float) -> str:
+    """In steps, so that partitions with almost the same time share a finding."""
+    for size, unit in ((86_400, "days"), (3_600, "hours"), (60, "minutes")):
+        if seconds >= 2 * size:
+            return f"{round(seconds / size)} {unit}"
+    return "more than a second"
+
+
+def size(nbytes: int) -> str:
+    """`1.5 GiB`"""
+    for shift, unit in ((40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")):
+        if nbytes >= 1 << shift:
+            return f"{nbytes / (1 << shift):.1f} {unit}"
+    return f"{nbytes} bytes"

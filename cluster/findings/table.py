@@ -1,0 +1,151 @@
+"""The table of findings."""
+
+from collections.abc import Callable, Iterable
+
+from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
+from cluster.findings.nodes import apart, clocks, releases, unreachable
+from cluster.findings.partitions import (
+    learning,
+    no_leader,
+    no_spare,
+    not_accepted,
+    stopped,
+    time_ahead,
+)
+from cluster.findings.rows import Finding, Row, Trouble, by_partition
+from cluster.findings.work import BEHIND_MAX, behind, refusing, stalled
+from cluster.knowledge import Known, Partition
+
+
+def find(known: Known) -> list[Finding]:
+    """Everything that is wrong, in the order of the table."""
+    return [finding for row in TABLE for finding in row.find(known)]
+
+
+def _each(look: Callable[[Partition], Iterable[Trouble]]) -> Callable[[Known], list[Trouble]]:
+    return lambda known: by_partition(known, look)
+
+
+TABLE: tuple[Row, ...] = (
+    Row(
+        "node_unreachable",
+        "warning",
+        "no node that answers is connected to it",
+        unreachable,
+        "start the node; its log ends with the reason",
+    ),
+    Row(
+        "not_connected",
+        "warning",
+        "two nodes run without a connection",
+        apart,
+        "compare their addresses and cluster secrets",
+    ),
+    Row(
+        "no_leader",
+        "critical",
+        "a partition has no leader",
+        _each(no_leader),
+        "start the missing nodes",
+        pages=True,
+    ),
+    Row(
+        "replica_stopped",
+        "critical",
+        "a replica stopped because of damage",
+        _each(stopped),
+        "the node's log names the file, and the commands that help",
+    ),
+    Row(
+        "disk_full",
+        "critical",
+        "a node has no space for its state or log",
+        full,
+        "free space; the node then goes on by itself",
+        pages=True,
+    ),
+    Row(
+        "not_accepted",
+        "warning",
+        "the others do not know a data directory",
+        _each(not_accepted),
+        "start the node with its former data directory, or with `flo node --repair`",
+    ),
+    Row(
+        "no_spare_voter",
+        "warning",
+        "another failure would stop a partition",
+        _each(no_spare),
+        "bring the missing node back, and stop no other until then",
+    ),
+    Row(
+        "replica_learning",
+        "warning",
+        "a replica is copied after a lost disk",
+        _each(learning),
+        "keep the other nodes running until it has caught up",
+    ),
+    Row(
+        "replica_behind",
+        "warning",
+        f"a replica lacks over {BEHIND_MAX} entries, or has not caught up for a minute",
+        behind,
+        "if it does not catch up, check its disk and network",
+    ),
+    Row(
+        "copy_stalled",
+        "warning",
+        "a snapshot for a replica has got no further for a minute",
+        stalled,
+        "free space for a snapshot on both nodes, and check the network between them",
+    ),
+    Row(
+        "partition_overloaded",
+        "warning",
+        "a partition keeps refusing work",
+        refusing,
+        "let clients send less at a time, or spread the work over more names",
+    ),
+    Row(
+        "disk_filling",
+        "warning",
+        "a disk is full within 24 hours at the present rate",
+        filling,
+        "free space, or enlarge the disk",
+    ),
+    Row(
+        "slow_syncs",
+        "warning",
+        "over 1 % of a node's syncs have taken more than 100 ms for three minutes",
+        slow_syncs,
+        "stop what else writes to the disk, or use a faster one",
+    ),
+    Row(
+        "no_boot_id",
+        "warning",
+        "a state was rebuilt since the boot id cannot be read",
+        no_boot_id,
+        "let the node read /proc/sys/kernel/random/boot_id, and restart it",
+    ),
+    Row(
+        "clocks_differ",
+        "warning",
+        "a clock is off by more than a second",
+        clocks,
+        "run a time service such as chrony on all nodes",
+    ),
+    Row(
+        "time_ahead",
+        "warning",
+        "a wrong clock has set a partition's time ahead",
+        _each(time_ahead),
+        "run a time service on all nodes; the time then becomes right by itself",
+    ),
+    Row(
+        "releases_differ",
+        "warning",
+        "nodes run different releases for over a day",
+        releases,
+        "start the newest release on all nodes, one after the other",
+    ),
+)

@@ -1,0 +1,84 @@
+"""Findings about work that is not done in time: by followers, by copies, and by leaders."""
+
+from cluster.findings.rows import Trouble, about, size
+from cluster.knowledge import Known, Stalled, Vitals
+
+BEHIND_MAX = 10_000
+"""Committed entries that a replica may lack: what is known of it may be a few seconds old."""
+
+
+def behind(known: Known) -> list[Trouble]:
+    vitals = {each.node: each.vitals for each in known.nodes}
+    for_long = {(each.node, number) for each in known.nodes for number in each.vitals.behind}
+    lacks: dict[int, dict[int, int]] = {}
+    for partition in known.partitions:
+        for each in partition.replicas:
+            is_behind = each.behind > BEHIND_MAX or (each.node, partition.number) in for_long
+            if is_behind and each.broken is None:
+                lacks.setdefault(each.node, {})[partition.number] = each.behind
+    return [
+        about(list(entries), _behind(node, max(entries.values()), vitals.get(node, Vitals())))
+        for node, entries in lacks.items()
+    ]
+
+
+def _behind(node: int, entries: int, vitals: Vitals) -> Trouble:
+    if entries > BEHIND_MAX:
+        sentence = f"node {node} is more than {BEHIND_MAX} entries behind"
+    else:
+        sentence = f"node {node} does not catch up with the leader, {entries} entries ahead"
+    if vitals.slow_syncs_percent:
+        return Trouble(f"{sentence}: its syncs are slow", "see slow_syncs", (node,))
+    return Trouble(
+        sentence, "it catches up by itself; if LAG grows, check its disk and network", (node,)
+    )
+
+
+def stalled(known: Known) -> list[Trouble]:
+    found: dict[Trouble, list[int]] = {}
+    for each in known.nodes:
+        for copy in each.vitals.stalled:
+            found.setdefault(_stalled(each.node, copy), []).append(copy.partition)
+    return [about(sorted(numbers), trouble) for trouble, numbers in found.items()]
+
+
+def _stalled(leader: int, copy: Stalled) -> Trouble:
+    if not copy.size_bytes:
+        return Trouble(
+            f"the copy to node {copy.node} stands still: node {leader} has no snapshot to send",
+            f"the log of node {leader} says why; its disk needs space for a snapshot",
+            (leader, copy.node),
+        )
+    how_far = f" at {size(copy.sent_bytes)} of {size(copy.size_bytes)}" if copy.sent_bytes else ""
+    return Trouble(
+        f"the copy from node {leader} to node {copy.node} stands still{how_far}",
+        f"the log of node {copy.node} says why; its disk needs space for a snapshot, and the"
+        " network must carry it faster than clients write",
+        (leader, copy.node),
+    )
+
+
+def refusing(known: Known) -> list[Trouble]:
+    found = [
+        about(
+            [busy.partition],
+            Trouble(
+                f"node {each.node} refuses {busy.refused_per_s} requests a second, and completes"
+                f" {busy.done_per_s}{f'; the busiest names: {busy.names}' if busy.names else ''}",
+                "let clients send less at a time, or spread the work over more keys, queues or"
+                " streams, so that more partitions share it",
+                (each.node,),
+            ),
+        )
+        for each in known.nodes
+        for busy in each.vitals.busy
+    ]
+    return found + [
+        Trouble(
+            f"node {each.node} refuses writes to the partitions that it leads: its log is too long",
+            f"the log messages of node {each.node} say what keeps old entries from being deleted",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.log_too_long
+    ]

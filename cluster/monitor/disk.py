@@ -1,0 +1,126 @@
+"""Watches a node's disk: what uses it, how fast it fills, and how long syncs take."""
+
+import os
+from collections import deque
+from contextlib import suppress
+from math import ceil
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cluster.findings.disks import SLOW_SYNC_S
+from cluster.gate.counts import BOUNDS_S
+from cluster.storage.lmdb_store import LmdbStore
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cluster.knowledge import Vitals
+    from cluster.monitor.sources import Sources
+    from cluster.partition.partition import Partition
+
+EVERY_S = 60.0
+_LOOKS_MIN, _LOOKS_MAX = 15, 60
+"""Of the free space, for a trend."""
+_PEAK_OF = 3
+_SLOW_LOOKS = 3
+"""Intervals in a row with slow syncs that make a finding: a backup or a busy moment does not."""
+_FIRST_SLOW_BUCKET = BOUNDS_S.index(SLOW_SYNC_S) + 1
+
+
+def free_bytes(folder: Path) -> int | None:
+    """What this process may still write there; None if the system does not tell."""
+    try:
+        told = os.statvfs(folder)
+    except OSError:
+        return None
+    return told.f_bavail * told.f_frsize
+
+
+def state_bytes(partition: "Partition") -> int:
+    """0 for a stopped replica, whose store another thread may be replacing."""
+    store = partition.replica.backing
+    return store.used_bytes if not partition.broken and isinstance(store, LmdbStore) else 0
+
+
+def full_in_s(looks: "Sequence[tuple[float, int]]") -> int:
+    """From times and free bytes: when nothing is left; 0 unless the space shrinks steadily.
+
+    The lower rate of the two halves counts, so one large file is no trend. Of neighbouring looks
+    the highest counts, since each snapshot takes space for a while.
+    """
+    if len(looks) < _LOOKS_MIN:
+        return 0
+    first, middle, last = [
+        max(looks[at : at + _PEAK_OF], key=lambda look: (look[1], look[0]))
+        for at in (0, (len(looks) - _PEAK_OF) // 2, len(looks) - _PEAK_OF)
+    ]
+    bytes_per_s = min(
+        (first[1] - middle[1]) / (middle[0] - first[0]),
+        (middle[1] - last[1]) / (last[0] - middle[0]),
+    )
+    return max(1, int(looks[-1][1] / bytes_per_s)) if bytes_per_s > 0 else 0
+
+
+class DiskWatch:
+    """Call `look` about once a second."""
+
+    def __init__(self, sources: "Sources") -> None:
+        self._sources = sources
+        self._folder = sources.config.data_dir.absolute()
+        self._device = _device_of(self._folder)
+        self._next_look = 0.0
+        self._free: deque[tuple[float, int]] = deque(maxlen=_LOOKS_MAX)
+        self._syncs = 0
+        self._slow_syncs = 0
+        """Both at the last look."""
+        self._was_stuck = False
+        self._slow_looks = 0
+        stores = [each.replica.backing for each in sources.parts.partitions.values()]
+        self._lacked_boot_id = any(
+            isinstance(each, LmdbStore) and each.lacked_boot_id for each in stores
+        )
+
+    def look(self, now: float, vitals: "Vitals") -> "Vitals":
+        """`vitals` with what is new about the disk."""
+        self._was_stuck = self._was_stuck or self._sources.parts.turns.disk_is_stuck
+        if now < self._next_look:
+            return vitals
+        self._next_look = now + EVERY_S
+        free = free_bytes(self._folder)
+        if free is not None:
+            self._free.append((now, free))
+        partitions = self._sources.parts.partitions.values()
+        return vitals._replace(
+            data_dir=str(self._folder).encode(errors="backslashreplace").decode(),
+            device=self._device,
+            free_bytes=free or 0,
+            state_bytes=sum(state_bytes(each) for each in partitions),
+            log_bytes=self._sources.data.wal.bytes_in_use,
+            snapshot_bytes=self.snapshot_bytes(),
+            full_in_s=full_in_s(list(self._free)),
+            slow_syncs_percent=self._slow_percent(),
+            lacked_boot_id=self._lacked_boot_id,
+        )
+
+    def snapshot_bytes(self) -> int:
+        newest = [each.latest for each in self._sources.data.snapshots.values()]
+        return sum(each.size for each in newest if each is not None)
+
+    def _slow_percent(self) -> int:
+        buckets = self._sources.parts.turns.policy.durations.buckets
+        syncs, slow_syncs = sum(buckets), sum(buckets[_FIRST_SLOW_BUCKET:])
+        count, slow = syncs - self._syncs, slow_syncs - self._slow_syncs
+        if self._was_stuck and not slow:
+            count, slow = count + 1, 1  # One that has not ended yet.
+        self._syncs, self._slow_syncs, self._was_stuck = syncs, slow_syncs, False
+        self._slow_looks = self._slow_looks + 1 if 100 * slow > count else 0
+        return ceil(100 * slow / count) if self._slow_looks >= _SLOW_LOOKS else 0
+
+
+def _device_of(folder: Path) -> str:
+    """As `nvme0n1p2`; empty for a file system without a device of its own."""
+    with suppress(OSError):
+        number = folder.stat().st_dev
+        link = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}")
+        return link.readlink().name
+    return ""

@@ -1,0 +1,125 @@
+"""Reads the present values of all metrics, on the event loop. They are copies, which another thread
+may format."""
+
+from typing import TYPE_CHECKING
+
+from cluster.describe import build
+from cluster.findings.table import TABLE
+from cluster.gate.counts import DOORS
+from cluster.monitor.disk import free_bytes, state_bytes
+from cluster.monitor.labels import text_of
+from cluster.monitor.table import METRICS, Series
+from cluster.primitives.runs.posts import read_count
+from flo._version import full_version
+from flo.wire.run_terms import RunState
+
+if TYPE_CHECKING:
+    from cluster.gate.counts import Histogram
+    from cluster.monitor.sources import Sources
+    from cluster.monitor.survey import Survey
+
+_QUEUE_STATES = ("ready", "delayed", "leased", "dead")
+
+
+class Readings:
+    """The series of one scrape, by the name of their metric."""
+
+    def __init__(self) -> None:
+        self.series: dict[str, list[Series]] = {each.name: [] for each in METRICS}
+
+    def add(self, name: str, labels: tuple[str, ...], value: float) -> None:
+        self.series[name].append((labels, (float(value),)))
+
+    def add_histogram(self, name: str, labels: tuple[str, ...], histogram: "Histogram") -> None:
+        buckets = [float(each) for each in histogram.buckets]
+        self.series[name].append((labels, (*buckets, histogram.seconds)))
+
+
+def read_requests(sources: "Sources", into: Readings) -> None:
+    counts = sources.parts.router.admission.counts
+    for labels, tally in sorted(counts.tallies.items()):
+        into.add("flo_requests_total", (*labels, "ok"), tally.prompt + tally.waited)
+        into.add("flo_requests_total", (*labels, "refused"), tally.refused)
+        into.add("flo_requests_total", (*labels, "unknown"), tally.unknown)
+        into.add_histogram("flo_request_duration_seconds", labels, tally.durations)
+    into.add("flo_refused_total", ("connections",), sources.gateway.refused_connections)
+    for reason, count in counts.reasons.items():
+        into.add("flo_refused_total", (reason,), count)
+
+
+def read_connections(sources: "Sources", into: Readings) -> None:
+    sums = {door: [0, 0, 0, 0] for door in (*DOORS, "unknown")}
+    for seen in sources.gateway.connections():
+        of_door = sums.setdefault(seen.protocol, [0, 0, 0, 0])
+        of_door[0] += 1
+        of_door[1] += seen.unanswered
+        of_door[2] += seen.waiting
+        of_door[3] += seen.unsent_bytes
+    names = ("flo_connections", "flo_unanswered_requests", "flo_waiting_requests")
+    for door, values in sums.items():
+        for name, value in zip((*names, "flo_unsent_bytes"), values, strict=True):
+            into.add(name, (door,), value)
+
+
+def read_partitions(sources: "Sources", into: Readings) -> None:
+    spare = {each.number: each.spare_voters for each in sources.parts.describe.known.partitions}
+    for number, partition in sorted(sources.parts.partitions.items()):
+        labels, group, load = (str(number),), partition.group, partition.load
+        leads = group.is_leader and not partition.broken
+        into.add("flo_raft_leader", labels, int(leads))
+        into.add("flo_raft_term", labels, group.term)
+        into.add("flo_raft_commit_index", labels, group.commit_index)
+        into.add("flo_raft_applied_index", labels, group.applied_index)
+        into.add("flo_raft_elections_total", labels, group.elections[0])
+        into.add("flo_raft_spare_voters", labels, spare[number])
+        into.add("flo_partition_commands_total", labels, partition.commands_applied)
+        into.add("flo_partition_reads_total", labels, partition.reads_served)
+        waits = (float(load.answered), load.waited_s)
+        into.series["flo_partition_wait_seconds"].append((labels, waits))
+        if not partition.broken:
+            into.add("flo_state_bytes", labels, state_bytes(partition))
+        if leads:
+            into.add("flo_partition_posts", labels, partition.look(read_count) or 0)
+            for node, (sent, size) in partition.transfer.sent.items():
+                into.add("flo_copy_progress_ratio", (*labels, str(node)), sent / max(size, 1))
+
+
+def read_node(sources: "Sources", into: Readings) -> None:
+    parts = sources.parts
+    for member in sources.topology.members:
+        if member.node_id != sources.topology.node_id:
+            is_connected = sources.network.connected(member.node_id)
+            into.add("flo_peer_connected", (str(member.node_id),), int(is_connected))
+    for node, offset_ms in sorted(parts.clocks.offsets_ms.items()):
+        into.add("flo_peer_clock_offset_seconds", (str(node),), offset_ms / 1000)
+    into.add_histogram("flo_log_sync_duration_seconds", (), parts.turns.policy.durations)
+    into.add("flo_log_bytes", (), sources.data.wal.bytes_in_use)
+    free = free_bytes(sources.config.data_dir)
+    if free is not None:
+        into.add("flo_disk_free_bytes", (), free)
+    codes = [each.code for each in parts.describe.findings]
+    for row in TABLE:
+        into.add("flo_findings", (row.code, row.severity), codes.count(row.code))
+    if parts.partitions:
+        into.add("flo_level", (), min(each.replica.level for each in parts.partitions.values()))
+    into.add("flo_build_info", (full_version(), build()), 1)
+
+
+def read_survey(survey: "Survey", led: set[int], into: Readings) -> None:
+    """Leaves out partitions that are no longer `led`: their new leader tells of them. It needs
+    nothing of the node, so any thread may call it."""
+    for _, names, counts, number in survey.queues.entries:
+        if number in led:
+            labels = [text_of(name) for name in names]
+            for state, count in zip(_QUEUE_STATES, counts, strict=True):
+                into.add("flo_queue_messages", (*labels, state), count)
+    for _, names, counts, number in survey.groups.entries:
+        if number in led:
+            labels = [text_of(name) for name in names]
+            into.add("flo_group_lag_records", tuple(labels), counts[0])
+            into.add("flo_group_pending_records", tuple(labels), counts[1])
+    into.add("flo_metrics_omitted", ("queue",), survey.queues.omitted)
+    into.add("flo_metrics_omitted", ("group",), survey.groups.omitted)
+    runs = [of_states for number, of_states in survey.runs.items() if number in led]
+    for run_state in RunState:
+        into.add("flo_runs", (run_state.name.lower(),), sum(each[run_state] for each in runs))

@@ -1,0 +1,157 @@
+"""Watches a node's replicas over time: whether they keep up, refuse work, or copy in vain."""
+
+from math import ceil, inf
+from typing import TYPE_CHECKING, cast
+
+from cluster.knowledge import Busy, Stalled
+from cluster.monitor.labels import text_of
+from cluster.upkeep.reports import COLUMNS
+
+if TYPE_CHECKING:
+    from cluster.monitor.sources import Sources
+    from cluster.partition.partition import Partition
+
+LEVEL_WITHIN_S = 5.0
+BEHIND_S = 60.0
+STALLED_S = 60.0
+BUSY_EVERY_S = 5.0
+_BUSY_LOOKS = 3
+"""Intervals in a row with refusals that make a finding: clients get over a burst by themselves."""
+_BUSY_MAX = 8
+_NAMES_MAX = 3
+_COMMIT = COLUMNS.index("commit_index")
+
+
+class _Chase:
+    """One replica follows the commits. Under load it is never level with the newest one, so it
+    counts as level at a moment once it has applied what was committed then."""
+
+    __slots__ = ("goal", "goal_at", "led_since", "level_at")
+
+    def __init__(self) -> None:
+        self.level_at = -inf
+        self.goal = 0
+        self.goal_at = -inf
+        self.led_since = inf
+
+
+class LevelWatch:
+    """Knows when each replica was last level with its leader. Call `look` about once a second."""
+
+    def __init__(self, sources: "Sources") -> None:
+        self._sources = sources
+        self._chases = {number: _Chase() for number in sources.parts.partitions}
+
+    def look(self, now: float) -> None:
+        reports, told = self._sources.reports, self._commits_elsewhere()
+        for number, partition in self._sources.parts.partitions.items():
+            chase, group = self._chases[number], partition.group
+            if not self.has_leader(partition):
+                chase.led_since = inf
+                continue
+            chase.led_since = min(chase.led_since, now)
+            if not group.is_leader and reports.is_expected(group.leader):
+                continue
+            # A follower's own commit index ends with its log, however far the leader is.
+            committed = max(group.commit_index, told.get(number, 0))
+            if group.applied_index >= committed:
+                chase.level_at = now
+            elif group.applied_index >= chase.goal:
+                chase.level_at = max(chase.level_at, chase.goal_at)
+            else:
+                continue
+            chase.goal, chase.goal_at = committed, now
+
+    def has_leader(self, partition: "Partition") -> bool:
+        """Whether the replica runs, and leads or is connected to its leader."""
+        if partition.broken or not partition.takes_part:
+            return False
+        group = partition.group
+        return group.is_leader or self._sources.network.connected(group.leader)
+
+    def is_level(self, number: int, now: float) -> bool:
+        return now - self._chases[number].level_at <= LEVEL_WITHIN_S
+
+    def behind(self, now: float) -> tuple[int, ...]:
+        """Partitions that have had a leader for long, with which this node was not level. Copies
+        and full disks have findings of their own."""
+        partitions = self._sources.parts.partitions
+        return tuple(
+            number
+            for number, chase in self._chases.items()
+            if now - max(chase.level_at, chase.led_since) > BEHIND_S
+            and not _has_excuse(partitions[number])
+        )
+
+    def _commits_elsewhere(self) -> dict[int, int]:
+        found: dict[int, int] = {}
+        for member in self._sources.topology.members:
+            report = self._sources.reports.of(member.node_id)
+            for row in report.rows if report is not None else ():
+                number = cast(int, row[0])
+                found[number] = max(found.get(number, 0), cast(int, row[_COMMIT]))
+        return found
+
+
+def _has_excuse(partition: "Partition") -> bool:
+    is_copied = partition.group.learner is not None or partition.transfer.received[1] > 0
+    return is_copied or partition.disk_full or partition.log_full
+
+
+class CopyWatch:
+    """Notices snapshots that get no further than they have been, also if they begin again."""
+
+    def __init__(self, sources: "Sources") -> None:
+        self._partitions = sources.parts.partitions
+        self._furthest: dict[tuple[int, int], tuple[int, float]] = {}
+        """By partition and follower: the most bytes that it has had, and since when."""
+
+    def look(self, now: float) -> tuple[Stalled, ...]:
+        before, self._furthest = self._furthest, {}
+        found: list[Stalled] = []
+        for number, partition in self._partitions.items():
+            if partition.broken or not partition.group.is_leader:
+                continue
+            for node, (sent, size) in partition.transfer.sent.items():
+                most, since = before.get((number, node), (0, now))
+                # With all of it, the follower is busy installing it.
+                if sent > most or 0 < size == sent:
+                    most, since = sent, now
+                self._furthest[number, node] = (most, since)
+                if now - since > STALLED_S:
+                    found.append(Stalled(number, node, most, size))
+        return tuple(found)
+
+
+class BusyWatch:
+    """Notices partitions that keep refusing work."""
+
+    def __init__(self, sources: "Sources") -> None:
+        self._partitions = sources.parts.partitions
+        self._looked_at = sources.clock.monotonic()
+        self._before: dict[int, tuple[int, int, int]] = {}
+        """By partition: refused and completed requests, and intervals in a row with refusals."""
+        self._found: tuple[Busy, ...] = ()
+
+    def look(self, now: float) -> tuple[Busy, ...]:
+        """Those that refuse most."""
+        seconds = now - self._looked_at
+        if seconds < BUSY_EVERY_S:
+            return self._found
+        self._looked_at = now
+        found: list[Busy] = []
+        for number, partition in self._partitions.items():
+            load = partition.load
+            if not load.refused:
+                continue
+            refused, done, looks = self._before.get(number, (0, 0, 0))
+            looks = looks + 1 if load.refused > refused else 0
+            done_now = partition.commands_applied + partition.reads_served
+            self._before[number] = (load.refused, done_now, looks)
+            names = ", ".join([text_of(name) for name in load.take_busiest(_NAMES_MAX)])
+            if looks >= _BUSY_LOOKS:
+                pace = max(0, round((done_now - done) / seconds))
+                found.append(Busy(number, pace, ceil((load.refused - refused) / seconds), names))
+        found.sort(key=lambda each: -each.refused_per_s)
+        self._found = tuple(sorted(found[:_BUSY_MAX]))
+        return self._found
