@@ -55,7 +55,7 @@ routes = Routes("Keys", KEY)
 @routes.add(
     "GET /v1/kv/{key}",
     "Returns the value; with `Accept: text/event-stream` also its changes.",
-    query=(WAIT, STALE, Field("expires", Flag(), "With false, Flo-Expires-Ms is left out.", True)),
+    query=(WAIT, STALE, Field("expires", Flag(), "Adds Flo-Expires-Ms, with a second read.", False)),
     headers={
         **_IF_MATCH,
         "If-None-Match": "304 at this version; with wait, waits for another.",
@@ -64,7 +64,7 @@ routes = Routes("Keys", KEY)
     answer=Raw("The value.", (BYTES, EVENTS)),
     answer_headers={
         **ETAG,
-        "Flo-Expires-Ms": "The milliseconds until the key expires, if it does.",
+        "Flo-Expires-Ms": "With expires: the milliseconds until the key expires, if it does.",
         "Flo-Counter": "The number, if the value is a counter.",
     },
     others={304: Raw("The version is still the same.", ()), **FAILED},
@@ -92,12 +92,12 @@ async def get_key(request: Request) -> Answer | Events:
     head = [*BYTES_HEADERS, (b"etag", tag)]
     if found.counter is not None:
         head.append((b"flo-counter", b"%d" % found.counter))
-    if args["expires"] and not args["stale"] and (left_ms := await ttl_of(client, key)) is not None:
+    if args["expires"] and (left_ms := await _left_ms(client, key)) is not None:
         head.append((b"flo-expires-ms", b"%d" % left_ms))
     return Answer(200, head, found.value)
 
 
-async def ttl_of(client: FloClient, key: str) -> int | None:
+async def _left_ms(client: FloClient, key: str) -> int | None:
     """For a key that has just been read: 0 if it is gone since."""
     try:
         return await client.kv.ttl(key)

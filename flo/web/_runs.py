@@ -1,6 +1,8 @@
 """Routes of functions, actions, their runs and their workers."""
 
+import asyncio
 from dataclasses import asdict
+from importlib import import_module
 from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
@@ -203,7 +205,8 @@ async def get_run(request: Request) -> Document:
 async def _reasons(request: Request, run: RunDetails) -> list[str]:
     if run.status.ended:
         return []
-    # Not earlier: the command line takes long to import.
+    # Only now, and in a thread: the command line takes so long to import that a node would stall.
+    await asyncio.to_thread(import_module, "flo.cli.run_reasons")
     from flo.cli.run_reasons import read_reasons
 
     return await read_reasons(request.client, run)
