@@ -48,6 +48,7 @@ _ALWAYS = (
 )
 _EXPOSED = (b"access-control-expose-headers", b"ETag, Flo-Counter, Flo-Expires-Ms, Retry-After")
 _EVENT_HEADERS = ((b"content-type", EVENTS.encode()), NO_STORE, (b"x-accel-buffering", b"no"))
+_CONDITIONS = ((b"if-match", "If-Match"), (b"if-none-match", "If-None-Match"))
 _HEADER_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789!#$%&'*+-.^_`|~, "
 
 
@@ -173,6 +174,7 @@ class _App:
             return _without_route(scope, path, methods, headers)
         request = Request()
         request.site, request.headers, request.body = self._site, headers, b""
+        request.is_head = scope["method"] == "HEAD"
         _read_url(request, route, names, scope["query_string"])
         address: str | None = None
         if not route.is_local:
@@ -255,10 +257,9 @@ def _read_url(request: Request, route: Route, names: list[bytes], query: bytes) 
 
 def _read_body(request: Request, route: Route, body: bytes) -> None:
     """For requests that may change something, so that nothing in them is silently ignored."""
-    if b"if-match" in request.headers and "If-Match" not in route.headers:
-        raise malformed("this route takes no If-Match")
-    if b"if-none-match" in request.headers and "If-None-Match" not in route.headers:
-        raise malformed("this route takes no If-None-Match")
+    for key, name in _CONDITIONS:
+        if key in request.headers and all(each.name != name for each in route.headers):
+            raise malformed(f"this route takes no {name}")
     if request.headers.get(b"content-encoding", b"identity").lower() != b"identity":
         raise ProblemError(415, "encoded", "the body must not be compressed")
     if isinstance(route.body, Record):

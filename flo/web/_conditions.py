@@ -1,23 +1,21 @@
 """Versions as entity tags."""
 
-import re
+from typing import cast
 
-from flo.web._answers import malformed, shown
-from flo.wire.limits import U64_MAX
+from flo.web._inputs import Field, Pattern
 
-_VERSION = re.compile(rb'"([1-9][0-9]{0,19})"')
+_ONE_VERSION = Pattern(r'\*|"[1-9][0-9]{0,18}"', 'one version in quotes, as "7", or *', 21)
+IF_MATCH = Field("If-Match", _ONE_VERSION, 'Only at this version, as "7"; with * at any.')
 
 
 def tag_of(version: int) -> bytes:
     return b'"%d"' % version
 
 
-def version_in(header: bytes) -> int:
+def version_in(headers: dict[bytes, bytes]) -> int | None:
     """The version in the If-Match of a write. Raises ProblemError."""
-    found = _VERSION.fullmatch(header.strip())
-    if found is None or int(found[1]) > U64_MAX:
-        raise malformed(f'If-Match of {shown(header)}: give one version in quotes, as "7", or *')
-    return int(found[1])
+    text = cast(str, _ONE_VERSION.of_text("If-Match", headers.get(b"if-match", b"*").strip()))
+    return None if text == "*" else int(text[1:-1])
 
 
 def matches(header: bytes, tag: bytes, *, weakly: bool = True) -> bool:

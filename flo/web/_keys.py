@@ -31,9 +31,9 @@ from flo.web._answers import (
     not_found,
     shown,
 )
-from flo.web._conditions import matches, tag_of, version_in
+from flo.web._conditions import IF_MATCH, matches, tag_of, version_in
 from flo.web._events import event, following
-from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, Span
+from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, Span, Text
 from flo.web._route import STALE, WAIT, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, nullable, record
 from flo.wire.counters import COUNTER_MARK, number_of
@@ -46,7 +46,6 @@ BY = Field("by", Integer(I64_MIN, I64_MAX), "The amount.", 1)
 VERSION = Integer(0, U64_MAX)
 FAILED = {412: Raw("A condition did not hold.", (PROBLEM,))}
 ETAG = {"ETag": "The version, in quotes."}
-_IF_MATCH = {"If-Match": 'Only at this version, as "7"; with * at any.'}
 _EVENTS = EVENTS.encode()
 
 routes = Routes("Keys", KEY)
@@ -55,16 +54,22 @@ routes = Routes("Keys", KEY)
 @routes.add(
     "GET /v1/kv/{key}",
     "Returns the value; with `Accept: text/event-stream` also its changes.",
-    query=(WAIT, STALE, Field("expires", Flag(), "Adds Flo-Expires-Ms, with a second read.", False)),
-    headers={
-        **_IF_MATCH,
-        "If-None-Match": "304 at this version; with wait, waits for another.",
-        "Last-Event-ID": "For events: the version that is known.",
-    },
+    query=(
+        WAIT,
+        STALE,
+        Field("expires", Flag(), "Adds Flo-Expires-Ms, with a second read.", False),
+    ),
+    headers=(
+        Field("If-Match", Text(), "412 at other versions."),
+        Field(
+            "If-None-Match", Text(), '304 at this version, as "7"; with wait, waits for another.'
+        ),
+        Field("Last-Event-ID", Text(), "For events: the version that is known."),
+    ),
     answer=Raw("The value.", (BYTES, EVENTS)),
     answer_headers={
         **ETAG,
-        "Flo-Expires-Ms": "With expires: the milliseconds until the key expires, if it does.",
+        "Flo-Expires-Ms": "With expires, and for HEAD: the milliseconds that the key still lives.",
         "Flo-Counter": "The number, if the value is a counter.",
     },
     others={304: Raw("The version is still the same.", ()), **FAILED},
@@ -92,7 +97,9 @@ async def get_key(request: Request) -> Answer | Events:
     head = [*BYTES_HEADERS, (b"etag", tag)]
     if found.counter is not None:
         head.append((b"flo-counter", b"%d" % found.counter))
-    if args["expires"] and (left_ms := await _left_ms(client, key)) is not None:
+    if (args["expires"] or request.is_head) and (
+        left_ms := await _left_ms(client, key)
+    ) is not None:
         head.append((b"flo-expires-ms", b"%d" % left_ms))
     return Answer(200, head, found.value)
 
@@ -159,7 +166,7 @@ def _event_of(change: KvChange) -> bytes:
     "PUT /v1/kv/{key}",
     "Stores the body.",
     query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
-    headers={**_IF_MATCH, "If-None-Match": "With *, only where nothing is."},
+    headers=(IF_MATCH, Field("If-None-Match", Choice("*"), "Only where nothing is.")),
     body=Raw("The value, whatever its content type."),
     answer=record(version=INTEGER),
     answer_headers=ETAG,
@@ -183,7 +190,7 @@ def _put_options(request: Request) -> PutOptions:
         raise malformed("give only one of if, If-Match and If-None-Match")
     if absent not in (None, b"*"):
         raise malformed(f"If-None-Match of {shown(absent)}: a write takes only *")
-    options = PutOptions(ttl_ms=request.args["ttl"], cas_version=_version(request))
+    options = PutOptions(ttl_ms=request.args["ttl"], cas_version=version_in(request.headers))
     if absent or state == "absent":
         options.condition = Condition.IF_ABSENT
     elif state == "present" or request.headers.get(b"if-match") == b"*":
@@ -191,20 +198,15 @@ def _put_options(request: Request) -> PutOptions:
     return options
 
 
-def _version(request: Request) -> int | None:
-    header = request.headers.get(b"if-match", b"*")
-    return None if header == b"*" else version_in(header)
-
-
 @routes.add(
     "DELETE /v1/kv/{key}",
     "Deletes a key.",
-    headers=_IF_MATCH,
+    headers=(IF_MATCH,),
     answer=record(existed=FLAG),
     others=FAILED,
 )
 async def delete_key(request: Request) -> Document:
-    options = DeleteOptions(cas_version=_version(request))
+    options = DeleteOptions(cas_version=version_in(request.headers))
     existed = await request.client.kv.delete(request.names[0], options)
     if not existed and b"if-match" in request.headers:
         raise ProblemError(412, "condition_failed", "the key does not exist")
@@ -226,11 +228,11 @@ async def increment(request: Request) -> Document:
     "POST /v1/touch/{key}",
     "Sets the time to live.",
     query=(TTL._replace(default=REQUIRED),),
-    headers=_IF_MATCH,
+    headers=(IF_MATCH,),
     answer=record(ttl_ms=nullable(INTEGER)),
     others=FAILED,
 )
 async def touch_key(request: Request) -> Document:
-    options = KVExpireOptions(cas_version=_version(request))
+    options = KVExpireOptions(cas_version=version_in(request.headers))
     await request.client.kv.expire(request.names[0], request.args["ttl"], options)
     return {"ttl_ms": request.args["ttl"] or None}

@@ -56,10 +56,7 @@ def _operation(route: Route) -> Document:
         "parameters": [
             *(_parameter(each, "path") for each in route.names),
             *(_parameter(each, "query") for each in route.parameters.values()),
-            *(
-                {"name": name, "in": "header", "description": about, "schema": TEXT}
-                for name, about in route.headers.items()
-            ),
+            *(_parameter(each, "header") for each in route.headers),
         ],
         "responses": dict(sorted(answers.items())),
     }

@@ -26,7 +26,7 @@ class Request:
     """`names` has the parameters of the path in their order; `args` those of the query, and the
     fields of a JSON body. All are checked. `client` has the request's namespace."""
 
-    __slots__ = ("args", "body", "client", "headers", "names", "site")
+    __slots__ = ("args", "body", "client", "headers", "is_head", "names", "site")
 
     site: Site
     client: FloClient
@@ -34,6 +34,7 @@ class Request:
     args: Mapping[str, Any]
     headers: dict[bytes, bytes]
     body: bytes
+    is_head: bool
 
 
 Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | Events]]
@@ -51,7 +52,7 @@ class Details(TypedDict, total=False):
     body: Record | Raw
     answer: Schema | Raw
     others: Mapping[int, Schema | Raw]
-    headers: Mapping[str, str]
+    headers: tuple[Field, ...]
     answer_headers: Mapping[str, str]
     is_global: bool
     is_local: bool
@@ -71,8 +72,8 @@ class Route:
     answer: Schema | Raw = field(default_factory=lambda: Raw("", (JSON,)))
     others: Mapping[int, Schema | Raw] = field(default_factory=dict)
     """Further answers that are no problems, by status."""
-    headers: Mapping[str, str] = field(default_factory=dict)
-    """The headers that the handler reads, with their descriptions."""
+    headers: tuple[Field, ...] = ()
+    """The headers that the handler reads and checks."""
     answer_headers: Mapping[str, str] = field(default_factory=dict)
     is_global: bool = False
     """It has no namespace."""
