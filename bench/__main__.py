@@ -5,6 +5,7 @@ import click
 from bench.commands.costs import client_cost, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
+from bench.commands.http import http
 from bench.commands.peers import peers
 from bench.commands.redis import redis
 from bench.commands.run import run
@@ -44,6 +45,7 @@ for _command in (
     plot,
     peers,
     redis,
+    http,
     runs,
     sleepers,
     counters,

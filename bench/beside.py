@@ -19,7 +19,7 @@ from bench.measured_cluster import MeasuredCluster
 from bench.peers import Load, Peer, PeerCluster
 from bench.peers.servers import StartError
 from bench.progress import Progress
-from bench.rows import Row, line, row, title
+from bench.rows import Clients, Row, line, row, title
 from bench.window import Sample, Window
 from bench.workloads import Target, Workbench
 from flo import __version__
@@ -59,7 +59,8 @@ class BesidePlan:
 class _FloCluster:
     """Our own nodes with the interface of a peer."""
 
-    def __init__(self, cluster: MeasuredCluster) -> None:
+    def __init__(self, cluster: MeasuredCluster, clients: Clients) -> None:
+        self._clients = clients
         self.version = __version__
         self.cpu_seconds = cluster.cpu_seconds
         self._cluster = cluster
@@ -69,20 +70,22 @@ class _FloCluster:
         if self._workbench is None:
             await wait_until_settled(self._cluster)
             self._workbench = Workbench(self._cluster, load.value_bytes)
-        target = Target(operation, "leaders", load.outstanding)
+        target = Target(operation, self._clients, load.outstanding)
         return await self._workbench.sample(target, load.window)
 
 
-def flo(nodes: int, partitions: int, settings: tuple[str, ...]) -> Peer:
+def flo(
+    nodes: int, partitions: int, settings: tuple[str, ...], clients: Clients = "leaders"
+) -> Peer:
     """Flo as a system to measure."""
 
     @contextmanager
     def start(directory: Path | None) -> Generator[_FloCluster]:
         with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
-            yield _FloCluster(cluster)
+            yield _FloCluster(cluster, clients)
 
     about = f"nodes: {nodes}, partitions: {partitions}; a write is synced by a majority"
-    return Peer("flo", about, OPERATIONS, lambda: None, start)
+    return Peer("flo", about, OPERATIONS, lambda: None, start, clients)
 
 
 class _Round:

@@ -117,6 +117,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._lost = True
         self._drop_requests()
         self._answers.lose()
+        # An incomplete request would stay until the next collection of garbage.
+        self._requests = ClientRequests(self._gateway.new_door(self._gateway.limits))
+        if self._pusher is not None:
+            self._pusher.lose()
         if self._linger_timer is not None:
             self._linger_timer.cancel()
         self._gateway.dismiss(self, self._answers)
@@ -354,8 +358,9 @@ class ClientConnection(asyncio.BufferedProtocol):
     def _close_transport(self) -> None:
         """Closes the connection after everything that is written has been sent."""
         self._answers.finish()
-        if self._pusher is not None and not self._transport.is_closing():
-            self._transport.write(self._pusher.farewell())
+        farewell = b"" if self._pusher is None else self._pusher.farewell()
+        if farewell and not self._transport.is_closing():
+            self._transport.write(farewell)
         self._transport.close()
 
     def _fell_silent(self) -> None:

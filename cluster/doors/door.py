@@ -116,6 +116,10 @@ class PushingDoor(Door):
         """Called when the connection begins to close, and when it is lost."""
 
     @abstractmethod
+    def lose(self) -> None:
+        """Frees its buffers, as the connection is lost."""
+
+    @abstractmethod
     def farewell(self) -> bytes:
         """The last bytes before the node closes the connection."""
 

@@ -102,7 +102,7 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._closing = True
-        self.reader = Reader(0)  # The parser and the reader refer to each other.
+        self.reader.close()
         self._count(0)
         self._gateway.intake.forget(self)
         self._gateway.dismiss(self, None)
@@ -113,6 +113,7 @@ class HttpConnection(asyncio.BufferedProtocol):
             self.task.add_done_callback(self._cancelled)
 
     def _cancelled(self, _task: asyncio.Task[None]) -> None:
+        self._exchange = self.task = None
         self._site.forget(self)
 
     def pause_writing(self) -> None:
@@ -300,7 +301,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         """If the node closed while the client still sends, the kernel would reset the connection
         and discard the answer. So the node drops input for a moment, until the client stops."""
         self._closing = True
-        self.reader = Reader(0)
+        self.reader.close()
         self._gateway.intake.forget(self)
         self._deadline = self._gateway.loop.time() + self._gateway.limits.connection_close_s
         self.set_reading(True)
@@ -327,7 +328,9 @@ class HttpConnection(asyncio.BufferedProtocol):
         self.transport.set_write_buffer_limits()
         self.transport.set_protocol(successor)
         self._site.forget(self)
-        return self.reader.take_unread()
+        unread = self.reader.take_unread()
+        self.reader.close()
+        return unread
 
     @property
     def can_hand_on(self) -> bool:

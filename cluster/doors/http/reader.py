@@ -91,6 +91,13 @@ class Reader:
         self._data, self._at = b"", 0
         return data[at:]
 
+    def close(self) -> None:
+        """Frees the buffers now: parser and reader refer to each other, so they live until the next
+        collection of garbage."""
+        self._data, self._at, self._body, self.request = b"", 0, bytearray(), Request()
+        self._parser = HttpRequestParser(None)
+        self.head_bytes, self.has_head = 0, False
+
     def next_request(self) -> Request | None:
         """Returns a request once it is complete. Raises `RequestError`."""
         while not self._is_complete and self._at < len(self._data):

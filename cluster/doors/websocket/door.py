@@ -36,6 +36,7 @@ class WebSocketDoor(PushingDoor):
     def __init__(
         self, config: NodeConfig, loop: asyncio.AbstractEventLoop, link: Link, agent: bytes
     ) -> None:
+        self._limits = config.limits
         self._loop = loop
         self._link = link
         self._agent = text_of(agent)
@@ -93,6 +94,10 @@ class WebSocketDoor(PushingDoor):
     def stop_pushing(self) -> None:
         self._timer.cancel()
         self._subscriptions.end()
+
+    def lose(self) -> None:
+        self._socket.receive_eof()  # It discards an incomplete frame.
+        self._flo = FloDoor(self._limits)
 
     def farewell(self) -> bytes:
         return self._close(CloseCode.GOING_AWAY, "the node closes the connection")

@@ -139,6 +139,7 @@ class Company:
             say(f"  {activate}")
         say(f"  flo --host {self._children[0].address} kv set greeting hello")
         say(f"  flo --host {self._children[-1].address} kv get greeting")
+        say(f"console: http://{self._children[0].address}/")
         say("Ctrl-C stops all nodes and keeps the data.")
 
 

@@ -1,0 +1,61 @@
+"""`python -m bench http`."""
+
+from dataclasses import replace
+from functools import partial
+from itertools import product
+from pathlib import Path
+
+import click
+
+from bench.beside import BesidePlan, Case, flo, run_beside
+from bench.commands.options import (
+    keep,
+    numbers,
+    place_options,
+    told_in_a_sentence,
+    value_bytes_option,
+    window_of,
+    window_options,
+)
+from bench.commands.peers import complain
+from bench.http_load import OPERATIONS, over_http
+from bench.window import Window
+
+_CONNECTIONS_MAX = 768
+"""What three nodes take from one address."""
+
+
+@click.command("http")
+@click.option(
+    "--outstanding",
+    default="1,64",
+    metavar="N,...",
+    callback=numbers(1, _CONNECTIONS_MAX),
+    help=f"Requests under way at a time, 1 to {_CONNECTIONS_MAX}; a row for each.",
+)
+@value_bytes_option
+@partial(window_options, default=Window(seconds=2.0, warmup_s=0.25))
+@place_options
+def http(
+    *,
+    outstanding: tuple[int, ...],
+    value_bytes: int,
+    seconds: float,
+    count: int | None,
+    warmup: float,
+    repetitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure puts and gets over HTTP, beside Flo's own protocol. About 4 minutes."""
+    systems = (
+        over_http(setting),
+        flo(3, 8, setting, "spread"),
+        replace(flo(3, 8, setting), name="flo-leaders"),
+    )
+    cases = tuple(Case(*each) for each in product(OPERATIONS, outstanding))
+    window = window_of(seconds, count, warmup)
+    plan = BesidePlan(systems, cases, value_bytes, repetitions, window, directory)
+    with told_in_a_sentence():
+        keep(json, run_beside(plan, complain))
