@@ -1,0 +1,180 @@
+// The frame: navigation, the namespace, and whether the node answers.
+
+import { useLive } from "./api.js";
+import { shown } from "./bytes.js";
+import { ask, Dialogs, Field } from "./dialog.js";
+import { clock, plural } from "./format.js";
+import { Icon } from "./icons.js";
+import { Clients } from "./pages/clients.js";
+import { Docs } from "./pages/docs.js";
+import { Keys } from "./pages/keys.js";
+import { Overview } from "./pages/overview.js";
+import { Queues } from "./pages/queues.js";
+import { Runs } from "./pages/runs.js";
+import { Streams } from "./pages/streams.js";
+import { TryIt } from "./pages/try.js";
+import { go, href, useRoute } from "./route.js";
+import { Alert, Empty, Heading, Notices, Sentence } from "./ui.js";
+import {
+  html,
+  render,
+  useErrorBoundary,
+  useLayoutEffect,
+  useRef,
+  useState,
+} from "./vendor/standalone.module.js";
+
+const PAGES = [
+  { at: "", icon: "overview", title: "Overview", Page: Overview },
+  { at: "queues", title: "Queues", Page: Queues },
+  { at: "streams", title: "Streams", Page: Streams },
+  { at: "keys", title: "Keys", Page: Keys },
+  { at: "runs", title: "Runs", Page: Runs },
+  { at: "clients", title: "Clients", Page: Clients },
+  { at: "try", title: "Try it", Page: TryIt },
+  { at: "docs", title: "API", Page: Docs },
+];
+
+function Namespaces({ route }) {
+  const { data } = useLive((get) => get.plain("v1/namespaces", { limit: 1000 }));
+  const known = data?.namespaces.map((each) => each.namespace);
+  const names = [...new Set(["default", ...(known ?? []), route.namespace])];
+  // What is shown of one namespace means nothing in another: go to the list.
+  const enter = (namespace) => go([route.path[0]], { namespace });
+  const chosen = ({ target }) => {
+    const name = names[target.selectedIndex];
+    if (name !== undefined) return enter(name);
+    target.selectedIndex = names.indexOf(route.namespace);
+    ask({
+      title: "Another namespace",
+      text: "A namespace needs no creating: write to it.",
+      fields: html`<${Field} label="Name" name="name" required />`,
+      verb: "Open",
+      run: (form) => enter(form.name),
+    });
+  };
+  return html`<label class="namespace">
+    <span>Namespace</span>
+    <select aria-label="Namespace" onChange=${chosen}>
+      ${names.map(
+        (name) =>
+          html`<option key=${name} selected=${name === route.namespace}>${shown(name)}</option>`,
+      )}
+      <option key="">Another…</option>
+    </select>
+  </label>`;
+}
+
+function Health({ cluster: { data, error, late } }) {
+  const findings = data?.findings ?? [];
+  let [tone, text] = ["good", "Healthy"];
+  if (error || late) [tone, text] = ["critical", "No answer"];
+  else if (!data) [tone, text] = ["", "Connecting"];
+  else if (findings.length) {
+    tone = findings.some(({ severity }) => severity === "critical") ? "critical" : "warning";
+    text = plural(findings.length, "finding");
+  }
+  return html`<a class="health ${tone}" href=${href([""])}>${text}</a>`;
+}
+
+/** The choice is kept in the browser while it differs from that of the system. */
+function Theme() {
+  const system = () => matchMedia("(prefers-color-scheme: dark)").matches;
+  const stored = (use) => {
+    try {
+      return use(localStorage);
+    } catch {
+      return null; // The browser is set to keep nothing.
+    }
+  };
+  const [theme, setTheme] = useState(() => stored((store) => store.getItem("flo-theme")));
+  useLayoutEffect(() => {
+    document.documentElement.dataset.theme = theme ?? "";
+    stored((store) => (theme ? store.setItem("flo-theme", theme) : store.removeItem("flo-theme")));
+  }, [theme]);
+  const dark = theme ? theme === "dark" : system();
+  const switched = () => setTheme(dark !== system() ? null : dark ? "light" : "dark");
+  return html`<button class="plain" aria-label="Dark mode" aria-pressed=${dark} onClick=${switched}>
+    <${Icon} name="theme" />
+  </button>`;
+}
+
+function Silence({ cluster: { data, error, at } }) {
+  const others = data?.hosted ? data.nodes.filter((node) => !node.self && node.client_address) : [];
+  return html`<${Alert}>
+    <strong>
+      ${error?.status ? html`<${Sentence} text=${error.message} />` : "The node does not answer."}
+    </strong>
+    <p>
+      ${at && `What you see is from ${clock(at)}. `}The console keeps asking.
+      ${others.length > 0 && " Other nodes have it too:"}
+      ${others.map(
+        ({ id, client_address: address }) =>
+          html`${" "}<a href="//${address}/${location.hash}">node ${id}</a>`,
+      )}
+    </p>
+  <//>`;
+}
+
+const Lost = () =>
+  html`<${Heading} title="No such page" />
+    <${Empty} title="This address leads nowhere"><a href=${href([""])}>Go to the overview</a><//>`;
+
+/** A fault in one page leaves the navigation usable. */
+function Guarded({ Page, ...rest }) {
+  const [error] = useErrorBoundary((fault) => reportError(fault));
+  if (error) return html`<${Alert}>This page cannot be shown: ${error.message}<//>`;
+  return html`<${Page} ...${rest} />`;
+}
+
+function App() {
+  const route = useRoute();
+  const cluster = useLive((get) => get.plain("v1/cluster"));
+  const main = useRef();
+  const page = PAGES.find(({ at }) => at === route.path[0]);
+  const place = JSON.stringify([route.namespace, route.path]);
+  const first = useRef(place);
+  useLayoutEffect(() => {
+    if (first.current === place) return;
+    first.current = null;
+    // The arrow keys go through the namespaces one by one.
+    if (!document.activeElement.closest(".namespace")) main.current.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [place]);
+  const silent = cluster.error || cluster.late;
+  const { hosted, node_id: node, version } = cluster.data ?? {};
+
+  return html`
+    <button class="skip" onClick=${() => main.current.focus()}>Skip to the content</button>
+    <aside>
+      <div class="brand">
+        <img src="console/favicon.svg" alt="" width="28" height="28" />
+        <strong>Flo</strong>
+        <${Health} cluster=${cluster} />
+      </div>
+      <${Namespaces} route=${route} />
+      <nav aria-label="Main">
+        ${PAGES.map(
+          (each) =>
+            html`<a href=${href([each.at])} aria-current=${each === page ? "page" : null}>
+              <${Icon} name=${each.icon ?? each.at} />${each.title}
+            </a>`,
+        )}
+      </nav>
+      <footer>
+        <span class="muted">${version && `${hosted ? `Node ${node} · ` : ""}${version}`}</span>
+        <${Theme} />
+      </footer>
+    </aside>
+    <main ref=${main} tabindex="-1" class=${silent ? "silent" : ""}>
+      <div class="silence">${silent && html`<${Silence} cluster=${cluster} />`}</div>
+      <div class="page" key=${place}>
+        <${Guarded} Page=${page?.Page ?? Lost} route=${route} cluster=${cluster} />
+      </div>
+    </main>
+    <${Dialogs} />
+    <${Notices} />
+  `;
+}
+
+render(html`<${App} />`, document.getElementById("app"));

@@ -1,0 +1,257 @@
+import { change, useLive } from "../api.js";
+import { Chart } from "../chart.js";
+import { ask } from "../dialog.js";
+import { count, NOTHING, plural, size, span } from "../format.js";
+import { Icon } from "../icons.js";
+import {
+  Badge,
+  Card,
+  Count,
+  Empty,
+  Filter,
+  Heading,
+  Loaded,
+  pageOf,
+  Pager,
+  Sentence,
+  Table,
+} from "../ui.js";
+import { html } from "../vendor/standalone.module.js";
+
+/** Each partition with its leader, and for each of its replicas what that node has told last. */
+function partitionsOf(status) {
+  const told = new Map(status.partitions.map((row) => [`${status.node_id} ${row.partition}`, row]));
+  const there = new Set(status.nodes.filter(isUp).map(({ id }) => id));
+  for (const { node_id: node, columns, rows } of status.reports ?? []) {
+    for (const cells of there.has(node) ? rows : []) {
+      const row = Object.fromEntries(columns.map((name, at) => [name, cells[at]]));
+      told.set(`${node} ${row.partition}`, row);
+    }
+  }
+  return [...status.partitions, ...(status.elsewhere ?? [])]
+    .sort((a, b) => a.partition - b.partition)
+    .map(({ partition, leader, replicas: nodes }) => {
+      const replicas = nodes.map((node) => ({
+        ...told.get(`${node} ${partition}`),
+        node,
+        up: there.has(node),
+      }));
+      const most = (field) => Math.max(0, ...replicas.map((row) => row[field] ?? 0));
+      // Reports are seconds old, so against this node's own index every busy replica would lag.
+      const committed = replicas.find(({ node }) => node === leader)?.commit_index ?? 0;
+      for (const row of replicas.filter((each) => each.applied_index !== undefined)) {
+        row.lag = Math.max(committed, row.commit_index) - row.applied_index;
+      }
+      return {
+        partition,
+        leader: there.has(leader) ? leader : 0,
+        replicas,
+        term: most("term"),
+        entries: most("commit_index"),
+        waiting: most("waiting"),
+      };
+    });
+}
+
+const isUp = (node) => node.self || node.connected;
+
+function troubleOf(replica) {
+  if (!replica.up) return ["critical", "away"];
+  if (replica.broken) return ["critical", "stopped"];
+  if (replica.disk_full) return ["critical", "disk full"];
+  if (replica.learning) return ["warning", "being repaired"];
+  if (replica.takes_part === false) return ["warning", "no vote"];
+  return null;
+}
+
+function Findings({ status }) {
+  const { findings = [], nodes, partition_count: partitions } = status;
+  const worstFirst = (a, b) => (b.severity === "critical") - (a.severity === "critical");
+  return html`<ul class="findings" aria-label="Findings">
+    ${findings.toSorted(worstFirst).map(
+      ({ code, severity, sentence, advice }) =>
+        html`<li class="alert ${severity}">
+          <${Icon} name=${severity} />
+          <div>
+            <strong><span class="unseen">${severity}: </span><${Sentence} text=${sentence} /></strong>
+            <p><${Sentence} text=${advice} /></p>
+          </div>
+          <${Badge} tone=${severity}>${code}<//>
+        </li>`,
+    )}
+    ${findings.length === 0 &&
+    html`<li class="alert good">
+      <${Icon} name="good" />
+      <div>
+        <strong>Nothing is wrong.</strong>${" "}
+        <span class="muted">
+          ${nodes.filter(isUp).length} of ${plural(nodes.length, "node")} up,${" "}
+          ${plural(partitions, "partition")}, replication ${status.replication}.
+        </span>
+      </div>
+    </li>`}
+  </ul>`;
+}
+
+function Rates() {
+  const samples = useLive((get) => get.plain("v1/rates")).data?.samples ?? [];
+  return html`<div class="pair">
+    <${Chart}
+      title="Requests per second"
+      unit=""
+      samples=${samples}
+      lines=${[
+        { field: "requests_per_s", label: "All", tone: "busy" },
+        { field: "failures_per_s", label: "Failed", tone: "critical" },
+      ]}
+    />
+    <${Chart}
+      title="Latency"
+      unit=" ms"
+      samples=${samples}
+      lines=${[
+        { field: "p50_ms", label: "Median", tone: "busy" },
+        { field: "p99_ms", label: "99th percentile", tone: "other" },
+      ]}
+    />
+  </div>`;
+}
+
+const handOver = (node) =>
+  ask({
+    title: `Hand over the leadership of node ${node}`,
+    text:
+      "Other nodes take over the partitions that it leads. They come back after about a minute, " +
+      "unless the node stops.",
+    verb: "Hand over",
+    run: async () => {
+      const { still_led: kept } = await change("POST", "v1/cluster/hand-over");
+      if (kept.length) {
+        const reason = `no other node took over partition ${kept.join(", ")}`;
+        throw Object.assign(new Error(reason), { ran: "yes" });
+      }
+      return `Node ${node} leads no partition now.`;
+    },
+  });
+
+function Nodes({ status, partitions }) {
+  const reportOf = ({ self, id }) =>
+    self ? status : status.reports?.find((report) => report.node_id === id);
+  const replicasOf = ({ id }) =>
+    partitions.flatMap(({ replicas }) => replicas.filter(({ node }) => node === id));
+  const lagOf = (node) => {
+    const lags = replicasOf(node).flatMap(({ lag }) => lag ?? []);
+    return lags.length ? Math.max(...lags) : null;
+  };
+  const state = (node) =>
+    isUp(node)
+      ? html`<${Badge} tone="good">up<//>`
+      : html`<${Badge} tone="critical">
+          ${node.silent_s == null ? "never heard" : `away ${span(Math.ceil(node.silent_s) * 1000)}`}
+        <//>`;
+  // A node has measured its disk once it names its directory.
+  const diskOf = (node) => (reportOf(node)?.vitals?.data_dir ? reportOf(node).vitals : null);
+  const used = (node) => {
+    if (!diskOf(node)) return NOTHING;
+    const { state_bytes: state, log_bytes: log, snapshot_bytes: snapshots } = diskOf(node);
+    const parts = `state ${size(state)}, log ${size(log)}, snapshots ${size(snapshots)}`;
+    return html`<span title=${parts}>${size(state + log + snapshots)}</span>`;
+  };
+  const free = (node) =>
+    replicasOf(node).some((replica) => replica.disk_full)
+      ? html`<${Badge} tone="critical">full<//>`
+      : size(diskOf(node)?.free_bytes);
+  const columns = [
+    {
+      title: "Node",
+      cell: ({ id, self }) =>
+        html`<span class="name">${id}</span> ${self && html`<span class="muted">this one</span>`}`,
+    },
+    { title: "State", cell: state },
+    { title: "Address", kind: "tight mono", cell: (node) => node.client_address ?? NOTHING },
+    status.nodes.some(({ zone }) => zone) && { title: "Zone", cell: ({ zone }) => zone },
+    {
+      title: "Release",
+      cell: ({ version }) => html`<span title=${version}>${version?.split(" ")[0] ?? NOTHING}</span>`,
+    },
+    {
+      title: "Leads",
+      kind: "number",
+      cell: ({ id }) => `${partitions.filter(({ leader }) => leader === id).length} of ${partitions.length}`,
+    },
+    { title: "Lag", kind: "number", cell: (node) => html`<${Count} of=${lagOf(node)} />` },
+    { title: "Data", kind: "number", cell: used },
+    { title: "Disk free", kind: "number", cell: free },
+    status.hosted &&
+      status.nodes.length > 1 && {
+        kind: "end",
+        cell: ({ id, self }) =>
+          self && html`<button onClick=${() => handOver(id)}>Hand over</button>`,
+      },
+  ];
+  return html`<${Card} title="Nodes">
+    <${Table} label="Nodes" columns=${columns} rows=${status.nodes} id=${({ id }) => id} />
+  <//>`;
+}
+
+function replicaText(replica) {
+  const trouble = troubleOf(replica)?.[1] ?? (replica.lag > 0 && `${count(replica.lag)} behind`);
+  return `node ${replica.node}${trouble ? `: ${trouble}` : ""}`;
+}
+
+const PARTITION_COLUMNS = [
+  { title: "Partition", cell: ({ partition }) => html`<span class="name">${partition}</span>` },
+  {
+    title: "Leader",
+    cell: ({ leader }) =>
+      html`<${Badge} tone=${leader ? "busy" : "critical"}>${leader ? `node ${leader}` : "none"}<//>`,
+  },
+  {
+    title: "Followers",
+    kind: "long",
+    cell: ({ replicas, leader }) =>
+      html`<span class="badges">
+        ${replicas
+          .filter((each) => each.node !== leader || troubleOf(each))
+          .map((each) => html`<${Badge} tone=${troubleOf(each)?.[0]}>${replicaText(each)}<//>`)}
+      </span>`,
+  },
+  { title: "Term", kind: "number", cell: ({ term }) => count(term) },
+  { title: "Committed", kind: "number", cell: ({ entries }) => count(entries) },
+  { title: "Waiting", kind: "number", cell: ({ waiting }) => html`<${Count} of=${waiting} />` },
+];
+
+function Partitions({ route, partitions }) {
+  const { rows, next } = pageOf(route, partitions, ({ partition, leader, replicas }) =>
+    [`partition ${partition}`, `leader ${leader || "none"}`, ...replicas.map(replicaText)].join(" "),
+  );
+  const filter = html`<${Filter} route=${route} name="filter" label="Filter: leader 2, away, …" />`;
+  return html`<${Card} title="Partitions" tools=${filter}>
+    ${rows.length
+      ? html`<${Table}
+          label="Partitions"
+          columns=${PARTITION_COLUMNS}
+          rows=${rows}
+          id=${({ partition }) => partition}
+        />`
+      : html`<${Empty} title="No partition matches" />`}
+    <${Pager} route=${route} next=${next} />
+  <//>`;
+}
+
+export function Overview({ route, cluster }) {
+  return html`
+    <${Heading} title="Overview" />
+    <${Loaded} live=${cluster}>
+      ${(status) => {
+        const partitions = partitionsOf(status);
+        return html`
+          <${Findings} status=${status} />
+          ${status.hosted && html`<${Rates} />`}
+          <${Nodes} status=${status} partitions=${partitions} />
+          <${Partitions} route=${route} partitions=${partitions} />
+        `;
+      }}
+    <//>
+  `;
+}

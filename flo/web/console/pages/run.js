@@ -1,0 +1,251 @@
+// One run, with the timeline of its steps.
+
+import { path, useLive, write } from "../api.js";
+import { bytesIn, shown } from "../bytes.js";
+import { ask, Field } from "../dialog.js";
+import { count, date, NOTHING, span } from "../format.js";
+import { href } from "../route.js";
+import {
+  Action,
+  Ago,
+  Alert,
+  Badge,
+  Card,
+  Empty,
+  Figures,
+  Filter,
+  Heading,
+  Loaded,
+  Name,
+  pageOf,
+  Pager,
+  Sentence,
+  Table,
+} from "../ui.js";
+import { Value } from "../value.js";
+import { html, useState } from "../vendor/standalone.module.js";
+
+export const STATES = {
+  ready: "",
+  running: "busy",
+  waiting: "other",
+  delayed: "warning",
+  completed: "good",
+  failed: "critical",
+  cancelled: "",
+  timed_out: "critical",
+};
+const STEP_TONES = { open: "other", done: "good", elapsed: "good", failed: "critical" };
+
+export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
+
+export const State = ({ run: { state, paused } }) =>
+  html`<span class="badges">
+    <${Badge} tone=${STATES[state]}>${state.replace("_", " ")}<//>
+    ${paused && html`<${Badge} tone="warning">paused<//>`}
+  </span>`;
+
+async function order(run, verb, query, done) {
+  const { changed } = await write("POST", path`runs/${run.id}/${verb}`, { query });
+  return changed ? done : "Nothing was changed: the run is in another state by now.";
+}
+
+function again(run, from) {
+  const isComplete = run.state === "completed";
+  ask({
+    title: `Run ${shown(run.function)} again`,
+    text: "Steps that succeeded stay, except from the given one on. Those have their effects again.",
+    fields: html`<${Field}
+      label="From step"
+      name="from"
+      type="number"
+      min="0"
+      initial=${from ?? (isComplete ? "0" : "")}
+      placeholder=${isComplete ? "" : "where it has stopped"}
+      required=${isComplete}
+    />`,
+    verb: "Run again",
+    run: (form) => order(run, "retry", { from_step: form.from }, "It runs again."),
+  });
+}
+
+const cancel = (run) =>
+  ask({
+    title: `Cancel this run of ${shown(run.function)}`,
+    text: "It ends, and so do the runs that only it waits for. What it has done is not undone.",
+    fields: html`<${Field} label="Reason" name="reason" placeholder="none" />`,
+    destroys: run.function,
+    verb: "Cancel the run",
+    run: ({ reason }) => order(run, "cancel", { reason }, "Cancelled the run."),
+  });
+
+const send = (run) =>
+  ask({
+    title: "Send a message",
+    text: "The run keeps it until it receives one of this name.",
+    fields: html`<${Field}
+        label="Name"
+        name="name"
+        initial=${run.steps.find(({ kind, status }) => kind === "receive" && status === "open")?.name}
+        required
+      />
+      <${Field} label="Value as JSON" name="value" lines="4" placeholder="none" />`,
+    verb: "Send",
+    run: async ({ name, value }) => {
+      await write("POST", path`runs/${run.id}/messages/${name}`, { body: value });
+      return "Sent the message.";
+    },
+  });
+
+const Actions = ({ run }) =>
+  run.ended_ms
+    ? html`<button class="solid" onClick=${() => again(run)}>Run again</button>`
+    : html`<button class="danger" onClick=${() => cancel(run)}>Cancel</button>
+        <${Action}
+          run=${() =>
+            run.paused
+              ? order(run, "resume", {}, "Resumed the run.")
+              : order(run, "pause", {}, "Paused the run.")}
+        >
+          ${run.paused ? "Resume" : "Pause"}
+        <//>
+        <button onClick=${() => send(run)}>Send a message</button>`;
+
+function Step({ run, step, from, to }) {
+  const [open, setOpen] = useState(false);
+  const { number, name, kind, child, detail, began_ms: began } = step;
+  // An open try is the pause after a failure.
+  const status = kind === "try" && step.status !== "dropped" ? "failed" : step.status;
+  const ended = step.status === "open" ? to : (step.ended_ms ?? began);
+  const share = (ms) => Math.min(Math.max(ms / (to - from || 1), 0), 1);
+  const place = {
+    left: `calc((100% - 6px) * ${share(began - from)})`,
+    width: `calc(6px + (100% - 6px) * ${Math.min(share(ended - began), 1 - share(began - from))})`,
+  };
+  const output = bytesIn(step, "output");
+  return html`<li class=${status}>
+    <details ontoggle=${({ target }) => setOpen(target.open)}>
+      <summary>
+        <span class="muted">${number}</span>
+        <span>
+          <${Name} of=${name || kind} />${" "}
+          ${name && name !== kind && kind !== "step" && html`<span class="muted">${kind}</span>`}
+        </span>
+        <span><${Badge} tone=${STEP_TONES[status]}>${status}<//></span>
+        <span class="track"><span class=${STEP_TONES[status]} style=${place} /></span>
+        <span class="number muted">${span(ended - began)}</span>
+      </summary>
+      ${open &&
+      html`<div class="inside">
+        <p class="muted">
+          Began at ${date(began)}.
+          ${step.status === "open" && step.ended_ms && ` Its time is over at ${date(step.ended_ms)}.`}
+          ${child && html` It calls <a class="mono" href=${href(["runs", child])}>${child}</a>. ${detail}`}
+        </p>
+        ${output?.length > 0 &&
+        html`<${Value} bytes=${output} label=${status === "failed" ? "Error" : "Result"} />`}
+        ${run.ended_ms &&
+        status !== "dropped" &&
+        html`<div class="actions">
+          <button class="small" onClick=${() => again(run, number)}>Repeat from here</button>
+        </div>`}
+      </div>`}
+    </details>
+  </li>`;
+}
+
+function Timeline({ route, run }) {
+  const { rows, next } = pageOf(route, run.steps, (step) => `${step.name} ${step.kind} ${step.status}`);
+  const times = run.steps.map((step) => step.began_ms);
+  const from = Math.min(run.created_ms, ...times);
+  const to = Math.max(run.ended_ms ?? Date.now(), ...times);
+  return html`<${Card}
+    title="Steps"
+    tools=${html`<${Filter} route=${route} name="filter" label="Name or status" />`}
+  >
+    ${rows.length
+      ? html`<ol class="timeline">
+          ${rows.map(
+            (step) => html`<${Step} key=${step.number} run=${run} step=${step} from=${from} to=${to} />`,
+          )}
+        </ol>`
+      : html`<${Empty} title="No step matches" />`}
+    <${Pager} route=${route} next=${next} />
+  <//>`;
+}
+
+const Data = ({ title, bytes, none }) =>
+  html`<${Card} title=${title}>
+    <div class="inside">
+      ${bytes?.length ? html`<${Value} bytes=${bytes} />` : html`<p class="muted">${none}</p>`}
+    </div>
+  <//>`;
+
+const NOTE_COLUMNS = [
+  { title: "Time", kind: "tight muted", cell: (note) => date(note.at_ms) },
+  { title: "Event", kind: "tight", cell: ({ kind }) => kind.replaceAll("_", " ") },
+  { title: "Detail", kind: "wide", cell: ({ detail }) => detail },
+];
+
+const Details = ({ route, run }) => html`
+  <${Figures}
+    key="figures"
+    of=${{
+      State: html`<${State} run=${run} />`,
+      Started: html`<${Ago} ms=${run.created_ms} />`,
+      Took: run.ended_ms ? span(run.ended_ms - run.created_ms) : NOTHING,
+      Steps: count(run.step_count),
+      "Taken by a worker": `${count(run.attempt)}×`,
+      Priority: run.priority,
+    }}
+  />
+  ${run.error &&
+  html`<${Alert} key="error" tone=${run.ended_ms ? "critical" : "warning"}>
+    <strong>${run.ended_ms ? "It has ended without a result" : "Its latest attempt has failed"}</strong>
+    <pre>${run.error}</pre>
+  <//>`}
+  ${run.why.length > 0 &&
+  html`<div key="why" class="alert busy">
+    <div>${run.why.map((text) => html`<p><${Sentence} text=${text} /></p>`)}</div>
+  </div>`}
+  ${run.steps.length > 0 && html`<${Timeline} key="steps" route=${route} run=${run} />`}
+  <div class="pair" key="data">
+    <${Data} title="Input" bytes=${bytesIn(run, "input")} none="None." />
+    <${Data} title="Output" bytes=${bytesIn(run, "output")} none=${run.ended_ms ? "None." : "None yet."} />
+  </div>
+  ${run.notes.length > 0 &&
+  html`<${Card} key="notes" title="History">
+    <${Table} label="History" columns=${NOTE_COLUMNS} rows=${run.notes} id=${(note) => run.notes.indexOf(note)} />
+  <//>`}
+`;
+
+export function Run({ route, id }) {
+  const live = useLive(async (get) => {
+    try {
+      return isRunId(id) ? await get(path`runs/${id}`) : null;
+    } catch (error) {
+      if (error.status === 404) return null;
+      throw error;
+    }
+  });
+  const run = live.data;
+  const note =
+    run &&
+    html`<span class="mono">${id}</span>
+      ${run.worker && ` · worker ${shown(run.worker)}`}
+      ${run.labels.length > 0 && ` · needs ${shown(run.labels.join(", "))}`}
+      ${run.parent && html` · <a href=${href(["runs", run.parent])}>its caller</a>`}`;
+  return html`
+    <${Heading} title=${run?.function ?? id} above=${[["Runs", ["runs"]]]} note=${note}>
+      ${run && html`<${Actions} run=${run} />`}
+    <//>
+    <${Loaded} live=${live}>
+      ${() =>
+        run
+          ? html`<${Details} route=${route} run=${run} />`
+          : html`<${Card}>
+              <${Empty} title="There is no such run">An ended run is kept only for a time.<//>
+            <//>`}
+    <//>
+  `;
+}
