@@ -253,7 +253,7 @@ class Chronicle:
                 level = logging.ERROR if finding.severity == "critical" else logging.WARNING
                 text = "%s: %s. To do: %s"
                 words = (finding.code, finding.sentence, finding.advice)
-                logger.log(level, text, *words, extra={"finding": finding.code})
+                logger.log(level, text, *words, extra=_extra(finding, solved=False))
         for key, said in list(self._said.items()):
             if now - said.seen_at >= _OVER_S:
                 del self._said[key]
@@ -261,7 +261,14 @@ class Chronicle:
                 if _is_worse(said.finding, present.values()):
                     continue
                 text = "solved: %s: %s"
-                logger.info(text, code, said.finding.sentence, extra={"finding": code})
+                logger.info(
+                    text, code, said.finding.sentence, extra=_extra(said.finding, solved=True)
+                )
+
+
+def _extra(finding: Finding, *, solved: bool) -> dict[str, object]:
+    """Attributes of the log record; `fields` become members of a line of JSON."""
+    return {"finding": finding.code, "fields": {**finding._asdict(), "solved": solved}}
 
 
 def _is_worse(old: Finding, present: Iterable[Finding]) -> bool:

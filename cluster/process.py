@@ -13,7 +13,7 @@ import uvloop
 from cluster.describe import build
 from cluster.doors.gateway import allow_files
 from cluster.errors import NodeFailedError, StartError
-from cluster.log_lines import log_to_stderr
+from cluster.log_lines import is_json, log_to_stderr
 from cluster.node import NodeCore
 from flo._stopping import StopSignals
 
@@ -45,7 +45,7 @@ def run(
     try:
         return uvloop.run(_run(config, command, signals))
     except StartError as error:
-        _say(sys.stderr, f"flo node: {error}")
+        _say_why_it_ends(error)
         return 3
 
 
@@ -72,7 +72,7 @@ async def _run(config: "NodeConfig", command: str, signals: StopSignals) -> int:
     )
     failure = await ended
     if failure is not None:
-        _say(sys.stderr, f"flo node: {failure}")
+        _say_why_it_ends(failure)
         return 3
     logger.info("stopping")
     await node.hand_over()
@@ -83,6 +83,13 @@ async def _run(config: "NodeConfig", command: str, signals: StopSignals) -> int:
 def _call_soon(loop: asyncio.AbstractEventLoop, callback: "Callable[[], None]") -> None:
     with suppress(RuntimeError):  # The loop is closed: the node has stopped.
         loop.call_soon_threadsafe(callback)
+
+
+def _say_why_it_ends(error: Exception) -> None:
+    if is_json():
+        logger.critical("%s", error)
+    else:
+        _say(sys.stderr, f"flo node: {error}")
 
 
 def _say(stream: TextIO, line: str) -> None:

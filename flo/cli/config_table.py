@@ -127,6 +127,16 @@ _NODE = (
     ),
     Setting(
         "node",
+        "log_format",
+        Kind.TEXT,
+        "text",
+        "Form of the log on stderr: text, or json for an object on each line.",
+        flag="--log-format",
+        metavar="FORMAT",
+        choices=("text", "json"),
+    ),
+    Setting(
+        "node",
         "v1_append",
         Kind.TEXT,
         "raw",

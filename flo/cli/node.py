@@ -1,5 +1,6 @@
 """`flo node`: one node in the foreground."""
 
+import logging
 import os
 import shlex
 import signal
@@ -70,9 +71,9 @@ def node_command(
     need_server()
     flags = {f"node.{name}": value for name, value in options.items()}
     given = ctx.ensure_object(Settings).given(flags)
-    for warning in unknown_variables(given.environment, near_only=False):
-        click.echo(f"flo node: warning: {warning}", err=True)
+    warnings = list(unknown_variables(given.environment, near_only=False))
     if print_config:
+        _warn(warnings)
         chosen = load(TABLES, given)
         check_host(chosen)
         click.echo(to_toml(chosen, _effective(chosen, build_config(chosen))), nl=False)
@@ -80,13 +81,23 @@ def node_command(
     chosen = load(NODE_TABLES, given)
     from cluster.log_lines import log_to_stderr
 
-    log_to_stderr()
+    as_json = chosen["node.log_format"].value == "json"
+    log_to_stderr(as_json=as_json)
+    _warn(warnings, as_json=as_json)
     config = build_config(chosen, secret=_secret(chosen), repair=repair)
     from cluster.process import run
 
     if exit_with_parent:
         threading.Thread(target=_stop_at_end_of_input, daemon=True).start()
     raise SystemExit(run(config, _typed(sys.argv[1:]), signals))
+
+
+def _warn(warnings: list[str], *, as_json: bool = False) -> None:
+    for warning in warnings:
+        if as_json:
+            logging.getLogger("flo.node").warning("%s", warning)
+        else:
+            click.echo(f"flo node: warning: {warning}", err=True)
 
 
 def _typed(arguments: list[str]) -> str:
@@ -124,8 +135,9 @@ def build_config(
 
 def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
     values = {row.field: chosen[row.place].value for row in settings_of([table])}
-    # The node gets the secret itself, not the file.
+    # The node gets the secret itself, not the file, and the log is the process' matter.
     values.pop("secret_file", None)
+    values.pop("log_format", None)
     return {name: value for name, value in values.items() if value is not None}
 
 

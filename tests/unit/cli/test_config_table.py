@@ -67,7 +67,7 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     for other in ("secret", "repair", "limits", "wal", "http"):
         del parameters[other]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
-    del settings["secret_file"]
+    del settings["secret_file"], settings["log_format"]
     assert set(settings) == set(parameters)
     for name, setting in settings.items():
         default = parameters[name].default

@@ -1,5 +1,6 @@
 """The log of a node process."""
 
+import json
 import re
 import subprocess
 import sys
@@ -21,6 +22,23 @@ def _printed(script: str) -> str:
 def test_lines_have_time_and_level() -> None:
     time = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
     assert re.fullmatch(rf"{time} INFO node 2 has joined\n", _printed(SAY))
+
+
+def test_json_has_one_line_for_each_message() -> None:
+    script = """
+log_to_stderr(as_json=True)
+logging.getLogger("flo.node").error("two\\nlines \\udcff", exc_info=ValueError("why"))
+logging.getLogger("flo.node").warning("found", extra={"fields": {"code": "no_leader"}})
+"""
+    first, second = map(json.loads, _printed(script).splitlines())
+    assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", first.pop("time"))
+    assert first == {
+        "level": "error",
+        "logger": "flo.node",
+        "message": "two\nlines \udcff",
+        "exception": "ValueError: why",
+    }
+    assert second["code"] == "no_leader"
 
 
 def test_a_program_with_a_log_of_its_own_keeps_it() -> None:
