@@ -53,7 +53,8 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
     answered: list[Views] = []
 
     async def work(client: FloClient) -> int:
-        views = await overview.ask_all(client, timeout_ms=min(NODE_TIMEOUT_MS, settings.timeout_ms))
+        timeout_ms = min(NODE_TIMEOUT_MS, settings.timeout_ms)
+        views = await overview.ask_all(client, timeout_ms=timeout_ms, hosts=settings.host)
         answered.append(views)
         found = overview.find(views, overview.partitions(views))
         found.sort(key=lambda each: each.severity != "critical")

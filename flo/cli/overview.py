@@ -6,9 +6,11 @@ it, and pass on what it has told them.
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
+from flo._endpoints import parse_endpoints
 from flo.client import FloClient
 from flo.exceptions import FloError, ProtocolError
 
@@ -119,8 +121,11 @@ class Views(NamedTuple):
                     yield row
 
 
-async def ask_all(client: FloClient, *, timeout_ms: float) -> Views:
-    """Asks all reachable nodes for their status. Raises FloError if none answers."""
+async def ask_all(client: FloClient, *, timeout_ms: float, hosts: str = "") -> Views:
+    """Asks all reachable nodes for their status. Raises FloError if none answers.
+
+    `hosts`: further addresses to try for missing nodes, as the first to answer may have met none.
+    """
     first = await client.cluster_status()
     addresses = {number(node, "id"): node.get("client_address") for node in nodes(first)}
     documents, errors = await ask(client, addresses, timeout_ms=timeout_ms)
@@ -129,7 +134,27 @@ async def ask_all(client: FloClient, *, timeout_ms: float) -> Views:
         # It is reached at another address than the one that it advertises.
         documents[answered] = first
         errors.pop(answered, None)
+    if errors and "," in hosts:
+        untried = [
+            str(each) for each in parse_endpoints(hosts) if str(each) not in addresses.values()
+        ]
+        for document in await _ask_whoever(client, untried, timeout_ms):
+            node = number(document, "node_id")
+            if node in errors and document.get("cluster_id") == first.get("cluster_id"):
+                documents[node] = document
+                del errors[node]
     return Views(first, documents, errors, _reports(documents))
+
+
+async def _ask_whoever(client: FloClient, addresses: list[str], timeout_ms: float) -> list[Object]:
+    documents: list[Object] = []
+
+    async def ask_one(address: str) -> None:
+        with suppress(FloError):
+            documents.append(await client.cluster_status(address, timeout_ms=timeout_ms))
+
+    await asyncio.gather(*map(ask_one, addresses))
+    return documents
 
 
 def _reports(documents: Mapping[int, Object]) -> dict[int, Object]:
