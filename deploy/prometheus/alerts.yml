@@ -1,0 +1,175 @@
+# `make generate` writes this file. Each cluster is a job whose name begins with "flo".
+groups:
+  - name: flo
+    rules:
+      - alert: FloNodeUnreachable
+        expr: max by (job, code) (flo_findings{code="node_unreachable"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: no node that answers is connected to it"
+          description: "Run `flo doctor`. To do: start the node; its log ends with the reason."
+      - alert: FloNotConnected
+        expr: max by (job, code) (flo_findings{code="not_connected"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: two nodes run without a connection"
+          description: "Run `flo doctor`. To do: compare their addresses and cluster secrets."
+      - alert: FloNoLeader
+        expr: min by (job, code) (flo_findings{code="no_leader"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: a partition has no leader"
+          description: "Run `flo doctor`. To do: start the missing nodes."
+      - alert: FloReplicaStopped
+        expr: max by (job, code) (flo_findings{code="replica_stopped"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a replica stopped because of damage"
+          description: "Run `flo doctor`. To do: the node's log names the file, and the commands that help."
+      - alert: FloDiskFull
+        expr: max by (job, code) (flo_findings{code="disk_full"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: a node has no space for its state or log"
+          description: "Run `flo doctor`. To do: free space; the node then goes on by itself."
+      - alert: FloNotAccepted
+        expr: max by (job, code) (flo_findings{code="not_accepted"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: the others do not know a data directory"
+          description: "Run `flo doctor`. To do: start the node with its former data directory, or with `flo node --repair`."
+      - alert: FloNoSpareVoter
+        expr: max by (job, code) (flo_findings{code="no_spare_voter"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: another failure would stop a partition"
+          description: "Run `flo doctor`. To do: bring the missing node back, and stop no other until then."
+      - alert: FloReplicaLearning
+        expr: max by (job, code) (flo_findings{code="replica_learning"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a replica is copied after a lost disk"
+          description: "Run `flo doctor`. To do: keep the other nodes running until it has caught up."
+      - alert: FloReplicaBehind
+        expr: max by (job, code) (flo_findings{code="replica_behind"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a replica lacks over 10000 entries, or has not caught up for a minute"
+          description: "Run `flo doctor`. To do: if it does not catch up, check its disk and network."
+      - alert: FloCopyStalled
+        expr: max by (job, code) (flo_findings{code="copy_stalled"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a snapshot for a replica has got no further for a minute"
+          description: "Run `flo doctor`. To do: free space for a snapshot on both nodes, and check the network between them."
+      - alert: FloPartitionOverloaded
+        expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a partition keeps refusing work"
+          description: "Run `flo doctor`. To do: let clients send less at a time, or spread the work over more names."
+      - alert: FloDiskFilling
+        expr: max by (job, code) (flo_findings{code="disk_filling"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a disk is full within 24 hours at the present rate"
+          description: "Run `flo doctor`. To do: free space, or enlarge the disk."
+      - alert: FloSlowSyncs
+        expr: max by (job, code) (flo_findings{code="slow_syncs"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: over 1 % of a node's syncs have taken more than 100 ms for three minutes"
+          description: "Run `flo doctor`. To do: stop what else writes to the disk, or use a faster one."
+      - alert: FloNoBootId
+        expr: max by (job, code) (flo_findings{code="no_boot_id"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a state was rebuilt since the boot id cannot be read"
+          description: "Run `flo doctor`. To do: let the node read /proc/sys/kernel/random/boot_id, and restart it."
+      - alert: FloClocksDiffer
+        expr: max by (job, code) (flo_findings{code="clocks_differ"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a clock is off by more than a second"
+          description: "Run `flo doctor`. To do: run a time service such as chrony on all nodes."
+      - alert: FloTimeAhead
+        expr: max by (job, code) (flo_findings{code="time_ahead"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a wrong clock has set a partition's time ahead"
+          description: "Run `flo doctor`. To do: run a time service on all nodes; the time then becomes right by itself."
+      - alert: FloReleasesDiffer
+        expr: max by (job, code) (flo_findings{code="releases_differ"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: nodes run different releases for over a day"
+          description: "Run `flo doctor`. To do: start the newest release on all nodes, one after the other."
+      - alert: FloNodeNotScraped
+        expr: up{job=~"flo.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} cannot be scraped"
+          description: "Run `flo doctor`. To do: start the node, or check the way from Prometheus to its client port."
+      - alert: FloClusterNotScraped
+        expr: max by (job) (up{job=~"flo.*"}) == 0
+        for: 1m
+        labels:
+          severity: critical
+          page: "true"
+        annotations:
+          summary: "{{ $labels.job }}: no node can be scraped"
+          description: "Run `flo doctor`. To do: start the nodes, or check the way from Prometheus to their client ports."
