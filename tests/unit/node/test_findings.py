@@ -1,12 +1,16 @@
 """Each finding appears with its condition, and not without it."""
 
+import ast
+import json
 import re
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 from cluster.findings import TABLE, find, listed
-from cluster.knowledge import Known, Node, Partition, Replica
+from cluster.knowledge import Busy, Known, Node, Partition, Replica, Stalled, Vitals, vitals_of
+from flo.cli import main
 
 THREE = (Replica(1), Replica(2), Replica(3))
 NODES = (Node(1, version="0.4.0 (commit a)"), Node(2, version="0.4.0 (commit b)"), Node(3))
@@ -104,6 +108,44 @@ CASES = [
         "releases_differ",
         "nodes have run different releases for 25 hours (nodes 1 and 2: 0.4.0, node 3: 0.3.0)",
     ),
+    (
+        _nodes(vitals=Vitals(behind=(1,), slow_syncs_percent=5)),
+        "replica_behind",
+        "partition 1: node 3 does not catch up with the leader, 0 entries ahead: its syncs are",
+    ),
+    (
+        _nodes(vitals=Vitals(stalled=(Stalled(1, 2, 1 << 20, 3 << 30),))),
+        "copy_stalled",
+        "partition 1: the copy from node 3 to node 2 stands still at 1.0 MiB of 3.0 GiB",
+    ),
+    (
+        _nodes(vitals=Vitals(stalled=(Stalled(1, 2), Stalled(0, 2)))),
+        "copy_stalled",
+        "partitions 0 and 1: the copy to node 2 stands still: node 3 has no snapshot to send",
+    ),
+    (
+        _nodes(vitals=Vitals(busy=(Busy(1, 9000, 40, "shop/cart"),))),
+        "partition_overloaded",
+        "partition 1: node 3 refuses 40 requests a second, and completes 9000; the busiest names:"
+        " shop/cart",
+    ),
+    (
+        _nodes(vitals=Vitals(log_too_long=True)),
+        "partition_overloaded",
+        "node 3 refuses writes to the partitions that it leads: its log is too long",
+    ),
+    (
+        _nodes(vitals=Vitals("/data", "", 5 << 30, 2 << 30, 1 << 20, 0, full_in_s=5 * 3600)),
+        "disk_filling",
+        "the disk of node 3 is full in 5 hours at the present rate: 5.0 GiB are free (/data has"
+        " 2.0 GiB of state, 1.0 MiB of log and 0 bytes of snapshots)",
+    ),
+    (
+        _nodes(vitals=Vitals("/data", "sda1", slow_syncs_percent=7)),
+        "slow_syncs",
+        "7 % of the syncs of node 3 take more than 100 ms, on sda1 with /data",
+    ),
+    (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
 ]
 
 
@@ -118,10 +160,35 @@ def test_a_condition_is_found(known: Known, code: str, sentence: str) -> None:
 
 def test_every_row_has_a_case_and_a_place_in_the_manual() -> None:
     assert {row.code for row in TABLE} == {code for _, code, _ in CASES}
-    manual = Path("docs/operations.md").read_text()
-    assert {row.code for row in TABLE} == set(
-        re.findall(r"^\| `([a-z_]+)` \|", manual, re.MULTILINE)
-    )
+    manual = Path("docs/monitoring.md").read_text()
+    rows = re.findall(r"^\| `(\w+)` \| (critical|warning) \| (.+?) \|", manual, re.MULTILINE)
+    assert sorted(rows) == sorted((row.code, row.severity, row.condition) for row in TABLE)
+
+
+def test_advice_names_only_commands_and_options_that_exist() -> None:
+    # From the source, so that no branch is left out.
+    texts = [
+        node.value
+        for path in Path("cluster/findings").glob("*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Constant) and isinstance(node.value, str)
+    ]
+    named = {each for text in texts for each in re.findall(r"`flo ([^`]*)`", text)}
+    assert {"node --repair", "queue ls"} <= named
+    assert not [text for text in texts if re.search(r"(?<!`)\bflo ", text)]
+    for command in named:
+        assert CliRunner().invoke(main, [*command.split(), "--help"]).exit_code == 0, command
+
+
+def test_vitals_survive_their_way_to_other_nodes() -> None:
+    vitals = Vitals("/data", missing=(2,), behind=(0,), busy=(Busy(1),), stalled=(Stalled(1, 2),))
+    assert vitals_of(json.loads(json.dumps(vitals.document()))) == vitals
+
+
+def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
+    assert vitals_of(None) == vitals_of([1]) == Vitals()
+    told = {"rests": True, "later": 1, "free_bytes": "5", "missing": [2, "x"], "busy": [{"x": 1}]}
+    assert vitals_of(told) == Vitals(rests=True, missing=(2,), busy=(Busy(),))
 
 
 @pytest.mark.parametrize(
@@ -130,6 +197,7 @@ def test_every_row_has_a_case_and_a_place_in_the_manual() -> None:
         _nodes(ahead_ms=900),
         _nodes(version="0.3.0")._replace(releases_differ_s=80_000),
         _replica(behind=9_999),
+        _nodes(vitals=Vitals(full_in_s=90_000)),
         # Two replicas never have one to spare, and a node below level 6 sends no reports.
         _partition(1, THREE[:2]),
         _partition(3, THREE[:2], (), (3,)),

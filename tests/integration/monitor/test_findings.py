@@ -1,0 +1,341 @@
+"""Each finding on real nodes: the fault is made, `flo doctor` and the metrics tell of it, its
+advice is followed, and it goes away."""
+
+import asyncio
+import errno
+import os
+import re
+import shutil
+import subprocess
+import threading
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from cluster.findings import TABLE
+from flo import FloError
+from tests.integration.kit import eventually
+from tests.integration.monitor.watched import ACTING, Watched, repeating, until
+from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
+
+
+def test_every_row_has_its_test() -> None:
+    assert not [row.code for row in TABLE if f"test_{row.code}" not in globals()]
+
+
+def _is_below(descriptor: int, folder: Path) -> bool:
+    return Path(f"/proc/self/fd/{descriptor}").readlink().is_relative_to(folder)
+
+
+def _fill(disk: pytest.MonkeyPatch, folder: Path) -> None:
+    """There is no space to write below `folder`, until `disk.undo()`."""
+    real = os.pwrite
+
+    def pwrite(descriptor: int, data: bytes, offset: int) -> int:
+        if _is_below(descriptor, folder):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return real(descriptor, data, offset)
+
+    disk.setattr(os, "pwrite", pwrite)
+
+
+@pytest.fixture
+def fault():
+    """Patches that a test takes back itself."""
+    with pytest.MonkeyPatch.context() as patch:
+        yield patch
+
+
+# --- nodes ---
+
+
+async def test_node_unreachable(three: Watched) -> None:
+    await three.stop(3)
+    async with three.finding("node_unreachable", "node 3 is unreachable") as found:
+        assert found["advice"].startswith("if node 3 does not run, start it")
+        await three.start(3)
+
+
+async def test_no_spare_voter(three: Watched) -> None:
+    await three.stop(3)
+    async with three.finding("no_spare_voter", "partitions 0 and 1: no spare") as found:
+        assert [each.value for each in (await three.scrape()).of("flo_raft_spare_voters")] == [0, 0]
+        assert found["advice"].startswith("bring back node 3")
+        await three.start(3)
+
+
+async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> None:
+    await three.stop(2, 3)
+    async with three.finding("no_leader", "partitions 0 and 1: no leader: nodes 2 and 3") as found:
+        await until("/ready says the same", lambda: three.issues(1) == [found["sentence"]])
+        await until(
+            "the log has its code",
+            lambda: "no_leader" in [getattr(e, "fields", {}).get("code") for e in caplog.records],
+        )
+        assert found["advice"] == "start node 2 or 3"
+        await three.start(2)
+    await three.ready()
+
+
+async def test_not_connected(three: Watched, fault: pytest.MonkeyPatch) -> None:
+    loop = asyncio.get_running_loop()
+    real = loop.create_connection
+    closed = {(2, three.peer_ports[3]), (3, three.peer_ports[2])}
+
+    async def create_connection(make_protocol, host, port):
+        if (ACTING.get(), port) in closed:
+            raise ConnectionRefusedError(errno.ECONNREFUSED, "a firewall")
+        return await real(make_protocol, host, port)
+
+    fault.setattr(loop, "create_connection", create_connection)
+    await three.stop(3)
+    await three.start(3)
+    async with three.finding("not_connected", "node 2 has no connection to node 3") as found:
+        assert "compare addresses" in found["advice"]
+        fault.undo()
+
+
+async def test_not_accepted(three: Watched) -> None:
+    await three.stop(3)
+    shutil.rmtree(three.data_dir(3))
+    await three.start(3)
+    async with three.finding(
+        "not_accepted", "node 3 does not take part: not enough", at=3
+    ) as found:
+        assert any("node 3 does not take part" in each for each in three.issues(3))
+        assert "empty one with `flo node --repair`" in found["advice"]
+        await three.stop(3)
+        shutil.rmtree(three.data_dir(3))
+        await three.start(3, repair=True)
+    await three.ready()
+
+
+async def test_replica_learning(three: Watched) -> None:
+    await three.stop(2, 3)
+    shutil.rmtree(three.data_dir(3))
+    await three.start(3, repair=True)
+    async with three.finding("replica_learning", "node 3 is being repaired", at=3) as found:
+        assert three.issues(3)
+        assert found["advice"].startswith("keep the other nodes running")
+        await three.start(2)
+
+
+async def test_releases_differ(three: Watched, fault: pytest.MonkeyPatch) -> None:
+    await three.stop(3)
+    fault.setattr("cluster.assembly.full_version", lambda: "0.4.0")
+    await three.start(3)
+    fault.undo()
+
+    async def is_known() -> bool:
+        async with three.client() as client:
+            status = await client.cluster_status(f"127.0.0.1:{three.ports[1]}")
+        return status["releases_differ_s"] > 0
+
+    await eventually("node 1 knows the release of node 3", is_known)
+    for clock in three.clocks.values():
+        clock.skipped_s += 25 * 3600
+    async with three.finding("releases_differ", "node 3: 0.4.0") as found:
+        assert found["advice"].startswith("start the newest release on all nodes")
+        await three.stop(3)
+        await three.start(3)
+
+
+# --- clocks ---
+
+
+async def test_clocks_differ(three: Watched) -> None:
+    three.clocks[3].wall_ahead_s = -60
+    async with three.finding("clocks_differ", "the clock of node 3 is") as found:
+        assert (await three.scrape()).sum("flo_peer_clock_offset_seconds", node="3") < -1
+        assert found["advice"].endswith("set the clock of node 3")
+        three.clocks[3].wall_ahead_s = 0
+
+
+async def test_time_ahead(one: Watched) -> None:
+    await one.start(1)
+    clock = one.clocks[1]
+    clock.wall_ahead_s = 3600
+    async with one.client() as client:
+        await client.kv.put("key", b"from the future")
+    clock.wall_ahead_s = 0
+    async with one.finding("time_ahead", "minutes ahead") as found:
+        assert found["advice"].startswith("run a time service")
+        clock.skipped_s += 2 * 3600
+
+
+# --- disks ---
+
+
+async def test_disk_full(one: Watched, fault: pytest.MonkeyPatch) -> None:
+    await one.start(1)
+    await one.ready()
+    async with one.client(timeout_ms=200) as client, repeating(lambda: client.kv.put("k", b"v")):
+        _fill(fault, one.data_dir(1))
+        async with one.finding("disk_full", f"its disk is full ({one.data_dir(1)} has ") as found:
+
+            async def is_counted() -> bool:
+                return (await one.scrape()).sum("flo_refused_total", reason="disk") > 0
+
+            await eventually("a write is refused", is_counted)
+            assert found["advice"].startswith("free space on the disk of node 1")
+            fault.undo()
+
+
+async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    free, began = [50 << 30], time.monotonic()
+
+    def statvfs(_path: Path) -> os.statvfs_result:
+        left = free[0] - int((time.monotonic() - began) * (5 << 20))
+        return os.statvfs_result((1, 1, 0, left, left, 0, 0, 0, 0, 255))
+
+    monkeypatch.setattr("cluster.monitor.disk.EVERY_S", 0.01)
+    monkeypatch.setattr(os, "statvfs", statvfs)
+    await one.start(1)
+    async with one.finding("disk_filling", "is full in 3 hours at the present rate") as found:
+        assert re.search(r"has [\d.]+ KiB of state, 512.0 KiB of log", found["sentence"])
+        for command in re.findall(r"`flo (.*?)`", found["advice"]):
+            assert (await one.flo(*command.split())).exit_code == 0
+        assert "enlarge it" in found["advice"]
+        free[0] = 5 << 40
+
+
+async def test_slow_syncs(
+    one: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.monitor.disk.EVERY_S", 0.4)
+    await one.start(1)
+    real = os.fdatasync
+    fault.setattr(os, "fdatasync", lambda descriptor: (time.sleep(0.11), real(descriptor)))
+    async with (
+        one.client() as client,
+        repeating(lambda: client.kv.put("k", b"v")),
+        one.finding("slow_syncs", "of the syncs of node 1 take more than") as found,
+    ):
+        assert str(one.data_dir(1)) in found["sentence"]
+        assert found["advice"].endswith("give node 1 a faster one")
+        fault.undo()
+
+
+async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    async def crash_and_start() -> None:
+        await one.stop(1)
+        for mark in one.data_dir(1).glob("state/*/clean"):
+            mark.unlink()
+        await one.start(1)
+
+    fault.setattr("cluster.storage.lmdb_store._BOOT_ID_PATH", tmp_path / "hidden")
+    await one.start(1)
+    await one.ready()
+    assert await one.findings("no_boot_id") == []
+    await crash_and_start()
+    async with one.finding("no_boot_id", "node 1 rebuilt its state") as found:
+        assert found["advice"] == "let node 1 read /proc/sys/kernel/random/boot_id, and restart it"
+        fault.undo()
+        await one.stop(1)
+        await one.start(1)
+
+
+async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -> None:
+    value = b"a value to be damaged"
+    await one.start(1)
+
+    async def has_stopped() -> bool:
+        """The first damage is repaired by the node itself."""
+        for number, partition in one.running[1].partitions.items():
+            if not partition.broken:
+                partition.store()
+                path = one.data_dir(1) / "state" / f"{number:04d}" / "data.mdb"
+                with path.open("r+b") as file:
+                    for place in re.finditer(value, file.read()):
+                        os.pwrite(file.fileno(), b"?", place.start())
+        async with one.client(timeout_ms=300) as client:
+            await asyncio.gather(client.kv.get("key"), return_exceptions=True)
+        return caplog.text.count("this replica stops") > 1
+
+    async with one.client() as client:
+        await client.kv.put("key", value)
+    await eventually("the replica stops for good", has_stopped)
+    async with one.finding("replica_stopped", "has stopped: CorruptState") as found:
+        await until("/ready says the same", lambda: found["sentence"] in one.issues(1))
+        assert found["advice"] == "the log of node 1 names the file, and the commands that help"
+        await until("the log has the command", lambda: "\n  mv " in caplog.text)
+        await one.stop(1)
+        command = re.findall(r"^  (mv .*)$", caplog.text, re.MULTILINE)[0]
+        await asyncio.to_thread(subprocess.run, ["sh", "-c", command], check=True)
+        await one.start(1)
+    async with one.client() as client:
+        assert (await client.kv.get("key")).value == value
+
+
+# --- work ---
+
+
+async def test_replica_behind(three: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.replicas.LEVEL_WITHIN_S", 0.5)
+    monkeypatch.setattr("cluster.monitor.replicas.BEHIND_S", 0.5)
+    real, works = os.fdatasync, threading.Event()
+    policy = three.running[3]._parts.turns.policy
+
+    def fdatasync(descriptor: int) -> None:
+        if _is_below(descriptor, three.data_dir(3)):
+            if threading.current_thread() is threading.main_thread():
+                policy.in_thread = True  # All nodes share this event loop.
+            else:
+                works.wait()
+        real(descriptor)
+
+    await three.running[3].monitor.hand_over()
+    monkeypatch.setattr(os, "fdatasync", fdatasync)
+    try:
+        async with three.client() as client, repeating(lambda: client.kv.put("k", b"v")):
+            async with three.finding("replica_behind", "node 3 does not catch up") as found:
+                await until("it is not ready", lambda: "not catch up" in str(three.issues(3)))
+                assert found["advice"].endswith("check its disk and network")
+                works.set()
+            # Under load, too.
+            await three.ready()
+    finally:
+        works.set()
+
+
+async def test_copy_stalled(
+    three: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster.monitor.replicas.STALLED_S", 0.5)
+    await three.stop(3)
+    await write(three, 3 * LOG_BYTES_MAX // VALUE_BYTES)
+    _fill(fault, three.data_dir(3) / "snapshots")
+    await three.start(3)
+    async with three.finding("copy_stalled", "to node 3 stands still") as found:
+
+        async def is_shown() -> bool:
+            scrapes = [await three.scrape(node) for node in (1, 2)]
+            return any(each.of("flo_copy_progress_ratio", node="3") for each in scrapes)
+
+        await eventually("a leader shows the copy", is_shown)
+        assert three.issues(3)
+        assert "its disk needs space for a snapshot" in found["advice"]
+        fault.undo()
+        await three.ready()
+
+
+async def test_partition_overloaded(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.replicas.BUSY_EVERY_S", 0.3)
+    await one.start(1, limits=replace(LIMITS, partition_commands_max=2, batch_commands_max=2))
+    at_a_time = [100]
+
+    async def burst() -> None:
+        puts = [client.kv.put("hot", b"v") for _ in range(at_a_time[0])]
+        for outcome in await asyncio.gather(*puts, return_exceptions=True):
+            assert not isinstance(outcome, Exception) or isinstance(outcome, FloError)
+
+    async with (
+        one.client(timeout_ms=200) as client,
+        repeating(burst),
+        one.finding("partition_overloaded", "the busiest names: default/hot") as found,
+    ):
+        assert (await one.scrape()).sum("flo_refused_total", reason="overload") > 0
+        assert found["advice"].startswith("let clients send less at a time")
+        at_a_time[0] = 1

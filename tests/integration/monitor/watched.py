@@ -1,0 +1,173 @@
+"""Real nodes in the test's event loop, seen as an operator sees them."""
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from contextvars import ContextVar
+from pathlib import Path
+
+from click.testing import CliRunner, Result
+from prometheus_client.parser import text_string_to_metric_families
+
+from cluster.config import Limits, NodeConfig
+from cluster.node import NodeCore
+from cluster.testing import HeldPorts
+from flo import FloClient, FloError
+from flo.cli import main
+from tests.integration.kit import eventually
+from tests.integration.nodes_here import LIMITS, PARTITIONS, WAL
+
+ACTING: ContextVar[int] = ContextVar("acting", default=0)
+"""The node whose task or callback runs."""
+
+
+class SetClock:
+    """The system's clocks, which a test may set ahead."""
+
+    def __init__(self) -> None:
+        self.wall_ahead_s = 0.0
+        self.skipped_s = 0.0
+
+    def monotonic(self) -> float:
+        return time.monotonic() + self.skipped_s
+
+    def wall_ms(self) -> int:
+        return int((time.time() + self.skipped_s + self.wall_ahead_s) * 1000)
+
+
+class Scrape:
+    def __init__(self, body: bytes) -> None:
+        families = text_string_to_metric_families(body.decode())
+        self.samples = [sample for family in families for sample in family.samples]
+
+    def of(self, name: str, **labels: str) -> list:
+        return [s for s in self.samples if s.name == name and labels.items() <= s.labels.items()]
+
+    def sum(self, name: str, **labels: str) -> float:
+        return sum(each.value for each in self.of(name, **labels))
+
+
+class Watched:
+    def __init__(self, directory: Path, count: int) -> None:
+        self._held = HeldPorts(2 * count)
+        self.ports = dict(enumerate(self._held.numbers[:count], 1))
+        self.peer_ports = dict(enumerate(self._held.numbers[count:], 1))
+        self.clocks = {node: SetClock() for node in self.ports}
+        self.running: dict[int, NodeCore] = {}
+        self._directory = directory
+        self._failures: list[Exception] = []
+
+    async def __aenter__(self) -> "Watched":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.stop(*self.running)
+        self._held.close()
+        assert not self._failures
+
+    @property
+    def endpoints(self) -> str:
+        return ",".join(f"127.0.0.1:{self.ports[node]}" for node in self.running)
+
+    def data_dir(self, node: int) -> Path:
+        return self._directory / f"node-{node}"
+
+    def client(self, timeout_ms: int = 30_000) -> FloClient:
+        return FloClient(self.endpoints, timeout_ms=timeout_ms)
+
+    async def start(self, *nodes: int, repair: bool = False, limits: Limits = LIMITS) -> None:
+        for node in nodes:
+            config = NodeConfig(
+                self.data_dir(node),
+                node_id=node,
+                listen=f"127.0.0.1:{self.ports[node]}",
+                members=",".join(f"{n}=127.0.0.1:{port}" for n, port in self.peer_ports.items()),
+                partition_count=PARTITIONS,
+                repair=repair,
+                limits=limits,
+                wal=WAL,
+            )
+            core = NodeCore(config, clock=self.clocks[node], on_failure=self._failures.append)
+            token = ACTING.set(node)
+            try:
+                await core.start()
+            finally:
+                ACTING.reset(token)
+            self.running[node] = core
+
+    async def stop(self, *nodes: int) -> None:
+        for node in nodes:
+            await self.running.pop(node).stop()
+
+    async def ready(self) -> None:
+        await until("all are ready", lambda: not any(map(self.issues, self.running)))
+
+    def issues(self, node: int) -> list[str]:
+        return self.running[node].monitor.issues()
+
+    def leads(self, node: int) -> list[int]:
+        return [n for n, each in self.running[node].partitions.items() if each.group.is_leader]
+
+    async def scrape(self, node: int = 1) -> Scrape:
+        return Scrape((await self.running[node].monitor.metrics("*/*"))[0])
+
+    async def flo(self, *arguments: str, color: bool = False) -> Result:
+        command = ["--host", self.endpoints, *arguments]
+        return await asyncio.to_thread(CliRunner().invoke, main, command, color=color)
+
+    async def findings(self, code: str) -> list[dict] | None:
+        """What `flo doctor` says with this code; None if it got no answer."""
+        ran = await self.flo("doctor", "--json")
+        if ran.exit_code == 3:
+            return None
+        found = json.loads(ran.stdout)["findings"]
+        assert ran.exit_code == (1 if found else 0)
+        return [each for each in found if each["code"] == code]
+
+    @asynccontextmanager
+    async def finding(self, code: str, words: str, *, at: int = 1) -> AsyncIterator[dict]:
+        """Waits until `flo doctor` has the finding with these words, and the metrics of node `at`
+        have it too; and after the block, until it is gone from both."""
+        found: list[dict] = []
+
+        async def is_told() -> bool:
+            found[:] = [e for e in await self.findings(code) or () if words in e["sentence"]]
+            return bool(found) and (await self.scrape(at)).sum("flo_findings", code=code) > 0
+
+        async def is_gone() -> bool:
+            counted = (await self.scrape(at)).sum("flo_findings", code=code)
+            return not counted and await self.findings(code) == []
+
+        await eventually(f"{code} is found: {words}", is_told)
+        yield found[0]
+        await eventually(f"{code} is gone", is_gone)
+
+
+async def until(what: str, condition: Callable[[], object]) -> None:
+    async def holds() -> bool:
+        return bool(condition())
+
+    await eventually(what, holds)
+
+
+@asynccontextmanager
+async def repeating(
+    call: Callable[[], Awaitable[object]], *, tasks: int = 1
+) -> AsyncIterator[list]:
+    """Makes a call again and again during the block, whatever it answers; yields the tasks."""
+
+    async def repeat() -> None:
+        while True:
+            with suppress(FloError):
+                await call()
+            await asyncio.sleep(0.005)
+
+    running = [asyncio.create_task(repeat()) for _ in range(tasks)]
+    try:
+        yield running
+    finally:
+        for task in running:
+            task.cancel()
+        await asyncio.wait(running)
