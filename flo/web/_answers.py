@@ -85,7 +85,9 @@ def not_found(kind: str, name: str) -> ProblemError:
     return ProblemError(404, "not_found", f"there is no {kind} {shown(name)}")
 
 
-def problem_of(error: FloError, *, is_conditional: bool = False) -> ProblemError:
+def problem_of(
+    error: FloError, *, is_conditional: bool = False, has_body: bool = False
+) -> ProblemError:
     """With `is_conditional`, a conflict means that a condition of the request did not hold."""
     if isinstance(error, ValueTooLargeError):
         return ProblemError(413, "too_large", str(error))
@@ -98,6 +100,8 @@ def problem_of(error: FloError, *, is_conditional: bool = False) -> ProblemError
     status = _status_of(reason, ran)
     if status == 409 and is_conditional and reason is not Reason.WRONG_TYPE:
         status = 412
+    if status == 413 and not has_body:
+        status = 400
     return ProblemError(status, error.code.lower(), str(error), ran=ran)
 
 

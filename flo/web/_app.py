@@ -193,7 +193,8 @@ class _App:
             address = None
             return await _while_connected(_handled(route, request), receive)
         except FloError as error:
-            raise problem_of(error, is_conditional=412 in route.others) from None
+            is_conditional, has_body = 412 in route.others, route.body is not None
+            raise problem_of(error, is_conditional=is_conditional, has_body=has_body) from None
         finally:
             if address is not None:
                 self._load.leave(address)

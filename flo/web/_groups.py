@@ -38,6 +38,7 @@ _PENDING_SHOWN = 100
 _PENDING_PAGES_MAX = 40
 """Dead letters lie among the pending records, and are read too."""
 _PAGE_BYTES = 32 << 10
+_ROW_BYTES = 256
 
 _NAME = Name(GROUP_NAME_BYTES_MAX)
 _CONSUMER = Field("consumer", _NAME, "The consumer.", REQUIRED)
@@ -87,11 +88,11 @@ async def _pending(
     head = (Kind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
     place: Place | None = (*head, (after.timestamp_ms, after.sequence))
     found: list[Document] = []
-    last = None
+    last, size = None, min(_PAGE_BYTES, (limit + 8) * _ROW_BYTES)
     for _ in range(_PENDING_PAGES_MAX):
         if place is None:
             return found, None
-        rows, place = await rows_after(request.client, name, stream_home(name), place, _PAGE_BYTES)
+        rows, place = await rows_after(request.client, name, stream_home(name), place, size)
         for row in rows:
             if row[:4] != head:
                 return found, None

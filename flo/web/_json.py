@@ -1,7 +1,7 @@
-"""Reads JSON from requests, within limits."""
+"""Reads JSON from requests, within limits. No check runs Python code for each token, which would
+stall a node for a long body."""
 
 import json
-import re
 from codecs import BOM_UTF8
 from itertools import accumulate
 from typing import NoReturn
@@ -9,9 +9,10 @@ from typing import NoReturn
 from flo.web._answers import malformed, out_of_range
 
 DEPTH_MAX = 64
-NUMBER_CHARACTERS_MAX = 100
+DIGITS_MAX = 100
 
-_ESCAPE = re.compile(rb"\\.", re.DOTALL)
+_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
+_TOO_MANY_DIGITS = b"0" * (DIGITS_MAX + 1)
 _NO_BRACKETS = bytes(set(range(256)) - set(b"[]{}"))
 _STEPS = {ord("["): 1, ord("{"): 1, ord("]"): -1, ord("}"): -1}
 
@@ -26,35 +27,28 @@ def parsed(data: bytes, what: str = "the body") -> object:
     data = data.removeprefix(BOM_UTF8)
     if data.count(b"[") + data.count(b"{") > DEPTH_MAX and _depth_of(data) > DEPTH_MAX:
         raise out_of_range(f"{what} is nested too deeply: at most {DEPTH_MAX} levels")
+    zeros = data.translate(_AS_ZEROS)
+    if _TOO_MANY_DIGITS in zeros and _TOO_MANY_DIGITS in _outside_strings(zeros):
+        raise out_of_range(f"{what} has a number with too many digits: at most {DIGITS_MAX}")
     try:
-        return _decode(data.decode())
+        return json.loads(data.decode(), parse_constant=_refuse)
     except UnicodeDecodeError as error:
         raise malformed(f"{what} is no UTF-8 at byte {error.start}") from None
     except ValueError as error:
         raise malformed(f"{what} is no JSON: {error}") from None
 
 
+def _outside_strings(data: bytes) -> bytes:
+    return b"".join(data.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"')[::2])
+
+
 def _depth_of(data: bytes) -> int:
-    outside_strings = b"".join(_ESCAPE.sub(b"", data).split(b'"')[::2])
-    brackets = outside_strings.translate(None, _NO_BRACKETS)
+    brackets = _outside_strings(data).translate(None, _NO_BRACKETS)
     return max(accumulate(map(_STEPS.__getitem__, brackets)), default=0)
-
-
-def _short(number: str) -> str:
-    if len(number) > NUMBER_CHARACTERS_MAX:
-        raise out_of_range(f"a number of {len(number)} characters: at most {NUMBER_CHARACTERS_MAX}")
-    return number
 
 
 def _refuse(constant: str) -> NoReturn:
     raise ValueError(f"JSON has no {constant}")
-
-
-_decode = json.JSONDecoder(
-    parse_int=lambda text: int(_short(text)),
-    parse_float=lambda text: float(_short(text)),
-    parse_constant=_refuse,
-).decode
 
 
 def checked(data: bytes) -> bytes:

@@ -31,8 +31,9 @@ def document_of(routes: Iterable[Route]) -> Document:
         "info": {
             "title": "Flo",
             "version": __version__,
-            "description": "Names are percent-encoded; their limits count bytes. A last `{key}` of"
-            " a path is all that follows, slashes included.",
+            "description": "Names are percent-encoded; their limits count bytes, and those of"
+            " 4,095 include the namespace. A last `{key}` of a path is all that follows,"
+            " slashes included.",
         },
         "servers": [{"url": "."}],
         "paths": paths,

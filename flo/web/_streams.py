@@ -39,6 +39,8 @@ from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, RETENTION_MAX, STRE
 LINES = "application/x-ndjson"
 _HEADER = b"flo-header-"
 _FOLLOW_COUNT = 100
+_LINE_ENDS_MAX = 4 * APPEND_RECORDS_MAX
+"""With those of blank lines."""
 
 STREAM = Field("stream", Name(), "The stream.", REQUIRED)
 ID = RecordId()
@@ -178,7 +180,9 @@ async def append(request: Request) -> Document:
 
 def lines_of(body: bytes) -> list[bytes]:
     """The lines that are not blank, without their ends. Raises ProblemError."""
-    lines = [each.removesuffix(b"\r") for each in body.removeprefix(BOM_UTF8).split(b"\n") if each]
+    if body.count(b"\n") > _LINE_ENDS_MAX:
+        raise out_of_range(f"the body has too many lines: at most {APPEND_RECORDS_MAX}")
+    lines = [each.removesuffix(b"\r") for each in body.removeprefix(BOM_UTF8).split(b"\n")]
     lines = [each for each in lines if each.strip()]
     if not 1 <= len(lines) <= APPEND_RECORDS_MAX:
         raise out_of_range(f"a body of {len(lines)} lines: 1 to {APPEND_RECORDS_MAX}")

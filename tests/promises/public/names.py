@@ -14,7 +14,7 @@ Entry: TypeAlias = dict[str, object]
 
 PACKAGES = ("flo", "flo.sync", "flo.wire", "cluster")
 """All that stands in their `__all__`."""
-LATER_PACKAGES = ("flo.jobs", "flo.jobs.web")
+LATER_PACKAGES = ("flo.jobs", "flo.jobs.web", "flo.web")
 """The same, in the releases that have them."""
 DOCUMENTED = (
     "cluster.testing.ClockedNode",

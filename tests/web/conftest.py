@@ -1,0 +1,26 @@
+"""A cluster for the tests of routes, with an HTTP client and an SDK client in one new namespace."""
+
+import pytest
+
+from cluster.testing import EmbeddedCluster
+from flo.sync import FloClient
+from tests.web.support import PATIENCE_S, checked_client
+
+
+@pytest.fixture(scope="module")
+def web_cluster():
+    with EmbeddedCluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def api(web_cluster, flo_namespace):
+    with checked_client(web_cluster.endpoints.split(",")[0], flo_namespace) as client:
+        yield client
+
+
+@pytest.fixture
+def sdk(web_cluster, flo_namespace):
+    timeout_ms = PATIENCE_S * 1000
+    with FloClient(web_cluster.endpoints, namespace=flo_namespace, timeout_ms=timeout_ms) as client:
+        yield client

@@ -1,0 +1,121 @@
+"""The routes of functions, actions, runs and workers."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from flo import App, Context, NonRetryableError
+from tests.web.support import ok, pages, refused, until
+
+
+@pytest.fixture
+def _worker(sdk, api):
+    app = App()
+
+    def double(number: int) -> int:
+        return 2 * number
+
+    @app.function(name="order")
+    async def order(ctx: Context, number: int) -> int:
+        doubled = await ctx.step(double, number)
+        if not await ctx.receive("approval"):
+            raise NonRetryableError("not approved")
+        return doubled
+
+    worker = sdk.new_worker(app, labels={"gpu": True}, worker_id="w1")
+    with ThreadPoolExecutor() as threads:
+        working = threads.submit(worker.start)
+        try:
+            until(lambda: ok(api.get("/v1/functions"))["functions"])
+            yield
+        finally:
+            worker.stop()
+            working.result()
+
+
+def shown(api, run, state):
+    return until(lambda: (it := ok(api.get(f"/v1/runs/{run}")))["state"] == state and it)
+
+
+@pytest.mark.usefixtures("_worker")
+def test_a_run_from_its_start_to_its_result(api):
+    params = {"key": "7", "labels": '{"gpu": true}', "priority": 200}
+    run = ok(api.post("/v1/functions/order/runs", params=params, content=b"\xef\xbb\xbf21\r\n"))[
+        "id"
+    ]
+    assert ok(api.post("/v1/functions/order/runs?key=7", json=1)) == {"id": run, "existed": True}
+    found = shown(api, run, "waiting")
+    assert (found["input"], found["labels"], found["priority"]) == ("21", ["gpu=true"], 200)
+    steps = [(each["kind"], each["status"], each["output"]) for each in found["steps"]]
+    assert steps == [("step", "done", "42"), ("receive", "open", "")]
+    assert "waits for the message 'approval'" in found["why"][0]
+    assert ok(api.get(f"/v1/runs/{run}/result?wait=1ms"))["state"] is None
+    ok(api.post(f"/v1/runs/{run}/messages/approval", json=True))
+    result = ok(api.get(f"/v1/runs/{run}/result?wait=50s"))
+    assert result == {"id": run, "state": "completed", "output": "42", "error": None}
+    assert shown(api, run, "completed")["output"] == "42"
+    refused(api.post(f"/v1/runs/{run}/messages/approval"), 409)
+    assert ok(api.get("/v1/functions"))["functions"][0]["counts"]["completed"] == 1
+    (worker,) = until(lambda: ok(api.get("/v1/workers"))["workers"])
+    assert (worker["worker"], worker["functions"], worker["labels"]) == (
+        "w1",
+        ["order"],
+        ["gpu=true"],
+    )
+
+
+@pytest.mark.usefixtures("_worker")
+def test_a_failed_run_is_run_again(api):
+    run = ok(api.post("/v1/functions/order/runs", json=1))["id"]
+    ok(api.post(f"/v1/runs/{run}/messages/approval", json=False))
+    result = ok(api.get(f"/v1/runs/{run}/result?wait=50s"))
+    assert (result["state"], result["output"]) == ("failed", None)
+    assert "not approved" in result["error"]
+    assert ok(api.post(f"/v1/runs/{run}/retry?from_step=1"))["changed"]
+    ok(api.post(f"/v1/runs/{run}/messages/approval", json=True))
+    assert ok(api.get(f"/v1/runs/{run}/result?wait=50s"))["output"] == "2"
+
+
+def test_an_action_is_invoked_paused_and_cancelled(api, sdk):
+    refused(api.post("/v1/actions/resize/invoke"), 404)
+    sdk.action.register("resize")
+    assert [each["action"] for each in ok(api.get("/v1/actions?prefix=r"))["actions"]] == ["resize"]
+    run = ok(api.post("/v1/actions/resize/invoke", content=b"\xff"))["id"]
+    found = shown(api, run, "ready")
+    assert found["input_base64"] == "/w=="
+    assert "No worker serves 'resize'" in found["why"][0]
+    assert ok(api.post(f"/v1/runs/{run}/pause"))["changed"]
+    assert shown(api, run, "ready")["paused"]
+    assert [ok(api.post(f"/v1/runs/{run}/resume"))["changed"] for _ in range(2)] == [True, False]
+    refused(api.post(f"/v1/runs/{run}/retry"), 409)
+    assert ok(api.post(f"/v1/runs/{run}/cancel?reason=not+needed"))["changed"]
+    assert shown(api, run, "cancelled")["error"] == "not needed"
+
+
+def test_runs_are_listed_in_pages_while_new_ones_start(api, sdk):
+    for name in ("a", "ab", "b"):
+        sdk.action.register(name)
+    with ThreadPoolExecutor(20) as threads:
+        started = list(threads.map(sdk.start, ["a"] * 60 + ["ab", "b"] * 5))
+    listed = []
+    for page in pages(api, "/v1/runs", "runs", limit=7):
+        listed += page
+        sdk.start("b", delay="1h")
+    assert sorted(each["id"] for each in listed) == sorted(each.id for each in started)
+    times = [each["created_ms"] for each in listed]
+    assert times == sorted(times, reverse=True)
+    started[0].cancel()
+    assert len(ok(api.get("/v1/runs?function=a"))["runs"]) == 60
+    (ended,) = ok(api.get("/v1/runs?state=cancelled,failed"))["runs"]
+    assert ended["id"] == started[0].id
+
+
+def test_what_is_no_run(api):
+    refused(api.get(f"/v1/runs/r{'0' * 26}"), 404)
+    refused(api.get("/v1/runs/nonsense"), 400)
+    refused(api.get("/v1/runs?function=missing"), 404)
+    refused(api.get("/v1/runs?cursor=00"), 400)
+    assert "ready or running" in refused(api.get("/v1/runs?state=asleep"), 400)
+    refused(api.post("/v1/functions/missing/runs"), 404)
+    refused(api.post("/v1/functions/missing/runs", content=b"Ada"), 400)
+    refused(api.post("/v1/functions/missing/runs?labels=[]"), 400)
