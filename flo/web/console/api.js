@@ -50,7 +50,7 @@ export async function request(method, target, { query, json, body, headers, sign
     });
     text = await response.text();
   } catch {
-    throw new Problem("The node does not answer.");
+    throw new Problem("The node does not answer.", { code: "no_answer" });
   }
   if (response.ok) return method === "HEAD" ? response.headers : JSON.parse(text, exact);
   const isOurs = response.headers.get("Content-Type")?.startsWith("application/problem+json");
@@ -65,10 +65,12 @@ const watchers = new Set();
 
 /** A request that changes something. Everything on the page is read again afterwards. */
 export async function change(method, target, options) {
+  // A read that has begun could go on to ask for what this deletes.
+  watchers.forEach(({ rest }) => rest());
   try {
     return await request(method, target, options);
   } finally {
-    watchers.forEach((ask) => ask());
+    watchers.forEach(({ ask }) => ask());
   }
 }
 
@@ -108,17 +110,21 @@ export function useLive(load, inputs = []) {
         update = ({ data, at }) => ({ data, at, error });
       }
       if (signal.aborted) return;
-      clearTimeout(overdue);
       setState(update);
+      rest();
+    };
+    const rest = () => {
+      stop();
       next = setTimeout(askIfVisible, EVERY_MS);
     };
     const askIfVisible = () => document.hidden || ask();
     ask();
-    watchers.add(ask);
+    const watcher = { ask, rest };
+    watchers.add(watcher);
     document.addEventListener("visibilitychange", askIfVisible);
     return () => {
       stop();
-      watchers.delete(ask);
+      watchers.delete(watcher);
       document.removeEventListener("visibilitychange", askIfVisible);
     };
   }, inputs);

@@ -162,7 +162,9 @@ function App() {
         )}
       </nav>
       <footer>
-        <span class="muted">${version && `${hosted ? `Node ${node} · ` : ""}${version}`}</span>
+        <span class="muted" title=${version}>
+          ${hosted && `Node ${node} · `}${version?.split(" ")[0]}
+        </span>
         <${Theme} />
       </footer>
     </aside>

@@ -30,7 +30,7 @@ function nameOf(bytes) {
   const whole = textOf(bytes);
   if (whole !== null) return whole;
   let name = "";
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const first = bytes[at];
     const length = first < 0xc0 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
     const letter = textOf(bytes.subarray(at, at + length));
@@ -73,8 +73,7 @@ export function queryOf(values) {
 
 const fromBase64 = (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0));
 
-const toBase64 = (bytes) =>
-  btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+const toBase64 = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
 
 export function fromHex(text) {
   const digits = text.replace(/\s+/g, "");

@@ -30,8 +30,11 @@ function stretches(samples, field) {
 export function Chart({ title, samples, lines, unit }) {
   const [pointed, point] = useState(null);
   const end = samples.at(-1)?.at_ms ?? Date.now();
-  const length = WINDOWS_MS.find((ms) => ms >= end - (samples[0]?.at_ms ?? end)) ?? WINDOWS_MS.at(-1);
-  const top = ceiling(Math.max(0, ...samples.flatMap((s) => lines.map(({ field }) => s[field] ?? 0))));
+  const length =
+    WINDOWS_MS.find((ms) => ms >= end - (samples[0]?.at_ms ?? end)) ?? WINDOWS_MS.at(-1);
+  const top = ceiling(
+    Math.max(0, ...samples.flatMap((s) => lines.map(({ field }) => s[field] ?? 0))),
+  );
   const x = (ms) => (100 - ((end - ms) / length) * 100).toFixed(2);
   const y = (value) => (100 - (value / top) * 100).toFixed(2);
   const chosen = samples.find((sample) => sample.at_ms === pointed);

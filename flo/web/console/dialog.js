@@ -54,15 +54,19 @@ function Dialog({ title, text, fields, verb, destroys, run, closed }) {
     <form onSubmit=${submit} autocomplete="off" autocapitalize="off" spellcheck=${false}>
       <h2 id="dialog-title">${title}</h2>
       ${text && html`<p class="muted">${text}</p>`} ${fields}
-      ${guarded &&
-      html`<label class="field">
+      ${
+        guarded &&
+        html`<label class="field">
         <span>Type <code>${shown(destroys)}</code> to confirm</span>
         <input value=${typed} onInput=${({ target }) => setTyped(target.value)} />
-      </label>`}
+      </label>`
+      }
       ${error && html`<${Alert}>${error}<//>`}
       <div class="actions">
         <button type="button" onClick=${() => dialog.current.close()}>Close</button>
-        <button class=${guarded ? "danger solid" : "solid"} aria-disabled=${!allowed}>${verb}</button>
+        <button class=${guarded ? "danger solid" : "solid"} aria-disabled=${!allowed}>
+          ${verb}
+        </button>
       </div>
     </form>
   </dialog>`;
@@ -71,9 +75,11 @@ function Dialog({ title, text, fields, verb, destroys, run, closed }) {
 export const Field = ({ label, initial = "", lines, ...rest }) =>
   html`<label class="field">
     <span>${label}</span>
-    ${lines
-      ? html`<textarea rows=${lines} defaultValue=${initial} ...${rest} />`
-      : html`<input defaultValue=${initial} ...${rest} />`}
+    ${
+      lines
+        ? html`<textarea rows=${lines} defaultValue=${initial} ...${rest} />`
+        : html`<input defaultValue=${initial} ...${rest} />`
+    }
   </label>`;
 
 /** A time as the API reads it. */

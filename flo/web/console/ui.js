@@ -19,10 +19,12 @@ export function Heading({ title, above = [], note, children }) {
   }, [title]);
   return html`<header class="heading">
     <div>
-      ${above.length > 0 &&
-      html`<nav class="crumbs" aria-label="Breadcrumb">
+      ${
+        above.length > 0 &&
+        html`<nav class="crumbs" aria-label="Breadcrumb">
         ${above.map(([name, ...to]) => html`<a href=${href(...to)}>${shown(name)}</a>`)}
-      </nav>`}
+      </nav>`
+      }
       <h1>${shown(title)}</h1>
       ${note && html`<p class="muted">${note}</p>`}
     </div>
@@ -32,8 +34,7 @@ export function Heading({ title, above = [], note, children }) {
 
 export const Card = ({ title, tools, children }) =>
   html`<section class="card" aria-label=${title}>
-    ${(title || tools) &&
-    html`<div class="bar">${title && html`<h2>${title}</h2>`}${tools}</div>`}
+    ${(title || tools) && html`<div class="bar">${title && html`<h2>${title}</h2>`}${tools}</div>`}
     ${children}
   </section>`;
 
@@ -60,12 +61,12 @@ export function Ago({ ms }) {
   return html`<time title=${date(ms)}>${text}</time>`;
 }
 
-/** Figures side by side, from an object of labels and contents. Those that are false are left out. */
+/** Figures side by side, from an object of labels and contents. */
 export const Figures = ({ of }) =>
   html`<dl class="figures">
-    ${Object.entries(of)
-      .filter(([, value]) => value !== false)
-      .map(([label, value]) => html`<div key=${label}><dt>${label}</dt><dd>${value}</dd></div>`)}
+    ${Object.entries(of).map(
+      ([label, value]) => html`<div key=${label}><dt>${label}</dt><dd>${value}</dd></div>`,
+    )}
   </dl>`;
 
 /** Each column has a `title`, a function `cell` of the row, and perhaps a `kind` for its style. */
@@ -105,12 +106,18 @@ export const Sentence = ({ text }) =>
     .map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
 
 export const Alert = ({ tone = "critical", children }) =>
-  html`<div class="alert ${tone}" role="alert"><${Icon} name=${tone} /><div>${children}</div></div>`;
+  html`<div class="alert ${tone}" role="alert">
+    <${Icon} name=${tone} />
+    <div>${children}</div>
+  </div>`;
 
 /** Shows what `children` makes of the data of `useLive`, or why there is none. */
 export function Loaded({ live: { data, error }, children }) {
+  const alert = error && html`<${Alert}><${Sentence} text=${error.message} /><//>`;
+  // The frame hides this one while it tells the same for the whole page.
+  const isSilence = error?.code === "no_answer";
   return html`
-    ${error?.message && html`<${Alert} key="error"><${Sentence} text=${error.message} /><//>`}
+    ${isSilence ? html`<div class="unanswered">${alert}</div>` : alert}
     ${data === undefined ? !error && html`<p class="empty muted">Loading…</p>` : children(data)}
   `;
 }
@@ -170,7 +177,8 @@ export function Choice({ route, name, label, options, also = {} }) {
     vary({ [name]: all[target.selectedIndex][0], cursor: null, ...also });
   return html`<select aria-label=${label} onChange=${chosen}>
     ${all.map(
-      ([each, text]) => html`<option key=${each} selected=${each === value}>${shown(text)}</option>`,
+      ([each, text]) =>
+        html`<option key=${each} selected=${each === value}>${shown(text)}</option>`,
     )}
   </select>`;
 }
@@ -232,12 +240,14 @@ export function Notices() {
     return () => clearTimeout(timer);
   }, [notice]);
   return html`<div class="notices" role="status">
-    ${notice &&
-    html`<div class="alert ${notice.tone}">
+    ${
+      notice &&
+      html`<div class="alert ${notice.tone}">
       <${Icon} name=${notice.tone} />
       <div>${notice.text}</div>
       ${notice.tone !== "good" && html`<button onClick=${() => setNotice(null)}>Close</button>`}
-    </div>`}
+    </div>`
+    }
   </div>`;
 }
 

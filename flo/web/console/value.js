@@ -64,12 +64,16 @@ export function Value({ bytes: given, label = "Value" }) {
       <div class="segments">
         ${forms.map(
           (each) =>
-            html`<button aria-pressed=${each === form} onClick=${() => choose(each)}>${each}</button>`,
+            html`<button aria-pressed=${each === form} onClick=${() => choose(each)}>
+              ${each}
+            </button>`,
         )}
       </div>
       <span class="muted">${size(bytes.length)}</span>
-      ${bytes.length > limit &&
-      html`<button class="small" onClick=${() => setWhole(true)}>Show all of it</button>`}
+      ${
+        bytes.length > limit &&
+        html`<button class="small" onClick=${() => setWhole(true)}>Show all of it</button>`
+      }
     </div>
     <pre class=${form === "Bytes" ? "dump" : ""} tabindex="0">${text}</pre>
   </div>`;
@@ -111,7 +115,12 @@ export function ValueField({ label, initial = new Uint8Array() }) {
   };
   return html`<label class="field">
       <span>${label}</span>
-      <textarea ref=${area} name="value" rows="6" defaultValue=${editable(initial) ?? spaced(initial)} />
+      <textarea
+        ref=${area}
+        name="value"
+        rows="6"
+        defaultValue=${editable(initial) ?? spaced(initial)}
+      />
     </label>
     <label class="check">
       <input type="checkbox" name="hex" checked=${isHex} onChange=${switched} />

@@ -21,10 +21,17 @@ import { html } from "../vendor/standalone.module.js";
 
 const PROTOCOLS = { flo: "Flo", resp: "Redis", http: "HTTP", websocket: "WebSocket" };
 
+/** Browsers name half a dozen products, of which one is true. */
+const brief = (library) =>
+  library.startsWith("Mozilla/")
+    ? (["Edg", "Firefox", "Chrome", "Safari"].find((name) => library.includes(`${name}/`)) ??
+      library)
+    : library;
+
 const end = ({ id, address }) =>
   ask({
     title: `End connection ${id}`,
-    text: `The client at ${address} loses the answers that it waits for. Most clients connect again.`,
+    text: `The client at ${address} loses the answers that it waits for. It may connect again.`,
     destroys: String(id),
     verb: "End it",
     run: async () => {
@@ -35,19 +42,26 @@ const end = ({ id, address }) =>
 
 const COLUMNS = [
   { title: "Id", cell: ({ id }) => id },
-  { title: "Protocol", cell: ({ protocol }) => html`<${Badge}>${PROTOCOLS[protocol] ?? protocol}<//>` },
+  {
+    title: "Protocol",
+    cell: ({ protocol }) => html`<${Badge}>${PROTOCOLS[protocol] ?? protocol}<//>`,
+  },
   {
     title: "Client",
     kind: "long",
     cell: ({ name, library }) =>
       name || library
         ? html`<span class="name">${shown(name ?? "")}</span>${" "}
-            <span class="muted">${shown(library ?? "")}</span>`
+            <span class="muted" title=${library}>${shown(brief(library ?? ""))}</span>`
         : NOTHING,
   },
   { title: "Address", kind: "tight mono", cell: ({ address }) => address },
   { title: "Connected", cell: (client) => html`<${Ago} ms=${client.connected_ms} />` },
-  { title: "Unanswered", kind: "number", cell: (client) => html`<${Count} of=${client.unanswered} />` },
+  {
+    title: "Unanswered",
+    kind: "number",
+    cell: (client) => html`<${Count} of=${client.unanswered} />`,
+  },
   { title: "Waiting", kind: "number", cell: (client) => html`<${Count} of=${client.waiting} />` },
   {
     title: "Unsent",
@@ -58,7 +72,11 @@ const COLUMNS = [
   {
     kind: "end",
     cell: (client) =>
-      html`<button class="danger" aria-label="End connection ${client.id}" onClick=${() => end(client)}>
+      html`<button
+        class="danger"
+        aria-label="End connection ${client.id}"
+        onClick=${() => end(client)}
+      >
         End
       </button>`,
   },
@@ -98,7 +116,12 @@ function Connections({ route }) {
       <${Loaded} live=${live}>
         ${() =>
           rows.length
-            ? html`<${Table} label="Clients" columns=${COLUMNS} rows=${rows} id=${({ id }) => id} />`
+            ? html`<${Table}
+              label="Clients"
+              columns=${COLUMNS}
+              rows=${rows}
+              id=${({ id }) => id}
+            />`
             : html`<${Empty} title="No connection matches" />`}
       <//>
       <${Pager} route=${route} next=${next} />

@@ -4,7 +4,7 @@ import { request } from "../api.js";
 import { capital } from "../format.js";
 import { vary } from "../route.js";
 import { Badge, Card, Empty, Filter, Heading, Loaded, Sentence, Table } from "../ui.js";
-import { html, useLayoutEffect, useState } from "../vendor/standalone.module.js";
+import { html, useLayoutEffect, useRef, useState } from "../vendor/standalone.module.js";
 
 const METHODS = { get: "busy", post: "good", put: "warning", patch: "warning", delete: "critical" };
 const DEPTH_MAX = 6;
@@ -14,7 +14,10 @@ const AGAIN_MS = 2000;
 function resolved(document, item) {
   if (!item?.$ref) return item;
   const steps = item.$ref.split("/").slice(1);
-  return resolved(document, steps.reduce((part, step) => part[step], document));
+  return resolved(
+    document,
+    steps.reduce((part, step) => part[step], document),
+  );
 }
 
 /** A schema, written like a type of TypeScript. */
@@ -54,8 +57,9 @@ function Details({ document, operation }) {
   const problems = answers.filter(({ status }) => !(status < 400));
   return html`<div class="inside">
     ${operation.description && html`<p>${told(operation)}</p>`}
-    ${parameters.length > 0 &&
-    html`<${Table}
+    ${
+      parameters.length > 0 &&
+      html`<${Table}
       label="Parameters"
       rows=${parameters}
       id=${(each) => `${each.in} ${each.name}`}
@@ -65,7 +69,8 @@ function Details({ document, operation }) {
         { title: "Type", kind: "mono", cell: ({ schema }) => shape(document, schema) },
         { title: "Meaning", kind: "long", cell: told },
       ]}
-    />`}
+    />`
+    }
     ${body && html`<h3>Body</h3><${Bodies} document=${document} content=${body.content} />`}
     ${answers
       .filter(({ status }) => status < 400)
@@ -74,8 +79,9 @@ function Details({ document, operation }) {
           html`<h3>${answer.status} · ${told(answer)}</h3>
             <${Bodies} document=${document} content=${answer.content} />`,
       )}
-    ${problems.length > 0 &&
-    html`<${Table}
+    ${
+      problems.length > 0 &&
+      html`<${Table}
       label="Errors"
       rows=${problems}
       id=${({ status }) => status}
@@ -83,7 +89,8 @@ function Details({ document, operation }) {
         { title: "Error", kind: "mono", cell: ({ status }) => status },
         { title: "When", kind: "long", cell: told },
       ]}
-    />`}
+    />`
+    }
   </div>`;
 }
 
@@ -93,7 +100,10 @@ function Route({ document, operation, open }) {
     event.preventDefault();
     vary({ route: open ? null : id });
   };
-  return html`<details class="route" open=${open}>
+  // For an address that names it.
+  const row = useRef();
+  useLayoutEffect(() => void (open && row.current.scrollIntoView({ block: "nearest" })), []);
+  return html`<details ref=${row} class="route" open=${open}>
     <summary onClick=${clicked}>
       <${Badge} tone=${METHODS[method]}>${method.toUpperCase()}<//>
       <span class="mono">${path}</span>
@@ -145,11 +155,13 @@ export function Docs({ route }) {
     const timer = setTimeout(load, live.error ? AGAIN_MS : 0);
     return () => clearTimeout(timer);
   }, [live]);
-  const note = html`The console uses nothing else. For tools: <a href="openapi.json">openapi.json</a>`;
+  const note = html`What the console uses. For tools: <a href="openapi.json">openapi.json</a>`;
   return html`
     <${Heading} title="API" note=${note}>
       <${Filter} route=${route} name="filter" label="Find a route" />
     <//>
-    <${Loaded} live=${live}>${(document) => html`<${Routes} document=${document} route=${route} />`}<//>
+    <${Loaded} live=${live}>
+      ${(document) => html`<${Routes} document=${document} route=${route} />`}
+    <//>
   `;
 }

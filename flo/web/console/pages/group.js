@@ -60,7 +60,10 @@ function Pending({ route, info }) {
   const { cursor, filter = "" } = route.query;
   const live = useLive(
     async (get) => {
-      const page = await get(`${pathOf(info)}/pending`, { cursor, limit: filter ? SEARCHED : PAGE });
+      const page = await get(`${pathOf(info)}/pending`, {
+        cursor,
+        limit: filter ? SEARCHED : PAGE,
+      });
       const found = page.pending.filter(({ id, consumer }) =>
         `${id} ${consumer}`.toLowerCase().includes(filter.toLowerCase()),
       );
@@ -87,7 +90,8 @@ function Pending({ route, info }) {
     {
       kind: "end",
       cell: ({ id, leased }) =>
-        leased && html`<button aria-label="Claim ${id}" onClick=${() => claim(info, id)}>Claim</button>`,
+        leased &&
+        html`<button aria-label="Claim ${id}" onClick=${() => claim(info, id)}>Claim</button>`,
     },
   ];
   return html`
@@ -107,14 +111,22 @@ function Members({ route, info }) {
     { title: "Consumer", kind: "long", cell: ({ consumer }) => html`<${Name} of=${consumer} />` },
     {
       title: "Role",
-      cell: ({ active }) => html`<${Badge} tone=${active ? "good" : ""}>${active ? "active" : "standby"}<//>`,
+      cell: ({ active }) =>
+        html`<${Badge} tone=${active ? "good" : ""}>${active ? "active" : "standby"}<//>`,
     },
     { title: "Pending", kind: "number", cell: ({ pending }) => html`<${Count} of=${pending} />` },
   ];
   return html`
-    ${rows.length
-      ? html`<${Table} label="Members" columns=${columns} rows=${rows} id=${(row) => row.consumer} />`
-      : html`<${Empty} title=${info.consumers.length ? "No member matches" : "No members"} />`}
+    ${
+      rows.length
+        ? html`<${Table}
+          label="Members"
+          columns=${columns}
+          rows=${rows}
+          id=${(row) => row.consumer}
+        />`
+        : html`<${Empty} title=${info.consumers.length ? "No member matches" : "No members"} />`
+    }
     ${info.more_consumers && !next && html`<p class="foot">The group has further members.</p>`}
     <${Pager} route=${route} next=${next} />
   `;
@@ -124,14 +136,19 @@ function Dead({ route, info }) {
   const { cursor, filter } = route.query;
   const live = useLive(
     async (get) => {
-      const page = await get(`${pathOf(info)}/dead`, { from: cursor, limit: filter ? SEARCHED : PAGE });
+      const page = await get(`${pathOf(info)}/dead`, {
+        from: cursor,
+        limit: filter ? SEARCHED : PAGE,
+      });
       const found = matching(page.records, filter);
       return { records: found.slice(0, PAGE), next: found[PAGE]?.id ?? page.next };
     },
     [cursor, filter],
   );
   const action = ({ id }) =>
-    html`<${Action} aria-label="Send back ${id}" run=${() => sendBack(info, { ids: [id] })}>Send back<//>`;
+    html`<${Action} aria-label="Send back ${id}" run=${() => sendBack(info, { ids: [id] })}>
+      Send back
+    <//>`;
   return html`
     <${Loaded} live=${live}>
       ${({ records }) =>
@@ -151,13 +168,24 @@ export function Group({ route, stream, group }) {
   });
   const info = live.data;
   const tab = Object.hasOwn(TABS, route.query.tab) ? route.query.tab : "pending";
+  const Part = { pending: Pending, members: Members, dead: Dead }[tab];
   const tools = html`
     <${Tabs} label="Group" tabs=${TABS} chosen=${tab} also=${{ cursor: null, filter: null }} />
-    <${Filter} route=${route} name="filter" label=${tab === "dead" ? "Payload contains" : "Consumer contains"} />
-    ${tab === "pending" && info?.pending > 0 && html`<button onClick=${() => claim(info)}>Claim idle</button>`}
-    ${tab === "dead" &&
-    info?.dead > 0 &&
-    html`<${Action} run=${() => sendBack(info, { all: true })}>Send all back<//>`}
+    <${Filter}
+      route=${route}
+      name="filter"
+      label=${tab === "dead" ? "Payload contains" : "Consumer contains"}
+    />
+    ${
+      tab === "pending" &&
+      info?.pending > 0 &&
+      html`<button onClick=${() => claim(info)}>Claim idle</button>`
+    }
+    ${
+      tab === "dead" &&
+      info?.dead > 0 &&
+      html`<${Action} run=${() => sendBack(info, { all: true })}>Send all back<//>`
+    }
   `;
   const above = [
     ["Streams", ["streams"]],
@@ -179,7 +207,7 @@ export function Group({ route, stream, group }) {
                 }}
               />
               <${Card} tools=${tools}>
-                <${{ pending: Pending, members: Members, dead: Dead }[tab]} route=${route} info=${info} />
+                <${Part} route=${route} info=${info} />
               <//>`
           : html`<${Card}>
               <${Empty} title="There is no such group">It begins when its first consumer reads.<//>

@@ -5,7 +5,18 @@ import { bytesIn, bytesOf, fieldOf, shown } from "../bytes.js";
 import { ask, Field, TimeField } from "../dialog.js";
 import { count, date, size, span } from "../format.js";
 import { go } from "../route.js";
-import { Card, Choice, Empty, Figures, Filter, Heading, Loaded, PAGE, Pager, Table } from "../ui.js";
+import {
+  Card,
+  Choice,
+  Empty,
+  Figures,
+  Filter,
+  Heading,
+  Loaded,
+  PAGE,
+  Pager,
+  Table,
+} from "../ui.js";
 import { entered, formsOf, Glimpse, Value, ValueField, written } from "../value.js";
 import { html } from "../vendor/standalone.module.js";
 
@@ -24,9 +35,13 @@ export const placeOf = (key, database) =>
 async function load(get, key, database) {
   let ttl = null;
   if (database) {
-    const { keys } = await get.plain(path`redis/${database}/keys`, { match: literal(key), limit: 1 });
+    const { keys } = await get.plain(path`redis/${database}/keys`, {
+      match: literal(key),
+      limit: 1,
+    });
     if (!keys.length) return null;
-    if (keys[0].type === "zset") return { key, database, members: keys[0].size, ttl: keys[0].ttl_ms };
+    if (keys[0].type === "zset")
+      return { key, database, members: keys[0].size, ttl: keys[0].ttl_ms };
     ttl = keys[0].ttl_ms;
   }
   const { name, query } = placeOf(key, database);
@@ -57,7 +72,9 @@ async function overSeen(seen, method, route, { query, body } = {}) {
     });
   } catch (error) {
     if (error.status !== 412) throw error;
-    const text = `Nothing was changed: the key is no longer at version ${seen.version}. Close this to see what it is now.`;
+    const text =
+      `Nothing was changed: the key is no longer at version ${seen.version}. ` +
+      "Close this to see what it is now.";
     throw new Problem(text, error);
   }
 }
@@ -70,10 +87,18 @@ const edit = (seen) =>
     title: `Change ${shown(seen.key)}`,
     text: `It is stored only if the key is still at version ${seen.version}.`,
     fields: html`<${ValueField} label="Value" initial=${bytesIn(seen, "value")} />
-      <${TimeField} label="Time to live" name="ttl" initial=${timeLeft(seen)} placeholder="for ever" />`,
+      <${TimeField}
+        label="Time to live"
+        name="ttl"
+        initial=${timeLeft(seen)}
+        placeholder="for ever"
+      />`,
     verb: "Store",
     run: async (form) => {
-      const stored = await overSeen(seen, "PUT", kv, { query: { ttl: form.ttl }, body: entered(form) });
+      const stored = await overSeen(seen, "PUT", kv, {
+        query: { ttl: form.ttl },
+        body: entered(form),
+      });
       return `Stored version ${stored.version}.`;
     },
   });
@@ -94,7 +119,12 @@ const expire = (seen) =>
   ask({
     title: `Time to live of ${shown(seen.key)}`,
     text: "The key is deleted when this time is over.",
-    fields: html`<${TimeField} label="Time to live" name="ttl" initial=${timeLeft(seen)} placeholder="for ever" />`,
+    fields: html`<${TimeField}
+      label="Time to live"
+      name="ttl"
+      initial=${timeLeft(seen)}
+      placeholder="for ever"
+    />`,
     verb: "Set",
     run: async ({ ttl }) => {
       const query = { ttl: ttl || "0" };
@@ -127,7 +157,10 @@ const contentOf = (entry) =>
 
 /** Two versions side by side. Lines that the other one lacks are marked. */
 function Versions({ route, versions }) {
-  const options = versions.map((each) => [String(each.version), `${each.version} · ${date(each.at_ms)}`]);
+  const options = versions.map((each) => [
+    String(each.version),
+    `${each.version} · ${date(each.at_ms)}`,
+  ]);
   const sides = [
     { name: "left", label: "Older version", tone: "critical", usual: 1 },
     { name: "right", label: "Newer version", tone: "good", usual: 0 },
@@ -138,7 +171,9 @@ function Versions({ route, versions }) {
   });
   const [first, second] = sides.map(({ bytes }) => formsOf(bytes)[0]);
   const form = first === second ? first : [first, second].includes("Bytes") ? "Bytes" : "Text";
-  const lines = sides.map(({ bytes }) => written(bytes.subarray(0, COMPARED_BYTES), form).split("\n"));
+  const lines = sides.map(({ bytes }) =>
+    written(bytes.subarray(0, COMPARED_BYTES), form).split("\n"),
+  );
   return html`<${Card} title="Versions">
     <div class="inside">
       <div class="pair">
@@ -152,8 +187,10 @@ function Versions({ route, versions }) {
                 others.has(line) ? `${line}\n` : html`<mark class=${tone}>${`${line}\n`}</mark>`,
               )}
             </pre>
-            ${bytes.length > COMPARED_BYTES &&
-            html`<span class="muted">The first ${size(COMPARED_BYTES)} of ${size(bytes.length)}.</span>`}
+            ${
+              bytes.length > COMPARED_BYTES &&
+              html`<span class="muted">Only the first ${size(COMPARED_BYTES)}.</span>`
+            }
           </div>`;
         })}
       </div>
@@ -213,7 +250,8 @@ function Members({ route, seen }) {
     },
     {
       kind: "end",
-      cell: (row) => html`<button class="danger" onClick=${() => removeMember(seen, row)}>Remove</button>`,
+      cell: (row) =>
+        html`<button class="danger" onClick=${() => removeMember(seen, row)}>Remove</button>`,
     },
   ];
   const id = (row) => JSON.stringify([row.member, row.member_base64]);
@@ -223,7 +261,12 @@ function Members({ route, seen }) {
     <${Loaded} live=${live}>
       ${(rows) =>
         rows.length
-          ? html`<${Table} label="Members" columns=${columns} rows=${rows.slice(0, PAGE)} id=${id} />`
+          ? html`<${Table}
+            label="Members"
+            columns=${columns}
+            rows=${rows.slice(0, PAGE)}
+            id=${id}
+          />`
           : html`<${Empty} title="No member matches" />`}
     <//>
     <${Pager} route=${route} next=${live.data?.length > PAGE ? offset + PAGE : null} />
@@ -257,10 +300,12 @@ export function Key({ route, name, database }) {
   const above = [[database ? `Redis database ${database}` : "Keys", ["keys"], { database }]];
   return html`
     <${Heading} title=${name} above=${above}>
-      ${seen &&
-      html`<button class="danger" onClick=${() => remove(seen)}>Delete</button>
+      ${
+        seen &&
+        html`<button class="danger" onClick=${() => remove(seen)}>Delete</button>
         <button onClick=${() => expire(seen)}>Time to live</button>
-        <button class="solid" onClick=${() => act(seen)}>${verb}</button>`}
+        <button class="solid" onClick=${() => act(seen)}>${verb}</button>`
+      }
     <//>
     <${Loaded} live=${live}>
       ${() =>

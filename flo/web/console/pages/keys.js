@@ -6,7 +6,19 @@ import { ask, Field, TimeField } from "../dialog.js";
 import { NOTHING, plural, size, span } from "../format.js";
 import { go, href } from "../route.js";
 import { example } from "../snippets.js";
-import { Badge, Card, Choice, Empty, Filter, Heading, Loaded, Name, PAGE, Pager, Table } from "../ui.js";
+import {
+  Badge,
+  Card,
+  Choice,
+  Empty,
+  Filter,
+  Heading,
+  Loaded,
+  Name,
+  PAGE,
+  Pager,
+  Table,
+} from "../ui.js";
 import { entered, Glimpse, ValueField } from "../value.js";
 import { html } from "../vendor/standalone.module.js";
 import { Key, literal, placeOf } from "./key.js";
@@ -65,7 +77,11 @@ const REDIS_COLUMNS = [
     kind: "number",
     cell: (row) => (row.type === "zset" ? plural(row.size, "member") : size(row.size)),
   },
-  { title: "Time to live", kind: "number", cell: ({ ttl_ms: ms }) => (ms === null ? NOTHING : span(ms)) },
+  {
+    title: "Time to live",
+    kind: "number",
+    cell: ({ ttl_ms: ms }) => (ms === null ? NOTHING : span(ms)),
+  },
 ];
 
 function Rows({ route, database }) {
@@ -109,7 +125,8 @@ function List({ route, database }) {
     ]),
   ];
   const asked = route.query.database;
-  if (asked && !places.some(([value]) => value === asked)) places.push([asked, `Redis database ${asked}`]);
+  if (asked && !places.some(([value]) => value === asked))
+    places.push([asked, `Redis database ${asked}`]);
   const types = [
     ["", "All types"],
     ["string", "Strings"],
@@ -117,14 +134,22 @@ function List({ route, database }) {
   ];
   const tools = html`
     <${Filter} route=${route} label="Key begins with" />
-    <${Choice} route=${route} name="database" label="Place" options=${places} also=${{ type: null }} />
+    <${Choice}
+      route=${route}
+      name="database"
+      label="Place"
+      options=${places}
+      also=${{ type: null }}
+    />
     ${database && html`<${Choice} route=${route} name="type" label="Type" options=${types} />`}
   `;
   return html`
     <${Heading} title="Keys">
       <button class="solid" onClick=${() => create(database)}>New key</button>
     <//>
-    <${Card} tools=${tools}><${Rows} key=${database ?? ""} route=${route} database=${database} /><//>
+    <${Card} tools=${tools}>
+      <${Rows} key=${database ?? ""} route=${route} database=${database} />
+    <//>
   `;
 }
 

@@ -73,14 +73,16 @@ function Findings({ status }) {
         html`<li class="alert ${severity}">
           <${Icon} name=${severity} />
           <div>
-            <strong><span class="unseen">${severity}: </span><${Sentence} text=${sentence} /></strong>
+            <span class="unseen">${severity}: </span>
+            <strong><${Sentence} text=${sentence} /></strong>
             <p><${Sentence} text=${advice} /></p>
           </div>
           <${Badge} tone=${severity}>${code}<//>
         </li>`,
     )}
-    ${findings.length === 0 &&
-    html`<li class="alert good">
+    ${
+      findings.length === 0 &&
+      html`<li class="alert good">
       <${Icon} name="good" />
       <div>
         <strong>Nothing is wrong.</strong>${" "}
@@ -89,7 +91,8 @@ function Findings({ status }) {
           ${plural(partitions, "partition")}, replication ${status.replication}.
         </span>
       </div>
-    </li>`}
+    </li>`
+    }
   </ul>`;
 }
 
@@ -167,17 +170,19 @@ function Nodes({ status, partitions }) {
       cell: ({ id, self }) =>
         html`<span class="name">${id}</span> ${self && html`<span class="muted">this one</span>`}`,
     },
-    { title: "State", cell: state },
+    { title: "State", kind: "tight", cell: state },
     { title: "Address", kind: "tight mono", cell: (node) => node.client_address ?? NOTHING },
     status.nodes.some(({ zone }) => zone) && { title: "Zone", cell: ({ zone }) => zone },
     {
       title: "Release",
-      cell: ({ version }) => html`<span title=${version}>${version?.split(" ")[0] ?? NOTHING}</span>`,
+      cell: ({ version }) =>
+        html`<span title=${version}>${version?.split(" ")[0] ?? NOTHING}</span>`,
     },
     {
       title: "Leads",
       kind: "number",
-      cell: ({ id }) => `${partitions.filter(({ leader }) => leader === id).length} of ${partitions.length}`,
+      cell: ({ id }) =>
+        `${partitions.filter(({ leader }) => leader === id).length} of ${partitions.length}`,
     },
     { title: "Lag", kind: "number", cell: (node) => html`<${Count} of=${lagOf(node)} />` },
     { title: "Data", kind: "number", cell: used },
@@ -204,7 +209,9 @@ const PARTITION_COLUMNS = [
   {
     title: "Leader",
     cell: ({ leader }) =>
-      html`<${Badge} tone=${leader ? "busy" : "critical"}>${leader ? `node ${leader}` : "none"}<//>`,
+      html`<${Badge} tone=${leader ? "busy" : "critical"}>
+        ${leader ? `node ${leader}` : "none"}
+      <//>`,
   },
   {
     title: "Followers",
@@ -223,18 +230,22 @@ const PARTITION_COLUMNS = [
 
 function Partitions({ route, partitions }) {
   const { rows, next } = pageOf(route, partitions, ({ partition, leader, replicas }) =>
-    [`partition ${partition}`, `leader ${leader || "none"}`, ...replicas.map(replicaText)].join(" "),
+    [`partition ${partition}`, `leader ${leader || "none"}`, ...replicas.map(replicaText)].join(
+      " ",
+    ),
   );
-  const filter = html`<${Filter} route=${route} name="filter" label="Filter: leader 2, away, …" />`;
+  const filter = html`<${Filter} route=${route} name="filter" label="Filter: leader 2, away" />`;
   return html`<${Card} title="Partitions" tools=${filter}>
-    ${rows.length
-      ? html`<${Table}
+    ${
+      rows.length
+        ? html`<${Table}
           label="Partitions"
           columns=${PARTITION_COLUMNS}
           rows=${rows}
           id=${({ partition }) => partition}
         />`
-      : html`<${Empty} title="No partition matches" />`}
+        : html`<${Empty} title="No partition matches" />`
+    }
     <${Pager} route=${route} next=${next} />
   <//>`;
 }

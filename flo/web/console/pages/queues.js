@@ -33,7 +33,14 @@ const enqueue = (queue) =>
     fields: html`${!queue && html`<${Field} label="Queue" name="queue" required />`}
       <${ValueField} label="Message" />
       <div class="fields">
-        <${Field} label="Priority" name="priority" type="number" min="0" max="255" placeholder="0" />
+        <${Field}
+          label="Priority"
+          name="priority"
+          type="number"
+          min="0"
+          max="255"
+          placeholder="0"
+        />
         <${TimeField} label="Delay" name="delay" placeholder="none" />
       </div>`,
     verb: "Enqueue",
@@ -123,7 +130,12 @@ function List({ route }) {
       <${Loaded} live=${live}>
         ${({ queues }) =>
           queues.length
-            ? html`<${Table} label="Queues" columns=${columns} rows=${queues} id=${(row) => row.queue} />`
+            ? html`<${Table}
+              label="Queues"
+              columns=${columns}
+              rows=${queues}
+              id=${(row) => row.queue}
+            />`
             : prefix || cursor
               ? html`<${Empty} title="No queue matches" />`
               : html`<${Empty} title="No queues yet" command=${example("enqueue")}>
@@ -152,7 +164,11 @@ function Messages({ route, queue, tab, data: { info, messages } }) {
     },
     { title: "Priority", kind: "number", cell: ({ priority }) => priority },
     { title: "Deliveries", kind: "number", cell: (message) => message.delivery_count },
-    { title: "Enqueued", kind: "number", cell: (message) => html`<${Ago} ms=${message.enqueued_at_ms} />` },
+    {
+      title: "Enqueued",
+      kind: "number",
+      cell: (message) => html`<${Ago} ms=${message.enqueued_at_ms} />`,
+    },
     isDead && {
       kind: "end",
       cell: ({ seq }) =>
@@ -164,20 +180,28 @@ function Messages({ route, queue, tab, data: { info, messages } }) {
   const label = isDead ? "Dead letters" : "Messages";
   const none = isDead ? "No dead letters" : "No message is ready";
   return html`
-    ${rows.length
-      ? html`<${Table} label=${label} columns=${columns} rows=${rows} id=${({ seq }) => seq} />`
-      : html`<${Empty} title=${messages.length ? "No message matches" : none} />`}
-    ${!next &&
-    messages.length > 0 &&
-    total > messages.length &&
-    html`<p class="foot">Only the first ${count(messages.length)} of ${count(total)} can be looked at.</p>`}
+    ${
+      rows.length
+        ? html`<${Table} label=${label} columns=${columns} rows=${rows} id=${({ seq }) => seq} />`
+        : html`<${Empty} title=${messages.length ? "No message matches" : none} />`
+    }
+    ${
+      !next &&
+      messages.length > 0 &&
+      total > messages.length &&
+      html`<p class="foot">
+        Only the first ${count(messages.length)} of ${count(total)} can be looked at.
+      </p>`
+    }
     <${Pager} route=${route} next=${next} />
   `;
 }
 
 function Queue({ route, queue }) {
   const tab = route.query.tab === "dead" ? "dead" : "messages";
-  const reach = route.query.filter ? Infinity : (Math.abs(parseInt(route.query.cursor)) || 0) + PAGE + 1;
+  const reach = route.query.filter
+    ? Infinity
+    : (Math.abs(parseInt(route.query.cursor)) || 0) + PAGE + 1;
   const limit = Math.min(reach, LOOK_MAX[tab]);
   const live = useLive(
     async (get) => {
@@ -192,15 +216,18 @@ function Queue({ route, queue }) {
   const tools = html`
     <${Tabs} label="Messages" tabs=${{ messages: "Ready", dead: "Dead letters" }} chosen=${tab} />
     <${Filter} route=${route} name="filter" label="Payload contains" />
-    ${tab === "dead" &&
-    info?.dead > 0 &&
-    html`<${Action} run=${() => sendBack(queue, { all: true })}>Send all back<//>
-      <button class="danger" onClick=${() => deleteDead(queue)}>Delete all</button>`}
+    ${
+      tab === "dead" &&
+      info?.dead > 0 &&
+      html`<${Action} run=${() => sendBack(queue, { all: true })}>Send all back<//>
+      <button class="danger" onClick=${() => deleteDead(queue)}>Delete all</button>`
+    }
   `;
   const note =
     info?.max_attempts !== undefined &&
     (info.delivery === "lease"
-      ? `Leases last ${span(info.visibility_ms)}. A message is delivered up to ${plural(info.max_attempts, "time")}.`
+      ? `Leases last ${span(info.visibility_ms)}. ` +
+        `A message is delivered up to ${plural(info.max_attempts, "time")}.`
       : "Each message is delivered at most once.");
   return html`
     <${Heading} title=${queue} above=${[["Queues", ["queues"]]]} note=${note}>
@@ -222,7 +249,13 @@ function Queue({ route, queue }) {
                 }}
               />
               <${Card} tools=${tools}>
-                <${Messages} key=${data.tab} route=${route} queue=${queue} tab=${data.tab} data=${data} />
+                <${Messages}
+                  key=${data.tab}
+                  route=${route}
+                  queue=${queue}
+                  tab=${data.tab}
+                  data=${data}
+                />
               <//>`
           : html`<${Card}>
               <${Empty} title="There is no such queue">It begins with its first message.<//>

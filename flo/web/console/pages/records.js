@@ -26,14 +26,18 @@ function startOf(typed = "") {
   const [, day, time = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[ T](.+))?$/.exec(text) ?? [];
   const ms = new Date(`${day}T${time}`).getTime();
   if (day && ms >= 0) return String(ms);
-  throw new Problem(`Give an id, as 1700000000000-0, or a time, as ${date(Date.now()).slice(0, -3)}.`);
+  throw new Problem(
+    `Give an id, as 1700000000000-0, or a time, as ${date(Date.now()).slice(0, -3)}.`,
+  );
 }
 
 export function matching(records, filter = "") {
   const textOf = (record) =>
     [searchable(bytesIn(record, "payload")), ...Object.entries(record.headers).flat()].join(" ");
   const wanted = filter.toLowerCase();
-  return wanted ? records.filter((record) => textOf(record).toLowerCase().includes(wanted)) : records;
+  return wanted
+    ? records.filter((record) => textOf(record).toLowerCase().includes(wanted))
+    : records;
 }
 
 export function RecordTable({ label = "Records", records, partitioned, action }) {
@@ -73,7 +77,7 @@ function Stored({ route, info }) {
       ${({ records, read }) =>
         records.length
           ? html`<${RecordTable} records=${records} partitioned=${info.partitions > 1} />`
-          : html`<${Empty} title=${read ? `No match in these ${count(read)} records` : "No records here"} />`}
+          : html`<${Empty} title=${read ? `No match among ${count(read)}` : "No records here"} />`}
     <//>
     <${Pager} route=${route} next=${last && last !== info.last_id ? after(last) : null} />
   `;
@@ -132,7 +136,10 @@ function Followed({ route, info }) {
       <${Badge} tone=${open ? "good" : "warning"}>${open ? "following" : "connecting"}<//>${" "}
       The newest record comes first, and the last ${KEPT_LIVE} stay.
     </p>
-    ${found.length > 0 && html`<${RecordTable} records=${found} partitioned=${info.partitions > 1} />`}
+    ${
+      found.length > 0 &&
+      html`<${RecordTable} records=${found} partitioned=${info.partitions > 1} />`
+    }
   `;
 }
 
@@ -140,7 +147,10 @@ export function Records({ route, info }) {
   const tab = route.query.tab === "live" ? "live" : "stored";
   const tools = html`
     <${Tabs} label="Records" tabs=${{ stored: "Records", live: "Follow live" }} chosen=${tab} />
-    ${tab === "stored" && html`<${Filter} key="from" route=${route} name="from" label="From id or time" />`}
+    ${
+      tab === "stored" &&
+      html`<${Filter} key="from" route=${route} name="from" label="From id or time" />`
+    }
     <${Filter} key="filter" route=${route} name="filter" label="Payload contains" />
   `;
   return html`<${Card} tools=${tools}>

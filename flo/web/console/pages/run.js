@@ -54,7 +54,7 @@ function again(run, from) {
   const isComplete = run.state === "completed";
   ask({
     title: `Run ${shown(run.function)} again`,
-    text: "Steps that succeeded stay, except from the given one on. Those have their effects again.",
+    text: "Steps that succeeded stay, except from the given one on: those are repeated.",
     fields: html`<${Field}
       label="From step"
       name="from"
@@ -79,6 +79,8 @@ const cancel = (run) =>
     run: ({ reason }) => order(run, "cancel", { reason }, "Cancelled the run."),
   });
 
+const isListening = ({ kind, status }) => kind === "receive" && status === "open";
+
 const send = (run) =>
   ask({
     title: "Send a message",
@@ -86,7 +88,7 @@ const send = (run) =>
     fields: html`<${Field}
         label="Name"
         name="name"
-        initial=${run.steps.find(({ kind, status }) => kind === "receive" && status === "open")?.name}
+        initial=${run.steps.find(isListening)?.name}
         required
       />
       <${Field} label="Value as JSON" name="value" lines="4" placeholder="none" />`,
@@ -135,27 +137,41 @@ function Step({ run, step, from, to }) {
         <span class="track"><span class=${STEP_TONES[status]} style=${place} /></span>
         <span class="number muted">${span(ended - began)}</span>
       </summary>
-      ${open &&
-      html`<div class="inside">
+      ${
+        open &&
+        html`<div class="inside">
         <p class="muted">
           Began at ${date(began)}.
-          ${step.status === "open" && step.ended_ms && ` Its time is over at ${date(step.ended_ms)}.`}
-          ${child && html` It calls <a class="mono" href=${href(["runs", child])}>${child}</a>. ${detail}`}
+          ${
+            step.status === "open" &&
+            step.ended_ms &&
+            ` Its time is over at ${date(step.ended_ms)}.`
+          }
+          ${child && html` It calls <a href=${href(["runs", child])}>${child}</a>. ${detail}`}
         </p>
-        ${output?.length > 0 &&
-        html`<${Value} bytes=${output} label=${status === "failed" ? "Error" : "Result"} />`}
-        ${run.ended_ms &&
-        status !== "dropped" &&
-        html`<div class="actions">
+        ${
+          output?.length > 0 &&
+          html`<${Value} bytes=${output} label=${status === "failed" ? "Error" : "Result"} />`
+        }
+        ${
+          run.ended_ms &&
+          status !== "dropped" &&
+          html`<div class="actions">
           <button class="small" onClick=${() => again(run, number)}>Repeat from here</button>
-        </div>`}
-      </div>`}
+        </div>`
+        }
+      </div>`
+      }
     </details>
   </li>`;
 }
 
 function Timeline({ route, run }) {
-  const { rows, next } = pageOf(route, run.steps, (step) => `${step.name} ${step.kind} ${step.status}`);
+  const { rows, next } = pageOf(
+    route,
+    run.steps,
+    (step) => `${step.name} ${step.kind} ${step.status}`,
+  );
   const times = run.steps.map((step) => step.began_ms);
   const from = Math.min(run.created_ms, ...times);
   const to = Math.max(run.ended_ms ?? Date.now(), ...times);
@@ -163,13 +179,16 @@ function Timeline({ route, run }) {
     title="Steps"
     tools=${html`<${Filter} route=${route} name="filter" label="Name or status" />`}
   >
-    ${rows.length
-      ? html`<ol class="timeline">
+    ${
+      rows.length
+        ? html`<ol class="timeline">
           ${rows.map(
-            (step) => html`<${Step} key=${step.number} run=${run} step=${step} from=${from} to=${to} />`,
+            (step) =>
+              html`<${Step} key=${step.number} run=${run} step=${step} from=${from} to=${to} />`,
           )}
         </ol>`
-      : html`<${Empty} title="No step matches" />`}
+        : html`<${Empty} title="No step matches" />`
+    }
     <${Pager} route=${route} next=${next} />
   <//>`;
 }
@@ -199,24 +218,39 @@ const Details = ({ route, run }) => html`
       Priority: run.priority,
     }}
   />
-  ${run.error &&
-  html`<${Alert} key="error" tone=${run.ended_ms ? "critical" : "warning"}>
-    <strong>${run.ended_ms ? "It has ended without a result" : "Its latest attempt has failed"}</strong>
+  ${
+    run.error &&
+    html`<${Alert} key="error" tone=${run.ended_ms ? "critical" : "warning"}>
+    <strong>${run.ended_ms ? "It has ended without a result" : "An attempt has failed"}</strong>
     <pre>${run.error}</pre>
-  <//>`}
-  ${run.why.length > 0 &&
-  html`<div key="why" class="alert busy">
+  <//>`
+  }
+  ${
+    run.why.length > 0 &&
+    html`<div key="why" class="alert busy">
     <div>${run.why.map((text) => html`<p><${Sentence} text=${text} /></p>`)}</div>
-  </div>`}
+  </div>`
+  }
   ${run.steps.length > 0 && html`<${Timeline} key="steps" route=${route} run=${run} />`}
   <div class="pair" key="data">
     <${Data} title="Input" bytes=${bytesIn(run, "input")} none="None." />
-    <${Data} title="Output" bytes=${bytesIn(run, "output")} none=${run.ended_ms ? "None." : "None yet."} />
+    <${Data}
+      title="Output"
+      bytes=${bytesIn(run, "output")}
+      none=${run.ended_ms ? "None." : "None yet."}
+    />
   </div>
-  ${run.notes.length > 0 &&
-  html`<${Card} key="notes" title="History">
-    <${Table} label="History" columns=${NOTE_COLUMNS} rows=${run.notes} id=${(note) => run.notes.indexOf(note)} />
-  <//>`}
+  ${
+    run.notes.length > 0 &&
+    html`<${Card} key="notes" title="History">
+    <${Table}
+      label="History"
+      columns=${NOTE_COLUMNS}
+      rows=${run.notes}
+      id=${(note) => run.notes.indexOf(note)}
+    />
+  <//>`
+  }
 `;
 
 export function Run({ route, id }) {

@@ -37,7 +37,9 @@ const start = (functions, chosen) =>
         <select name="at">
           ${functions.map(
             ({ function: name }, at) =>
-              html`<option value=${at} selected=${name === chosen || undefined}>${shown(name)}</option>`,
+              html`<option value=${at} selected=${name === chosen || undefined}>
+                ${shown(name)}
+              </option>`,
           )}
         </select>
       </label>
@@ -52,7 +54,11 @@ const start = (functions, chosen) =>
   });
 
 const COLUMNS = [
-  { title: "Run", kind: "tight mono", cell: ({ id }) => html`<a href=${href(["runs", id])}>${id}</a>` },
+  {
+    title: "Run",
+    kind: "tight mono",
+    cell: ({ id }) => html`<a href=${href(["runs", id])}>${id}</a>`,
+  },
   { title: "Function", kind: "long", cell: (run) => html`<${Name} of=${run.function} />` },
   { title: "State", cell: (run) => html`<${State} run=${run} />` },
   { title: "Steps", kind: "number", cell: (run) => html`<${Count} of=${run.step_count} />` },
@@ -88,14 +94,20 @@ function List({ route }) {
     async (get) => {
       const { functions } = await get("v1/functions");
       if (name && !functions.some((each) => each.function === name)) return { functions, runs: [] };
-      return { functions, ...(await get("v1/runs", { function: name, state, cursor, limit: PAGE })) };
+      return {
+        functions,
+        ...(await get("v1/runs", { function: name, state, cursor, limit: PAGE })),
+      };
     },
     [name, state, cursor],
   );
   const functions = live.data?.functions ?? [];
   const startable = functions.filter(({ deleted }) => !deleted);
   const names = [["", "All functions"], ...functions.map((each) => [each.function, each.function])];
-  const states = [["", "All states"], ...Object.keys(STATES).map((each) => [each, each.replace("_", " ")])];
+  const states = [
+    ["", "All states"],
+    ...Object.keys(STATES).map((each) => [each, each.replace("_", " ")]),
+  ];
   const tools = html`
     <${Filter} route=${route} name="id" label="Id of a run" />
     <${Choice} route=${route} name="function" label="Function" options=${names} />
@@ -120,10 +132,14 @@ function List({ route }) {
   };
   return html`
     <${Heading} title="Runs">
-      ${startable.length > 0 &&
-      html`<button class="solid" onClick=${() => start(startable, name)}>Start a run</button>`}
+      ${
+        startable.length > 0 &&
+        html`<button class="solid" onClick=${() => start(startable, name)}>Start a run</button>`
+      }
     <//>
-    ${functions.length > 0 && html`<${Counts} key="counts" route=${route} functions=${functions} />`}
+    ${
+      functions.length > 0 && html`<${Counts} key="counts" route=${route} functions=${functions} />`
+    }
     <${Card} key="runs" tools=${tools}>
       <${Loaded} live=${live}>${listed}<//>
       <${Pager} route=${route} next=${live.data?.cursor} />
@@ -132,4 +148,6 @@ function List({ route }) {
 }
 
 export const Runs = ({ route }) =>
-  route.path[1] ? html`<${Run} route=${route} id=${route.path[1]} />` : html`<${List} route=${route} />`;
+  route.path[1]
+    ? html`<${Run} route=${route} id=${route.path[1]} />`
+    : html`<${List} route=${route} />`;

@@ -42,7 +42,10 @@ const append = (stream) =>
 
 function List({ route }) {
   const { prefix, cursor } = route.query;
-  const live = useLive((get) => get("v1/streams", { prefix, cursor, limit: PAGE }), [prefix, cursor]);
+  const live = useLive(
+    (get) => get("v1/streams", { prefix, cursor, limit: PAGE }),
+    [prefix, cursor],
+  );
   const rateOf = useRates(live.at);
   const columns = [
     {
@@ -64,7 +67,12 @@ function List({ route }) {
       <${Loaded} live=${live}>
         ${({ streams }) =>
           streams.length
-            ? html`<${Table} label="Streams" columns=${columns} rows=${streams} id=${(row) => row.stream} />`
+            ? html`<${Table}
+              label="Streams"
+              columns=${columns}
+              rows=${streams}
+              id=${(row) => row.stream}
+            />`
             : prefix || cursor
               ? html`<${Empty} title="No stream matches" />`
               : html`<${Empty} title="No streams yet" command=${example("append")}>
@@ -90,21 +98,37 @@ function Groups({ route, stream, groups }) {
     {
       title: "Group",
       kind: "long",
-      cell: ({ group }) => html`<${Name} of=${group} to=${href(["streams", stream, "groups", group])} />`,
+      cell: ({ group }) =>
+        html`<${Name} of=${group} to=${href(["streams", stream, "groups", group])} />`,
     },
     { title: "Mode", cell: ({ mode }) => mode.replace("_", " ") },
     { title: "Members", kind: "number", cell: (row) => html`<${Count} of=${row.consumers} />` },
-    { title: "Lag", kind: "number", cell: ({ lag }) => html`<${Count} of=${lag} tone="warning" />` },
+    {
+      title: "Lag",
+      kind: "number",
+      cell: ({ lag }) => html`<${Count} of=${lag} tone="warning" />`,
+    },
     { title: "Pending", kind: "number", cell: (row) => html`<${Count} of=${row.pending} />` },
-    { title: "Dead", kind: "number", cell: ({ dead }) => html`<${Count} of=${dead} tone="critical" />` },
+    {
+      title: "Dead",
+      kind: "number",
+      cell: ({ dead }) => html`<${Count} of=${dead} tone="critical" />`,
+    },
   ];
   return html`<${Card}
     title="Groups"
     tools=${html`<${Filter} route=${route} name="group" label="Name contains" />`}
   >
-    ${rows.length
-      ? html`<${Table} label="Groups" columns=${columns} rows=${rows} id=${({ group }) => group} />`
-      : html`<${Empty} title="No group matches" />`}
+    ${
+      rows.length
+        ? html`<${Table}
+          label="Groups"
+          columns=${columns}
+          rows=${rows}
+          id=${({ group }) => group}
+        />`
+        : html`<${Empty} title="No group matches" />`
+    }
     <${Pager} route=${route} name="groups" next=${next} />
   <//>`;
 }
@@ -143,5 +167,7 @@ function Stream({ route, stream }) {
 export function Streams({ route }) {
   const [, stream, , group] = route.path;
   if (group) return html`<${Group} route=${route} stream=${stream} group=${group} />`;
-  return stream ? html`<${Stream} route=${route} stream=${stream} />` : html`<${List} route=${route} />`;
+  return stream
+    ? html`<${Stream} route=${route} stream=${stream} />`
+    : html`<${List} route=${route} />`;
 }

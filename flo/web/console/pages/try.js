@@ -1,16 +1,15 @@
 import { Problem } from "../api.js";
 import { bytesOf, shown } from "../bytes.js";
 import { ask } from "../dialog.js";
-import { span } from "../format.js";
+import { capital, span } from "../format.js";
 import { CALLS, LANGUAGES, urlOf } from "../snippets.js";
 import { Action, Alert, Badge, Card, Code, Heading, Tabs, useTyped } from "../ui.js";
 import { Value } from "../value.js";
 import { html, useState } from "../vendor/standalone.module.js";
 
-const titles = (all) =>
-  Object.fromEntries(Object.entries(all).map(([name, { title }]) => [name, title]));
+const CALL_TABS = Object.fromEntries(Object.keys(CALLS).map((name) => [name, capital(name)]));
 
-/** Where the other protocols are served. That is this address, unless the API runs outside a node. */
+/** Where the other protocols are served: at this address, unless it is not that of a node. */
 function nodeAddress(status) {
   const told = status?.nodes.find((node) => node.self)?.client_address;
   if (status?.hosted === false && told) return told;
@@ -47,7 +46,8 @@ function Call({ route, call, address }) {
     if (!(error instanceof Problem)) throw error;
     objection = error.message;
   }
-  const [language, snippet] = written?.find(([name]) => name === route.query.as) ?? written?.[0] ?? [];
+  const [language, snippet] =
+    written?.find(([name]) => name === route.query.as) ?? written?.[0] ?? [];
   const sent = async () => setAnswer(await send(call.http(values)));
   const destroys = call.destroys?.(values);
   const run = destroys
@@ -72,19 +72,21 @@ function Call({ route, call, address }) {
               />
             </label>`,
         )}
-        ${objection
-          ? html`<${Alert}>${objection}<//>`
-          : html`<${Tabs}
+        ${
+          objection
+            ? html`<${Alert}>${objection}<//>`
+            : html`<${Tabs}
                 label="Language"
                 name="as"
-                tabs=${titles(Object.fromEntries(written))}
+                tabs=${Object.fromEntries(written.map(([name, { title }]) => [name, title]))}
                 chosen=${language}
               />
               <${Code} label="Snippet" text=${snippet.text} />
               <div class="actions">
                 <${Action} class="solid" run=${run}>Run<//>
                 <span class="muted">It acts on the real data of this cluster.</span>
-              </div>`}
+              </div>`
+        }
       </div>
     <//>
     <div aria-live="polite">${answer && html`<${Answer} ...${answer} />`}</div>
@@ -104,7 +106,7 @@ export function TryIt({ route, cluster }) {
   const name = Object.hasOwn(CALLS, route.query.call) ? route.query.call : "put";
   return html`
     <${Heading} title="Try it" note="The same call for each client, ready to copy." />
-    <${Tabs} label="Call" name="call" tabs=${titles(CALLS)} chosen=${name} />
+    <${Tabs} label="Call" name="call" tabs=${CALL_TABS} chosen=${name} />
     <${Call} key=${name} route=${route} call=${CALLS[name]} address=${nodeAddress(cluster.data)} />
   `;
 }

@@ -1,0 +1,50 @@
+"""One cluster and one browser for each module; a namespace and a tab for each test."""
+
+from collections.abc import AsyncIterator, Iterator
+from itertools import count
+
+import pytest
+import pytest_asyncio
+from playwright.async_api import Browser
+
+from cluster.testing import EmbeddedCluster
+from flo import FloClient
+from tests.browser import chromium
+from tests.web.console.console import PATIENCE_MS, Console, opened
+
+_numbers = count()
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser() -> AsyncIterator[Browser]:
+    async with chromium() as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def nodes() -> Iterator[EmbeddedCluster]:
+    with EmbeddedCluster() as started:
+        yield started
+
+
+@pytest.fixture
+def address(nodes: EmbeddedCluster) -> str:
+    """That of node 1."""
+    return nodes.endpoints.split(",")[0]
+
+
+@pytest.fixture
+def namespace() -> str:
+    return f"test-{next(_numbers)}"
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def client(nodes: EmbeddedCluster, namespace: str) -> AsyncIterator[FloClient]:
+    async with nodes.client(namespace, timeout_ms=PATIENCE_MS) as connected:
+        yield connected
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def console(browser: Browser, address: str, namespace: str) -> AsyncIterator[Console]:
+    async with opened(browser, f"http://{address}/", namespace) as tab:
+        yield tab

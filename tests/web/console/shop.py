@@ -1,0 +1,59 @@
+"""The functions of a small shop, and a worker for them."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from flo import App, Context, FloClient, NonRetryableError
+
+
+class Shop:
+    """`refusal` is why payments fail, or None. `reserved` counts the calls of the first step."""
+
+    def __init__(self, refusal: str | None = None) -> None:
+        self.refusal = refusal
+        self.reserved = 0
+        self.app = app = App()
+
+        async def reserve_stock(order: dict) -> dict:
+            self.reserved += 1
+            await asyncio.sleep(0.06)
+            return {"warehouse": "Leeds", "items": order["items"]}
+
+        async def charge_card(order: dict) -> str:
+            await asyncio.sleep(0.09)
+            if self.refusal is not None:
+                raise NonRetryableError(self.refusal)
+            return f"receipt-{order['id']}"
+
+        @app.function
+        async def greet(name: str) -> str:
+            return f"Hello, {name}"
+
+        @app.function
+        async def price_order(order: dict) -> int:
+            await asyncio.sleep(0.04)
+            return 1250 * order["items"]
+
+        @app.function
+        async def checkout(ctx: Context, order: dict) -> str:
+            await ctx.step(reserve_stock, order)
+            await ctx.call(price_order, order)
+            await ctx.sleep("100ms")
+            return await ctx.step(charge_card, order)
+
+        @app.function
+        async def refund(ctx: Context) -> bool:
+            return await ctx.receive("approval", bool)
+
+    @asynccontextmanager
+    async def served(self, client: FloClient) -> AsyncIterator["Shop"]:
+        worker = client.new_worker(self.app, worker_id="shop-1")
+        working = asyncio.create_task(worker.start())
+        try:
+            while len(await client.runs.functions()) < 4:
+                assert not working.done(), working.exception()
+            yield self
+        finally:
+            worker.stop()
+            await working

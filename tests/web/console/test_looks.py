@@ -1,0 +1,210 @@
+"""Every page with the data of a small shop: in light and dark, and on a telephone.
+
+This also takes the pictures of docs/console.md. They go into the directory that FLO_PICTURES names,
+and then the shop works for a minute first, so that the charts have something to show.
+"""
+
+import asyncio
+import math
+import os
+import re
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from PIL import Image
+from playwright.async_api import Browser, expect
+
+from cluster.testing import EmbeddedCluster
+from flo import DequeueOptions, FloClient, NackOptions, RunFailedError, StreamGroupReadOptions
+from tests.docs.pages import ROOT
+from tests.web.console.console import PATIENCE_MS, Console, opened
+from tests.web.console.shop import Shop
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+LONG = "unbreakable" * 16
+PICTURE_BYTES_MAX = 700_000
+CONTRAST_MIN = 4.5
+DARK = "rgb(15, 19, 23)"
+
+# The text whose contrast with what lies behind it is lowest, by the formula of WCAG 2.
+WEAKEST = """() => {
+  const canvas = new OffscreenCanvas(1, 1).getContext("2d", { willReadFrequently: true });
+  const lightOf = (colours) => {
+    for (const colour of colours) {
+      canvas.fillStyle = colour;
+      canvas.fillRect(0, 0, 1, 1);
+    }
+    const [red, green, blue] = Array.from(canvas.getImageData(0, 0, 1, 1).data, (byte) =>
+      byte < 11 ? byte / 3294.6 : ((byte / 255 + 0.055) / 1.055) ** 2.4);
+    return 0.05 + 0.2126 * red + 0.7152 * green + 0.0722 * blue;
+  };
+  const grounds = (at) =>
+    at ? [...grounds(at.parentElement), getComputedStyle(at).backgroundColor] : [];
+  return [...document.querySelectorAll("#app *")]
+    .filter((at) => at.checkVisibility() && [...at.childNodes].some((each) => each.data?.trim()))
+    .map((at) => {
+      const ratio = lightOf(grounds(at)) / lightOf([getComputedStyle(at).color]);
+      return [Math.max(ratio, 1 / ratio), at.outerHTML];
+    })
+    .sort((a, b) => a[0] - b[0])[0];
+}"""
+TOO_WIDE = """() => [...document.querySelectorAll("html, .scrolls, dialog")]
+  .filter((each) => each.scrollWidth > each.clientWidth)
+  .map((each) => each.outerHTML.slice(0, 200))"""
+UNNAMED = re.compile(r"- '?(button|link|textbox|searchbox|combobox|checkbox)\b(?! \")")
+
+
+async def fill_shop(client: FloClient) -> str:
+    """Returns the id of a failed run."""
+    mails = [{"to": f"{name}@example.com", "template": "receipt"} for name in ("ada", "alan", "al")]
+    await client.queue.enqueue_batch("mail", mails * 6)
+    taken = (await client.queue.dequeue("mail", 5, DequeueOptions(visibility_ms="1h"))).messages
+    await client.queue.nack("mail", [each.seq for each in taken[:3]], NackOptions(to_dlq=True))
+    await client.stream.append_batch("orders", [{"order": n, "state": "paid"} for n in range(40)])
+    await client.stream.group_read("orders", "billing", "web-1", StreamGroupReadOptions(count=3))
+    for plan, seats in (("trial", 1), ("team", 12)):
+        await client.kv.put("customer:42", {"name": "Ada Lovelace", "plan": plan, "seats": seats})
+    async with Shop(refusal="the card has expired").served(client):
+        await client.call("greet", "Ada")
+        run = await client.start("checkout", {"id": 1042, "items": 2})
+        with pytest.raises(RunFailedError):
+            await run.result()
+    return run.id
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def failed_run(nodes: EmbeddedCluster) -> str:
+    async with nodes.client("shop", timeout_ms=PATIENCE_MS) as client:
+        await client.queue.enqueue(LONG, LONG)
+        await client.stream.append(LONG, LONG)
+        await client.kv.put(LONG, LONG.encode() + b"\xff")
+        return await fill_shop(client)
+
+
+async def every_page(console: Console, run: str) -> AsyncIterator[None]:
+    """Yields when a page has its data, and last with a dialog open."""
+    for path, query, text in [
+        ([], {}, "Partitions"),
+        (["queues"], {}, LONG),
+        (["queues", "mail"], {"tab": "dead"}, "Send back"),
+        (["streams"], {}, LONG),
+        (["streams", "orders"], {}, "paid"),
+        (["streams", "orders", "groups", "billing"], {}, "web-1"),
+        (["keys"], {}, LONG),
+        (["keys", "customer:42"], {}, "Versions"),
+        (["keys", LONG], {}, "000010"),
+        (["runs"], {}, run),
+        (["runs", run], {}, "charge_card"),
+        (["clients"], {}, "127.0.0.1"),
+        (["try"], {"key": LONG}, "curl -X PUT"),
+        (["docs"], {"route": "post /v1/queues/{queue}/messages"}, "dedup"),
+        (["queues", LONG], {}, "Deliveries"),
+    ]:
+        await console.open(*path, **query)
+        await console.shows(text)
+        yield
+    await console.button("Purge").click()
+    await expect(console.dialog).to_be_visible()
+    yield
+
+
+async def test_every_page_fits_a_telephone_and_is_legible_in_the_dark(
+    browser: Browser, address: str, failed_run: str
+) -> None:
+    telephone = {"viewport": {"width": 360, "height": 740}, "color_scheme": "dark"}
+    async with opened(browser, f"http://{address}/", "shop", **telephone) as console:
+        async for _ in every_page(console, failed_run):
+            assert await console.page.evaluate(TOO_WIDE) == [], console.page.url
+            contrast, text = await console.page.evaluate(WEAKEST)
+            assert contrast >= CONTRAST_MIN, text
+        await expect(console.page.locator("body")).to_have_css("background-color", DARK)
+
+
+async def test_every_page_is_legible_and_its_controls_have_names(
+    browser: Browser, address: str, failed_run: str
+) -> None:
+    async with opened(browser, f"http://{address}/", "shop") as console:
+        async for _ in every_page(console, failed_run):
+            contrast, text = await console.page.evaluate(WEAKEST)
+            assert contrast >= CONTRAST_MIN, text
+            outline = await console.page.locator("body").aria_snapshot()
+            assert not UNNAMED.search(outline), outline
+
+        await console.page.keyboard.press("Escape")
+        body = console.page.locator("body")
+        await expect(body).not_to_have_css("background-color", DARK)
+        await console.page.get_by_role("button", name="Dark mode").click()
+        await console.page.reload()
+        await expect(body).to_have_css("background-color", DARK)
+
+
+@asynccontextmanager
+async def customers(client: FloClient) -> AsyncIterator[None]:
+    """Requests whose number rises and falls."""
+
+    async def visit() -> None:
+        while not leaving.is_set():
+            count = round(14 + 6 * math.sin(time.monotonic() / 6))
+            visits = (client.kv.incr(f"visits:{number}") for number in range(count))
+            await asyncio.gather(*visits, asyncio.sleep(0.1))
+
+    leaving = asyncio.Event()
+    visiting = asyncio.create_task(visit())
+    try:
+        yield
+    finally:
+        leaving.set()
+        await visiting
+
+
+async def test_the_pictures_of_the_documentation(
+    browser: Browser, nodes: EmbeddedCluster, address: str, failed_run: str, tmp_path: Path
+) -> None:
+    folder = Path(os.environ.get("FLO_PICTURES") or tmp_path)
+    sizes: dict[str, int] = {}
+    desk = {"viewport": {"width": 1180, "height": 700}, "device_scale_factor": 1.5}
+    async with opened(browser, f"http://{address}/", "shop", **desk) as console:
+        page = console.page
+
+        async def take(name: str) -> None:
+            path = tmp_path / f"console-{name}.png"
+            await page.screenshot(path=path)
+            with Image.open(path) as picture:
+                small = picture.convert("RGB").quantize(256, Image.Quantize.MAXCOVERAGE)
+            small.save(folder / path.name, optimize=True)
+            sizes[path.name] = (folder / path.name).stat().st_size
+
+        await console.open("queues", "mail", tab="dead")
+        await console.shows("Send back")
+        await page.locator("summary").first.click()
+        await console.shows('"template": "receipt"')
+        await expect(console.figure("In")).to_contain_text("/s")
+        await take("queue")
+
+        async with nodes.client("visits", timeout_ms=PATIENCE_MS) as client, customers(client):
+            await console.open()
+            if folder != tmp_path:
+                await asyncio.sleep(60)
+            await expect(page.locator(".chart dd").first).to_have_text(re.compile("[1-9]"))
+            await asyncio.to_thread(nodes.stop_node, 3)
+            try:
+                await console.shows("Node 3 is unreachable")
+                await take("overview")
+            finally:
+                await asyncio.to_thread(nodes.start_node, 3)
+                await asyncio.to_thread(nodes.wait_ready, 120)
+        await expect(console.main).not_to_contain_text("node_unreachable")
+
+        await page.emulate_media(color_scheme="dark")
+        await console.open("runs", failed_run)
+        await console.shows("charge_card")
+        await take("run")
+
+    used = re.findall(r"images/(console-\w+\.png)", (ROOT / "docs/console.md").read_text())
+    assert sorted(sizes) == sorted(used)
+    assert sum(sizes.values()) < PICTURE_BYTES_MAX
