@@ -2,14 +2,14 @@
 
 from random import Random
 from time import monotonic
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from cluster.gate import refusals
 from cluster.gate.counts import DOORS, NOT_TIMED, OWN, Tally
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.queries import MGET
-from cluster.primitives.operation import Operation, Placed, to_answer
+from cluster.primitives.operation import Operation, to_answer
 from cluster.primitives.table import READS, REQUESTS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
@@ -188,7 +188,7 @@ class Router:
         if operation is None:
             began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
             return self._others.get(request, _not_served)(ask, _Counting(done, tally, began))
-        body = cast("Placed", ask.body)
+        body: Any = ask.body  # `Placed`; a cast would be a call.
         early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
         refusal = early(body) if early is not None else None
         if refusal is not None:
@@ -202,7 +202,11 @@ class Router:
         wait_ms = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
             operation = READS[operation.waiting]
-        args = self._arguments(operation, ask)
+        args = operation.arguments(body)
+        if operation.bounded:
+            args = (*args, min(self._limits.answer_bytes_max, ask.asker.answer_bytes_max))
+        elif operation.grows:
+            args = (*args, min(self._limits.value_bytes_max, ask.asker.value_bytes_max))
         assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
         if operation.slot is None:
             partition = partition_of(body.namespace, operation.name(body), self._partition_count)
@@ -220,14 +224,6 @@ class Router:
         tally = self.admission.counts.of_request(door, request)
         self._tallies.setdefault(door, {})[request] = tally
         return tally
-
-    def _arguments(self, operation: Operation, ask: "Ask") -> "Arguments":
-        args = operation.arguments(cast(Placed, ask.body))
-        if operation.bounded:
-            return *args, min(self._limits.answer_bytes_max, ask.asker.answer_bytes_max)
-        if operation.grows:
-            return *args, min(self._limits.value_bytes_max, ask.asker.value_bytes_max)
-        return args
 
     # --- several partitions in parallel: linearizable per key, but not across keys ---
 
