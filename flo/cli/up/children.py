@@ -1,6 +1,7 @@
 """Runs the nodes of a local cluster as processes."""
 
 import asyncio
+import json
 import os
 import re
 import shlex
@@ -130,7 +131,11 @@ class Child:
         with self.log.open("rb") as log:
             log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
             lines = log.read().decode(errors="replace").splitlines()
-        return _PREFIX.sub("", lines[-1], count=1) if lines else "it said nothing"
+        if not lines:
+            return "it said nothing"
+        with suppress(ValueError, LookupError, TypeError):  # Unless the log is JSON.
+            return str(json.loads(lines[-1])["message"]).splitlines()[-1]
+        return _PREFIX.sub("", lines[-1], count=1)
 
     def _started(self) -> asyncio.subprocess.Process:
         assert self.process is not None, "start comes first"

@@ -6,6 +6,8 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
+
 from flo.cli.up import children
 from tests.unit.cli.up_kit import started
 
@@ -50,8 +52,10 @@ async def test_the_last_words_of_a_node_are_its_cause_of_death(tmp_path: Path) -
     assert child.obituary() == f"node 1 ended with exit code 3: no space (see {child.log})"
 
 
-async def test_time_and_level_are_no_words_of_a_node(tmp_path: Path) -> None:
-    line = "2026-12-22T19:17:14.448Z INFO stopping"
+@pytest.mark.parametrize(
+    "line", ["2026-12-22T19:17:14.448Z INFO stopping", '{"level": "info", "message": "stopping"}']
+)
+async def test_time_and_level_are_no_words_of_a_node(tmp_path: Path, line: str) -> None:
     child = await started(1, tmp_path, f"import sys; sys.stderr.write('{line}\\n')")
     await child.watch(asyncio.Queue())
     assert child.obituary() == f"node 1 ended with exit code 0: stopping (see {child.log})"
