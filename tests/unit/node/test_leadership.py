@@ -212,3 +212,21 @@ async def test_a_stop_waits_only_so_long() -> None:
     partitions = {0: led.partition}
     await Leadership(1, partitions, led.network, Impatient(), led.turns.append).hand_over_all(3.0)
     assert led.group.is_leader
+
+
+def test_a_node_that_rests_gets_its_partition_back_only_afterwards() -> None:
+    led = Led()
+    led.leadership.resting = {2}
+    led.pass_seconds(60)
+    assert led.group.transfers == []
+    led.leadership.resting = set()
+    led.pass_seconds(7)
+    assert led.group.transfers == [2]
+
+
+def test_a_node_that_rests_takes_over_only_if_no_other_can() -> None:
+    for resting, taker in (({2}, 3), ({2, 3}, 2)):
+        led = Led()
+        led.leadership.resting, led.disk_is_stuck = resting, True
+        led.pass_seconds(2)
+        assert led.group.transfers == [taker]
