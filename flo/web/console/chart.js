@@ -3,7 +3,7 @@
 import { clock, figure, NOTHING } from "./format.js";
 import { html, useState } from "./vendor/standalone.module.js";
 
-const WINDOWS_MS = [1, 5, 15, 30, 60].map((minutes) => minutes * 60_000);
+const WINDOW_MS_MIN = 60_000;
 const STEPS = { ArrowLeft: -1, ArrowRight: 1, Home: -Infinity, End: Infinity };
 
 /** The least of 1, 2, 4, 6, 8, 10, 20, ... that is not below `most`. */
@@ -30,8 +30,7 @@ function stretches(samples, field) {
 export function Chart({ title, samples, lines, unit }) {
   const [pointed, point] = useState(null);
   const end = samples.at(-1)?.at_ms ?? Date.now();
-  const length =
-    WINDOWS_MS.find((ms) => ms >= end - (samples[0]?.at_ms ?? end)) ?? WINDOWS_MS.at(-1);
+  const length = Math.max(end - (samples[0]?.at_ms ?? end), WINDOW_MS_MIN);
   const top = ceiling(
     Math.max(0, ...samples.flatMap((s) => lines.map(({ field }) => s[field] ?? 0))),
   );

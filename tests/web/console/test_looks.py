@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from PIL import Image
 from playwright.async_api import Browser, expect
 
 from cluster.testing import EmbeddedCluster
@@ -167,23 +166,20 @@ async def test_the_pictures_of_the_documentation(
 ) -> None:
     folder = Path(os.environ.get("FLO_PICTURES") or tmp_path)
     sizes: dict[str, int] = {}
-    desk = {"viewport": {"width": 1180, "height": 700}, "device_scale_factor": 1.5}
+    desk = {"viewport": {"width": 1180, "height": 730}, "device_scale_factor": 1.5}
     async with opened(browser, f"http://{address}/", "shop", **desk) as console:
         page = console.page
 
         async def take(name: str) -> None:
-            path = tmp_path / f"console-{name}.png"
-            await page.screenshot(path=path)
-            with Image.open(path) as picture:
-                small = picture.convert("RGB").quantize(256, Image.Quantize.MAXCOVERAGE)
-            small.save(folder / path.name, optimize=True)
-            sizes[path.name] = (folder / path.name).stat().st_size
+            name = f"console-{name}.png"
+            sizes[name] = len(await page.screenshot(path=folder / name))
 
         await console.open("queues", "mail", tab="dead")
         await console.shows("Send back")
         await page.locator("summary").first.click()
         await console.shows('"template": "receipt"')
         await expect(console.figure("In")).to_contain_text("/s")
+        await page.mouse.move(0, 0)
         await take("queue")
 
         async with nodes.client("visits", timeout_ms=PATIENCE_MS) as client, customers(client):
@@ -191,6 +187,10 @@ async def test_the_pictures_of_the_documentation(
             if folder != tmp_path:
                 await asyncio.sleep(60)
             await expect(page.locator(".chart dd").first).to_have_text(re.compile("[1-9]"))
+            chart = console.main.get_by_role("region", name="Latency")
+            await chart.get_by_role("img").press("Home")
+            await expect(chart).to_contain_text(re.compile(r"at \d\d:"))
+            await console.main.focus()
             await asyncio.to_thread(nodes.stop_node, 3)
             try:
                 await console.shows("Node 3 is unreachable")

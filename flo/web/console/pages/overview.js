@@ -37,10 +37,13 @@ function partitionsOf(status) {
         up: there.has(node),
       }));
       const most = (field) => Math.max(0, ...replicas.map((row) => row[field] ?? 0));
-      // Reports are seconds old, so against this node's own index every busy replica would lag.
+      // Reports are seconds apart, so every busy replica would seem to lag behind its leader.
+      // It is compared with that only if its node says that it does not keep up.
       const committed = replicas.find(({ node }) => node === leader)?.commit_index ?? 0;
       for (const row of replicas.filter((each) => each.applied_index !== undefined)) {
-        row.lag = Math.max(committed, row.commit_index) - row.applied_index;
+        const isBehind =
+          row.learning || reportOf(status, row.node)?.vitals?.behind.includes(partition);
+        row.lag = Math.max(isBehind ? committed : 0, row.commit_index) - row.applied_index;
       }
       return {
         partition,
@@ -52,6 +55,9 @@ function partitionsOf(status) {
       };
     });
 }
+
+const reportOf = (status, node) =>
+  node === status.node_id ? status : status.reports?.find((report) => report.node_id === node);
 
 const isUp = (node) => node.self || node.connected;
 
@@ -138,8 +144,6 @@ const handOver = (node) =>
   });
 
 function Nodes({ status, partitions }) {
-  const reportOf = ({ self, id }) =>
-    self ? status : status.reports?.find((report) => report.node_id === id);
   const replicasOf = ({ id }) =>
     partitions.flatMap(({ replicas }) => replicas.filter(({ node }) => node === id));
   const lagOf = (node) => {
@@ -153,7 +157,10 @@ function Nodes({ status, partitions }) {
           ${node.silent_s == null ? "never heard" : `away ${span(Math.ceil(node.silent_s) * 1000)}`}
         <//>`;
   // A node has measured its disk once it names its directory.
-  const diskOf = (node) => (reportOf(node)?.vitals?.data_dir ? reportOf(node).vitals : null);
+  const diskOf = ({ id }) => {
+    const vitals = reportOf(status, id)?.vitals;
+    return vitals?.data_dir ? vitals : null;
+  };
   const used = (node) => {
     if (!diskOf(node)) return NOTHING;
     const { state_bytes: state, log_bytes: log, snapshot_bytes: snapshots } = diskOf(node);
