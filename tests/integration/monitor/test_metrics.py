@@ -7,6 +7,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+import httpx
 import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from redis import ResponseError
@@ -260,3 +261,14 @@ def test_the_manual_has_every_metric() -> None:
         f"| `{name}` | {kind} | {', '.join(f'`{each}`' for each in labels)} | {text} |"
         for name, kind, labels, text in METRICS
     ]
+
+
+async def test_http_requests_count_as_their_operations(one: Watched, client: FloClient) -> None:
+    base_url = f"http://{one.endpoints}"
+    async with httpx.AsyncClient(base_url=base_url, timeout=30, trust_env=False) as http:
+        assert (await http.put("/v1/kv/key", content=b"value")).is_success
+        assert (await http.get("/ready")).is_success
+        counted = outcomes(Scrape((await http.get("/metrics")).content), "http")
+    assert {key: n for key, n in counted.items() if not re.match("cluster|ping", key[0])} == {
+        ("kv.put", "ok"): 1
+    }
