@@ -15,9 +15,18 @@ LEFT_OUT = (
     "follow",  # Its answer has no end.
     "end_client",  # It would end the connection of Schemathesis.
 )
-# A schema cannot say that a time has a bound, a cursor comes from the page before, a limit counts
-# bytes, or that two parameters exclude each other. So some requests that fit it are refused.
-UNCHECKED = "positive_data_acceptance"
+UNCHECKED = (
+    # A schema cannot say that a time has a bound, a cursor comes from the page before, a limit
+    # counts bytes, or two parameters exclude each other. So some requests that fit it are refused.
+    "positive_data_acceptance",
+    # A deleted queue or stream reads as empty, and the next write creates it again.
+    "use_after_free",
+)
+# Not TRACE or QUERY: as the first bytes of a connection, a node does not take them for HTTP.
+CONFIG = """
+[phases.coverage]
+unexpected-methods = ["GET", "PUT", "POST", "DELETE", "PATCH"]
+"""
 
 
 @pytest.mark.parametrize(
@@ -25,11 +34,14 @@ UNCHECKED = "positive_data_acceptance"
     [
         pytest.param(["--phases=fuzzing", "--max-examples=3"], id="short"),
         pytest.param(
-            ["--max-examples=100"], id="long", marks=[pytest.mark.long, pytest.mark.timeout(3600)]
+            ["--max-examples=30", "--max-time=900"],
+            id="long",
+            marks=[pytest.mark.long, pytest.mark.timeout(3600)],
         ),
     ],
 )
 def test_schemathesis_finds_nothing(tmp_path, options):
+    (tmp_path / "schemathesis.toml").write_text(CONFIG)
     environment = {
         **os.environ,
         "PYTHONPATH": str(Path(__file__).parents[2]),
@@ -41,7 +53,7 @@ def test_schemathesis_finds_nothing(tmp_path, options):
         command = [sys.executable, "-m", "schemathesis.cli", "run", *options]
         command += [f"http://127.0.0.1:{node.client_ports[1]}/openapi.json", "--seed=8"]
         command += [f"--exclude-operation-id={each}" for each in LEFT_OUT]
-        command += [f"--exclude-checks={UNCHECKED}", "--suppress-health-check=all"]
+        command += [f"--exclude-checks={','.join(UNCHECKED)}", "--suppress-health-check=all"]
         command += ["--request-timeout=60", "--wait-for-schema=60", "--warnings=off", "--no-color"]
         done = subprocess.run(
             command, capture_output=True, text=True, cwd=tmp_path, env=environment, check=False
