@@ -13,6 +13,7 @@ CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
 DIFFERING = tests/unit tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli \
+	$(addprefix tests/client_port/test_,$(addsuffix .py,http reader websocket)) \
 	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export queue_faults resp_connections snapshots storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
@@ -79,9 +80,10 @@ format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 
-generate: $(STAMP) ## write flo/sync from the asynchronous client, and the list of Redis commands
+generate: $(STAMP) ## write flo/sync from the asynchronous client, the list of Redis commands, alerts and dashboard
 	@$(BIN)/python -m scripts.generate_sync
 	@$(BIN)/python -m scripts.generate_redis_commands
+	@$(BIN)/python -m scripts.generate_monitoring
 
 pytest: $(STAMP) ## all tests
 	@$(BIN)/pytest $(PARALLEL) $(ARGS)

@@ -59,3 +59,5 @@ def log_to_stderr(*, as_json: bool = False) -> None:
     root.addHandler(handler)
     for name, level in _LEVELS.items():
         logging.getLogger(name).setLevel(level)
+    # The node's own client, which serves HTTP, would tell of connections that are none.
+    logging.getLogger("flo").addFilter(lambda record: not hasattr(record, "flo_event"))

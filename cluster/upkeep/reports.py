@@ -63,7 +63,7 @@ class Report(NamedTuple):
     """One per replica, with `COLUMNS`."""
     vitals: Vitals = Vitals()
     traffic: tuple[int, ...] = ()
-    """The counters of `cluster.monitor.rates`. Nodes up to 0.6.0 tell neither."""
+    """The counters of `cluster.monitor.rates`. Nodes before 0.6.0 tell neither."""
 
 
 class Reports:

@@ -22,6 +22,7 @@ def problem(status: int, code: str, detail: str, *, ran: str = "no", more: bytes
         [
             STATUS_LINES[status],
             b"content-type: application/problem+json\r\nx-content-type-options: nosniff\r\n",
+            b"cross-origin-resource-policy: same-origin\r\n",
             b"retry-after: 1\r\n" if status == 503 else b"",
             more,
             b"content-length: %d\r\nconnection: close\r\n\r\n" % len(body),

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     App = Callable[..., Awaitable[None]]
 
-FIRST_BYTES = b"DGHOP"
-"""Of DELETE, GET, HEAD, OPTIONS, PATCH, POST and PUT."""
+FIRST_BYTES = b"CDGHOPT"
+"""Of the methods: CONNECT, DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT and TRACE."""
 LOOK_S = 1.0
 _MODULES = ("flo.web", "cluster.doors.websocket.door", "cluster.doors.websocket.handshake")
 _HERE = Endpoint("localhost", 9000)

@@ -85,7 +85,7 @@ def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> N
         ("[node]\nquite_else = 1", "unknown setting node.quite_else: `flo node --print-config`"),
         (
             "[shop]\nid = 1",
-            "unknown table [shop]: there are [node], [limits], [wal], [redis], [client]",
+            "unknown table [shop]: there are [node], [limits], [wal], [redis], [http], [client]",
         ),
         ("[nodes]\nid = 1", "line 1: unknown table [nodes]: did you mean [node]?"),
         ("node = 1", "line 1: node is a table: write [node]"),
