@@ -1,4 +1,4 @@
-"""One cluster and one browser for each module; a namespace and a tab for each test."""
+"""A cluster, a browser and a tab for each module; a namespace for each test."""
 
 from collections.abc import AsyncIterator, Iterator
 from itertools import count
@@ -27,7 +27,7 @@ def nodes() -> Iterator[EmbeddedCluster]:
         yield started
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def address(nodes: EmbeddedCluster) -> str:
     """That of node 1."""
     return nodes.endpoints.split(",")[0]
@@ -44,7 +44,18 @@ async def client(nodes: EmbeddedCluster, namespace: str) -> AsyncIterator[FloCli
         yield connected
 
 
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def tab(browser: Browser, address: str) -> AsyncIterator[Console]:
+    async with opened(browser, f"http://{address}/", "default") as console:
+        yield console
+
+
 @pytest_asyncio.fixture(loop_scope="module")
-async def console(browser: Browser, address: str, namespace: str) -> AsyncIterator[Console]:
-    async with opened(browser, f"http://{address}/", namespace) as tab:
-        yield tab
+async def console(tab: Console, namespace: str) -> AsyncIterator[Console]:
+    """A new tab would cost more than most tests. The log must be empty after each."""
+    tab.namespace = namespace
+    yield tab
+    await tab.open("nowhere")
+    await tab.shows("No such page")
+    logged, tab.log[:] = list(tab.log), []
+    assert logged == []

@@ -34,6 +34,24 @@ RUNNERS = {
     "redis-cli": ("bash", "-e"),
 }
 
+# The snippets of all calls in their order, by language.
+EVERY_SNIPPET = """async (main) => {
+  const links = (label) => main.querySelectorAll(`nav[aria-label=${label}] a`);
+  const follow = async (link) => {
+    link.click();
+    while (!link.ariaCurrent) await new Promise((resolve) => setTimeout(resolve));
+  };
+  const found = {};
+  for (const call of links("Call")) {
+    await follow(call);
+    for (const language of links("Language")) {
+      await follow(language);
+      (found[language.text] ??= []).push(main.querySelector(".code pre").textContent);
+    }
+  }
+  return found;
+}"""
+
 
 @asynccontextmanager
 async def stopped(nodes: EmbeddedCluster, node: int) -> AsyncIterator[None]:
@@ -151,29 +169,23 @@ async def test_snippets_quote_whatever_is_typed(
 
 
 async def test_each_snippet_makes_its_call(console: Console, client: FloClient) -> None:
-    async def snippets(call: str) -> dict[str, str]:
-        """What each language prints. They run side by side, as programs take long to start."""
-        await console.link(call).click()
-        await expect(console.link(call)).to_have_attribute("aria-current", "true")
-        texts = {}
-        for language in await console.main.get_by_label("Language").locator("a").all_inner_texts():
-            texts[language] = await snippet(console, language)
-        printed = await asyncio.gather(*map(run_text, texts.values(), texts))
-        return dict(zip(texts, printed, strict=True))
-
     await console.open("try")
-    await client.kv.put("greeting", "found")
-    assert ["found" in each for each in (await snippets("Get")).values()] == [True] * 4
-    deleted = "".join((await snippets("Delete")).values())
-    assert len(re.findall("(?im)true|^1$", deleted)) == 1, deleted
-    await snippets("Incr")
-    assert (await client.kv.get("visits")).counter == 3
-    await snippets("Enqueue")
-    assert ["ada" in each for each in (await snippets("Dequeue")).values()] == [True] * 3
-    await snippets("Append")
-    assert [each.count("signed up") for each in (await snippets("Read")).values()] == [3] * 3
+    await expect(console.link("Put")).to_be_visible()
+    snippets = await console.main.evaluate(EVERY_SNIPPET)
+    assert {name: len(texts) for name, texts in snippets.items()} == {
+        **dict.fromkeys(("curl", "Python", "JavaScript"), 9),
+        "redis-cli": 3,
+    }
     async with Shop().served(client):
-        await snippets("Start")
+        for rounds, (language, texts) in enumerate(snippets.items(), start=1):
+            blocks = [f"{{{text}}}" for text in texts] if language == "JavaScript" else texts
+            printed = await run_text("\n".join(blocks), language)
+            assert "hello" in printed, language
+            assert await client.kv.get("greeting") is None
+            if language != "redis-cli":
+                assert ("ada" in printed, printed.count("signed up")) == (True, rounds), printed
+                assert (await client.kv.get("visits")).counter == rounds
+                assert (await client.queue.info("mail")).leased > 0
         results = [await client.runs.get(run.id).result() for run in await client.runs.list()]
         assert results == ["Hello, Ada"] * 3
 
@@ -213,7 +225,8 @@ async def test_the_command_of_an_empty_list_fills_it(console: Console) -> None:
         await console.open(page, **query)
         await console.shows(f"No {page} yet")
         await run_text(await console.main.locator(".code pre").text_content(), "curl")
-        await console.page.reload()
+        await console.filter("begins with", name[0])
+        await expect(console.page).to_have_url(re.compile("prefix="))
         await expect(console.link(name)).to_be_visible()
 
 
@@ -227,7 +240,7 @@ async def test_every_route_is_described(console: Console) -> None:
       const told = [];
       for (const each of all) {
         each.click();
-        while (!each.nextElementSibling) await new Promise((resolve) => setTimeout(resolve));
+        await null; // Preact draws in a microtask.
         told.push(each.nextElementSibling.textContent);
       }
       return told;
@@ -272,6 +285,7 @@ async def test_the_keyboard_is_enough_and_updates_leave_it_alone(
 
     await client.queue.enqueue("mail", "first")
     await console.open()
+    await page.reload()
     await tab_to(page.get_by_role("link", name="Queues"))
     await keyboard.press("Enter")
     search = console.main.get_by_role("searchbox")
@@ -310,23 +324,24 @@ async def test_the_keyboard_is_enough_and_updates_leave_it_alone(
     await console.tells("Deleted 3 messages")
 
 
-async def test_a_hidden_page_asks_nothing(console: Console) -> None:
-    page = console.page
-    await page.clock.install()
-    await console.open("queues")
-    await console.shows("No queues yet")
-    await page.evaluate("""() => {
-      Object.defineProperty(document, "hidden", { value: true, configurable: true });
-      window.asked = 0;
-      const send = fetch;
-      window.fetch = (...all) => (asked++, send(...all));
-    }""")
-    await page.clock.run_for(20_000)
-    assert await page.evaluate("asked") == 0
-    await page.evaluate(
-        "delete document.hidden, document.dispatchEvent(new Event('visibilitychange'))"
-    )
-    assert await page.evaluate("asked") > 0
+async def test_a_hidden_page_asks_nothing(browser: Browser, address: str, namespace: str) -> None:
+    async with opened(browser, f"http://{address}/", namespace) as console:
+        page = console.page
+        await page.clock.install()
+        await console.open("queues")
+        await console.shows("No queues yet")
+        await page.evaluate("""() => {
+          Object.defineProperty(document, "hidden", { value: true, configurable: true });
+          window.asked = 0;
+          const send = fetch;
+          window.fetch = (...all) => (asked++, send(...all));
+        }""")
+        await page.clock.run_for(20_000)
+        assert await page.evaluate("asked") == 0
+        await page.evaluate(
+            "delete document.hidden, document.dispatchEvent(new Event('visibilitychange'))"
+        )
+        assert await page.evaluate("asked") > 0
 
 
 async def test_it_works_under_a_prefix_in_another_program(
