@@ -4,6 +4,7 @@ from typing import Unpack
 
 import click
 
+from flo._display import escaped, span
 from flo.action_types import (
     ActionInfo,
     ActionInvokeOptions,
@@ -13,7 +14,6 @@ from flo.action_types import (
 from flo.cli import output
 from flo.cli.connecting import with_client
 from flo.cli.data import STDIN
-from flo.cli.display import escaped, span
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_OK
 from flo.cli.parameters import duration_option, limit_option, number_option, prefix_argument

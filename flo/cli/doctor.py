@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from flo._display import escaped
 from flo.cli import output, overview
 from flo.cli.cluster import NODE_TIMEOUT_MS
 from flo.cli.connecting import with_client
-from flo.cli.display import escaped
 from flo.cli.output import EXIT_FAILED, EXIT_NO, EXIT_OK
 from flo.cli.overview import Object, Views
 from flo.cli.settings import Settings, global_options, pass_settings

@@ -10,8 +10,8 @@ from typing import Literal
 import click
 
 from flo._counters import MayCount
+from flo._display import escaped
 from flo._server import check_server
-from flo.cli.display import escaped
 from flo.cli.settings import Format
 from flo.exceptions import (
     ConflictError,

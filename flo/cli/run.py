@@ -6,9 +6,9 @@ from typing import Unpack
 
 import click
 
+from flo._display import escaped
 from flo.cli import output
 from flo.cli.connecting import with_client
-from flo.cli.display import escaped
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import file_option, number_option

@@ -5,8 +5,8 @@ from dataclasses import asdict
 
 import click
 
+from flo._display import escaped, moment, relative, span
 from flo.cli import output
-from flo.cli.display import escaped, moment, relative, span
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
 COLOURS = {

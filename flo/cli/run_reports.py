@@ -6,14 +6,14 @@ from dataclasses import asdict
 
 import click
 
+from flo._display import escaped, relative, span
 from flo.cli import output, run_print
-from flo.cli.display import escaped, relative, span
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import number_option
-from flo.cli.run_reasons import read_reasons
 from flo.cli.settings import Settings
 from flo.client import FloClient
 from flo.exceptions import RequestTimeoutError, RunFailedError
+from flo.functions._reasons import read_reasons
 from flo.functions.run_types import STATES, RunDetails, RunInfo
 from flo.functions.runs import LIST_MAX
 

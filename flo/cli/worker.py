@@ -4,18 +4,18 @@ from typing import TYPE_CHECKING, Unpack
 
 import click
 
-from flo.action_types import WorkerInfo, WorkerListOptions
+from flo._display import escaped, relative
+from flo.action_types import WorkerInfo
 from flo.cli import output
 from flo.cli.connecting import with_client
-from flo.cli.display import escaped, relative
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_OK
 from flo.cli.parameters import limit_option, number_option
 from flo.cli.run_inputs import label_option
 from flo.cli.settings import Settings, global_options, pass_settings
 from flo.client import FloClient
+from flo.functions._reasons import labels_of, read_workers
 from flo.functions.worker import CONCURRENCY_MAX
-from flo.wire.labels import offered_labels
 
 if TYPE_CHECKING:
     from flo.cli.worker_process import WorkerOptions
@@ -128,20 +128,6 @@ def drain(settings: Settings, worker: str) -> None:
         return EXIT_OK
 
     with_client(settings, work)
-
-
-async def read_workers(client: FloClient, enough: int) -> list[WorkerInfo]:
-    """Reads pages until it has `enough`, or all."""
-    page = await client.worker.list()
-    workers = page.workers
-    while page.cursor and len(workers) < enough:
-        page = await client.worker.list(WorkerListOptions(cursor=page.cursor))
-        workers += page.workers
-    return workers
-
-
-def labels_of(worker: WorkerInfo) -> list[str]:
-    return [each.decode() for each in offered_labels((worker.metadata or "").encode())]
 
 
 def _fields(worker: WorkerInfo) -> dict[str, object]:

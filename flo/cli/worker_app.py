@@ -8,7 +8,7 @@ from types import ModuleType
 
 import click
 
-from flo.cli.display import escaped
+from flo._display import escaped
 from flo.exceptions import ValidationError
 from flo.functions.app import App
 

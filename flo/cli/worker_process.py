@@ -11,9 +11,9 @@ from typing import TypedDict
 
 import uvloop
 
+from flo._display import escaped
 from flo._signals import listening, watching
 from flo.cli import output
-from flo.cli.display import escaped
 from flo.cli.settings import Settings
 from flo.cli.worker_app import load_app
 from flo.client import FloClient

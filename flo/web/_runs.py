@@ -1,13 +1,12 @@
 """Routes of functions, actions, their runs and their workers."""
 
-import asyncio
 from dataclasses import asdict
-from importlib import import_module
 from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
 from flo.functions._arguments import id_of, name_of
 from flo.functions._forms import status_of
+from flo.functions._reasons import read_reasons
 from flo.functions._values import UNKNOWN, text_of
 from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
@@ -203,13 +202,7 @@ async def get_run(request: Request) -> Document:
 
 
 async def _reasons(request: Request, run: RunDetails) -> list[str]:
-    if run.status.ended:
-        return []
-    # Only now, and in a thread: the command line takes so long to import that a node would stall.
-    await asyncio.to_thread(import_module, "flo.cli.run_reasons")
-    from flo.cli.run_reasons import read_reasons
-
-    return await read_reasons(request.client, run)
+    return [] if run.status.ended else await read_reasons(request.client, run)
 
 
 def _output(output: bytes | None) -> Document:

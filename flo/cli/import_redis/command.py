@@ -10,10 +10,10 @@ from typing import NamedTuple, cast
 
 import click
 
+from flo._display import escaped
 from flo._endpoints import parse_endpoints
 from flo.cli import output
 from flo.cli.connecting import run_with_client
-from flo.cli.display import escaped
 from flo.cli.import_redis.copying import Copier
 from flo.cli.import_redis.ledger import Ledger
 from flo.cli.import_redis.reading import Reader

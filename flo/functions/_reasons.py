@@ -3,18 +3,32 @@
 import shlex
 from collections.abc import Sequence
 
-from flo.action_types import WorkerInfo, WorkerStatus, WorkerType
-from flo.cli.display import now_ms, relative
-from flo.cli.worker import labels_of, read_workers
+from flo._display import now_ms, relative
+from flo.action_types import WorkerInfo, WorkerListOptions, WorkerStatus, WorkerType
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
+from flo.wire.labels import offered_labels
 
 _WORKERS_MAX = 10_000
 _WAITS_SHOWN = 5
 _GONE = (WorkerStatus.DRAINING, WorkerStatus.UNHEALTHY)
 _SILENT_MS = 10_000
 """Two heartbeats of an app's worker. The cluster calls a worker unhealthy only much later."""
+
+
+async def read_workers(client: FloClient, enough: int) -> list[WorkerInfo]:
+    """Reads pages until it has `enough`, or all."""
+    page = await client.worker.list()
+    workers = page.workers
+    while page.cursor and len(workers) < enough:
+        page = await client.worker.list(WorkerListOptions(cursor=page.cursor))
+        workers += page.workers
+    return workers
+
+
+def labels_of(worker: WorkerInfo) -> list[str]:
+    return [each.decode() for each in offered_labels((worker.metadata or "").encode())]
 
 
 async def read_reasons(client: FloClient, run: RunDetails) -> list[str]:
