@@ -37,6 +37,9 @@ def built(sources):
     (wheel,) = wheels.iterdir()
     with zipfile.ZipFile(wheel) as package:
         assert "cluster/py.typed" in package.namelist()
+        console = [each for each in sources.glob("flo/web/console/**/*") if each.is_file()]
+        assert console
+        assert {str(each.relative_to(sources)) for each in console} <= set(package.namelist())
         found = [package.read(name) for name in package.namelist() if name == "flo/COMMIT"]
     wheel.unlink()
     return found
