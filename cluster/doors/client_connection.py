@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.client_requests import ClientRequests
-from cluster.doors.connection import Seen, address_of
+from cluster.doors.connection import Seen, address_of, has_send_queue
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
 from flo._keepalive import keep_alive
@@ -161,8 +161,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         if not self._answers.unanswered and not self._requests.are_pending:
             return False
         # Or it has disconnected: no request may take anything for it any more.
-        self._answers.leave()
         self._closing = True
+        self._answers.leave()
         return True
 
     def pause_writing(self) -> None:
@@ -208,7 +208,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def end_unfinished(self) -> None:
         """Disconnects a client whose incomplete request holds up others."""
-        self._cut_off("sent a request too slowly while others had to wait for it")
+        self.cut_off("sent a request too slowly while others had to wait for it")
 
     def _go_on(self) -> None:
         """Runs received requests now, or queues for a turn."""
@@ -294,7 +294,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._has_sent and not self._is_clogged:
             self.pause_writing()  # It is still writing its pipeline.
         else:
-            self._cut_off("read no answer for too long")
+            self.cut_off("read no answer for too long")
 
     def has_room(self, nbytes: int) -> bool:
         return self._answers.has_room(nbytes)
@@ -308,8 +308,8 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._gateway.flush_later(self._answers)  # Requests run after a flush.
 
     @property
-    def is_reading(self) -> bool:
-        return not self._read_paused
+    def is_behind(self) -> bool:
+        return self._read_paused or has_send_queue(self._transport)
 
     def seen(self) -> Seen:
         protocol, library, name = self._requests.door.introduce()
@@ -367,9 +367,9 @@ class ClientConnection(asyncio.BufferedProtocol):
         if self._read_paused:
             self._answers.expect_again()  # It may well have sent something.
         else:
-            self._cut_off(f"sent nothing for {SILENCE_MAX_S:g} s while it waited for an answer")
+            self.cut_off(f"sent nothing for {SILENCE_MAX_S:g} s while it waited for an answer")
 
-    def _cut_off(self, why: str) -> None:
+    def cut_off(self, why: str) -> None:
         if not self._lost:
             logger.warning("client %s disconnected: it %s", self.address(), why)
             self._transport.abort()

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
+import sys
+import termios
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
 if TYPE_CHECKING:
@@ -10,6 +13,8 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 _TEXT_BYTES_MAX: Final = 200
+_QUEUE_BYTES: Final = 1 << 10
+"""More than a ping that a dead client leaves unconfirmed."""
 
 
 class Introduction(NamedTuple):
@@ -61,6 +66,16 @@ class Successor(Protocol):
 def address_of(transport: asyncio.Transport, end: str = "peername") -> str:
     name = cast("tuple[object, ...] | None", transport.get_extra_info(end))
     return f"{name[0]}:{name[1]}" if name else "unknown"
+
+
+def has_send_queue(transport: asyncio.Transport) -> bool:
+    """Whether the kernel holds data that the client has not taken; only Linux tells."""
+    descriptor: int = transport.get_extra_info("socket").fileno()
+    try:
+        told = fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4))
+    except (OSError, ValueError):
+        return False
+    return int.from_bytes(told, sys.byteorder) > _QUEUE_BYTES
 
 
 def text_of(told: bytes) -> str | None:

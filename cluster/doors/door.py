@@ -103,8 +103,12 @@ class Link(Protocol):
         ...
 
     @property
-    def is_reading(self) -> bool:
-        """False while the node leaves unread what the client sends."""
+    def is_behind(self) -> bool:
+        """Whether answers wait for the client to read, or its requests for the node."""
+        ...
+
+    def cut_off(self, why: str) -> None:
+        """Disconnects, and logs what the client has done."""
         ...
 
 

@@ -1,6 +1,7 @@
 """What a node does with HTTP connections, whatever their routes."""
 
 import asyncio
+import socket
 
 import pytest
 
@@ -121,7 +122,8 @@ async def test_slow_and_idle_clients_are_ended(tmp_path, monkeypatch):
         async with raw(node.endpoint) as waiting, raw(node.endpoint) as idle:
             waiting.send(request("GET /v1/kv/a?wait=1m"))
             await until_blocked(node)
-            assert (await idle.ask("GET /health")).status == 200
+            idle.send(request("GET /health") + b"\r\n")
+            assert (await idle.answer()).status == 200
             assert await idle.rest() == b""
             await node.client().kv.put("a", b"late")
             assert (await waiting.answer()).body == b"late"
@@ -146,8 +148,26 @@ async def test_large_reads_are_refused_while_too_much_is_unread(node):
     unread.take(unread.bytes_max)
     async with raw(node.endpoint) as client:
         assert (await client.ask("PUT /v1/kv/b", b"1")).status == 200
-        refused = await client.ask("GET /v1/kv/a")
-        assert (refused.status, refused.headers["retry-after"]) == (503, "1")
+    for asked in (("GET /v1/kv/a",), ("POST /v1/mget", b'{"keys": ["a"]}')):
+        async with raw(node.endpoint) as client:
+            refused = await client.ask(*asked)
+            assert (refused.status, refused.headers["retry-after"]) == (503, "1")
+
+
+@pytest.mark.usefixtures("impatient")
+async def test_a_slow_client_gets_the_end_of_its_last_answer(tmp_path):
+    async with one_node(tmp_path, limits=Limits(connection_close_s=0.01)) as node:
+        await node.client().kv.put("a", b"x" * 15_000)
+        async with raw(node.endpoint, receive_bytes=1024) as client:
+            await client.ask("GET /health")
+            client.writer.transport.pause_reading()
+            (served,) = gateway_of(node)._connections
+            kernel = served.transport.get_extra_info("socket")
+            kernel.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1024)
+            client.send(request("GET /v1/kv/a", headers={"Connection": "close"}))
+            await until(lambda: gateway_of(node).unread.taken or served.transport.is_closing())
+            client.writer.transport.resume_reading()
+            assert (await client.answer()).body == b"x" * 15_000
 
 
 async def test_large_bodies_take_turns_within_their_budget(tmp_path):
@@ -164,9 +184,10 @@ async def test_large_bodies_take_turns_within_their_budget(tmp_path):
         assert intake.held_bytes == 0
 
 
-async def test_a_client_that_hangs_up_takes_nothing(node):
+@pytest.mark.parametrize("more", [b"", request("GET /health")])
+async def test_a_client_that_hangs_up_takes_nothing(node, more):
     async with raw(node.endpoint) as client:
-        client.send(request("POST /v1/queues/mail/dequeue?wait=1m"))
+        client.send(request("POST /v1/queues/mail/dequeue?wait=5m") + more)
         await until_blocked(node)
     await until_blocked(node, 0)
     await node.client().queue.enqueue("mail", b"1")

@@ -118,6 +118,15 @@ async def test_frames_are_found_in_any_messages(node):
         assert replies[3].status != 0
 
 
+async def test_requests_are_counted_by_their_door(node):
+    async with websocket(node) as client, raw(node.endpoint) as http:
+        await client.ask(1, KvGet(NS, b"a"))
+        await http.ask("GET /v1/kv/a")
+        scraped = (await http.ask("GET /metrics")).body.decode()
+    for name in ("websocket", "http"):
+        assert f'flo_requests_total{{door="{name}",operation="kv.get",outcome="ok"}} 1.0' in scraped
+
+
 async def test_a_blocked_request_holds_no_other_answer_back(node):
     async with websocket(node) as client:
         await client.send(1, KvGet(NS, b"a", 60_000))
@@ -145,6 +154,34 @@ async def test_a_client_that_closes_takes_nothing(node):
     await until_blocked(node, 0)
     await node.client().queue.enqueue("mail", b"1")
     assert (await node.client().queue.info("mail")).ready == 1
+
+
+def subscribing(client):
+    client.send(Frame(Opcode.BINARY, frame_of(1, Subscribe(1, TAIL))).serialize(mask=True))
+
+
+async def test_subscriptions_end_with_a_connection_that_sent_no_close_frame(node, monkeypatch):
+    monkeypatch.setattr(door, "PING_S", 1000.0)
+    async with raw(node.endpoint) as client:
+        await client.ask("GET /ws", headers=HANDSHAKE)
+        subscribing(client)
+        await until_blocked(node)
+        client.writer.write_eof()
+        await client.rest()
+        assert node._core.router.admission.blocked == 0
+
+
+async def test_a_client_with_unread_records_is_not_expected_to_answer_a_ping(node):
+    async with raw(node.endpoint, receive_bytes=4096) as client:
+        await client.ask("GET /ws", headers=HANDSHAKE)
+        client.writer.transport.pause_reading()
+        (served,) = gateway_of(node)._connections
+        subscribing(client)
+        await until_blocked(node)
+        assert not served.is_behind
+        await node.client().stream.append("events", b"x" * 30_000)
+        await until(lambda: served.is_behind)
+        assert not served._read_paused, "only the kernel holds the record"
 
 
 async def test_a_stopping_node_says_so(node):

@@ -83,12 +83,17 @@ def test_nodes_that_cannot_be_scraped(tmp_path: Path) -> None:
     one = _firing(
         "a cannot be scraped",
         "start the node, or check the way from Prometheus to its client port",
-        job="flo", instance="a", severity="warning", page="false",
+        job="flo",
+        instance="a",
+        severity="warning",
+        page="false",
     )
     whole = _firing(
         "no node can be scraped",
         "start the nodes, or check the way from Prometheus to their client ports",
-        job="flo", severity="critical", page="true",
+        job="flo",
+        severity="critical",
+        page="true",
     )
     _check_rules(tmp_path, series, [("FloClusterNotScraped", whole)])
     series['up{job="flo", instance="b"}'] = "1x10"

@@ -10,6 +10,7 @@ from cluster.doors.connection import Seen, address_of, text_of
 from cluster.doors.http.exchange import Exchange
 from cluster.doors.http.heads import CONTINUE, problem
 from cluster.doors.http.reader import Reader, RequestError
+from cluster.doors.intake import READ_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -175,7 +176,7 @@ class HttpConnection(asyncio.BufferedProtocol):
             if reader.request.expects_continue and reader.request.version == "1.1":
                 reader.request.expects_continue = False
                 self.write(CONTINUE)
-        elif not self._is_in_head:
+        elif reader.head_bytes and not self._is_in_head:
             self._is_in_head = True
             self._deadline = loop.time() + HEAD_S
 
@@ -235,7 +236,8 @@ class HttpConnection(asyncio.BufferedProtocol):
         if not self._gateway.intake.hold(self, reader.buffered_bytes + self._running_bytes):
             self._is_starved = True
         # While a request runs, reading shows whether its client hangs up.
-        self.set_reading(not reader.unread_bytes and not (self._is_starved and reader.has_head))
+        most = 1 if self._exchange is None else READ_BYTES
+        self.set_reading(reader.unread_bytes < most and not (self._is_starved and reader.has_head))
 
     def set_reading(self, reads: bool) -> None:
         if reads == self._read_paused and not self.transport.is_closing():
@@ -283,7 +285,10 @@ class HttpConnection(asyncio.BufferedProtocol):
         elif now < self._deadline or self._read_paused or self._drained is not None:
             return
         elif self._closing:
-            self.abort()
+            if not self.transport.get_write_buffer_size():
+                self.abort()
+            elif self._stalls_at == _NEVER:
+                self._watch_stall()
         elif self.reader.has_head:
             detail = f"nothing of the body came for {self._gateway.limits.connection_stall_s:g} s"
             self.refuse(problem(408, "too_slow", detail))

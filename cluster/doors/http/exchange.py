@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 _ASGI: Final = {"version": "3.0", "spec_version": "2.3"}
 _LAST_CHUNK: Final = b"0\r\n\r\n"
+_READING_POST: Final = b"/v1/mget"
+"""It changes nothing, so like a GET it may be refused when its answer is there."""
 
 
 class Writer(Protocol):
@@ -41,6 +43,7 @@ class Exchange:
         self._request = request
         self._writer = writer
         self.keeps_alive = request.keeps_alive and request.version == "1.1"
+        self._only_reads = request.method == "GET" or request.method == "HEAD"
         self._is_read = False
         self._has_left = False
         self._leaving: asyncio.Event | None = None
@@ -60,6 +63,7 @@ class Exchange:
         path, _, query = request.target.partition(b"?")
         if not path.startswith(b"/") and b"://" in path:
             path = b"/" + path.partition(b"://")[2].partition(b"/")[2]
+        self._only_reads = self._only_reads or path == _READING_POST
         text = path.decode("latin-1")
         return {
             "type": "http",
@@ -119,10 +123,6 @@ class Exchange:
             detail = "the connection was closed while the request waited"
             status, ran = (503, "no") if self._only_reads else (504, "unknown")
             self._writer.write(problem(status, "wait_ended", detail, ran=ran))
-
-    @property
-    def _only_reads(self) -> bool:
-        return self._request.method == "GET" or self._request.method == "HEAD"
 
     def _write(self, body: bytes, *, has_more: bool) -> None:
         if self._only_reads and not self._writer.has_room(len(body)):

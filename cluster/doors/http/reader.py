@@ -100,6 +100,9 @@ class Reader:
 
     def next_request(self) -> Request | None:
         """Returns a request once it is complete. Raises `RequestError`."""
+        if not self.head_bytes and self.unread_bytes and self._data[self._at] in b"\r\n":
+            # Some clients send a line end after a body; it begins no request.
+            self._data = self.take_unread().lstrip(b"\r\n")
         while not self._is_complete and self._at < len(self._data):
             self._feed(self._next_piece())
         if self._at == len(self._data):

@@ -171,7 +171,7 @@ class WebSocketDoor(PushingDoor):
 
     def _expect_pong(self) -> None:
         # A client that is behind with reading has not seen the ping; the stall time judges it.
-        if self._is_heard or not self._link.is_reading:
+        if self._is_heard or self._link.is_behind:
             self._timer = self._loop.call_later(PING_S - PONG_S, self._ping)
         else:
-            self._link.abort()
+            self._link.cut_off(f"answered no ping for {PONG_S:g} s")
