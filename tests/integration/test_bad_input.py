@@ -218,11 +218,15 @@ async def test_a_node_with_another_secret_stays_outside(tmp_path: Path) -> None:
 def test_a_client_that_sends_garbage_is_cut_off_and_nobody_else(tmp_path: Path) -> None:
     with LocalCluster(nodes=1, partitions=1, parent_dir=tmp_path, keep=True) as cluster:
         port = cluster.client_ports[1]
-        for garbage in (b"GET / HTTP/1.1\r\n\r\n", bytes(range(256)) * 64, MAGIC + b"\xff" * 60):
+        for garbage, start in (
+            (b"GET nowhere\r\n\r\n", b"HTTP/1.1 400"),
+            (bytes(range(256)) * 64, MAGIC),
+            (MAGIC + b"\xff" * 60, MAGIC),
+        ):
             with socket.create_connection(("127.0.0.1", port), timeout=10) as client:
                 client.sendall(garbage)
                 answer = read_to_end(client)
-            assert answer[:4] == MAGIC, garbage
+            assert answer.startswith(start), garbage
         assert isinstance(ask(port, Ping()), Pong)
 
 
