@@ -159,3 +159,5 @@ class QueueDrain(QueueClient):
             self.dead = answer.messages
         elif isinstance(answer, wire.QueueMessages):
             self._found_nothing = not answer.messages
+            # Their acknowledgement may be refused, so only another count shows an empty queue.
+            self._is_empty = self._is_empty and self._found_nothing

@@ -144,3 +144,5 @@ class StreamDrain(StreamClient):
                 self.log = answer.records
             else:
                 self._found_nothing = not answer.records
+                # As in `QueueDrain`.
+                self._is_empty = self._is_empty and self._found_nothing

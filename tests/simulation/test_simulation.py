@@ -60,6 +60,10 @@ def test_fixed_seeds(size: int, first: int, only_seed: int | None) -> None:
         run(plan_of(seed, size))
 
 
+def test_the_last_acknowledgement_is_refused() -> None:
+    run(plan_of(159103714445247, 3))
+
+
 @pytest.mark.parametrize("size", SIZES)
 def test_named_seed(size: int, only_seed: int | None) -> None:
     if only_seed is None:
