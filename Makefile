@@ -15,8 +15,6 @@ IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 DIFFERING = tests/unit tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli \
 	$(addprefix tests/client_port/test_,$(addsuffix .py,http reader websocket)) \
 	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export queue_faults resp_connections snapshots storing))
-# It takes all processors and the disk, and expects no election: other tests beside it could cause one.
-ALONE = tests/integration/test_overload.py
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
 WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
@@ -70,9 +68,7 @@ compile: $(COMPILED)/.installed ## compile the server, for the targets below tha
 run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need about 40 % less CPU time
 	@$(COMPILED)/bin/flo up $(ARGS)
 
-test: check ## lint, types, then all tests
-	@$(BIN)/pytest $(ALONE)
-	@$(BIN)/pytest $(PARALLEL) --ignore $(ALONE) $(ARGS)
+test: check pytest ## lint, types, then all tests
 
 check: $(STAMP) ## lint, formatting, types, import contracts
 	@$(BIN)/ruff check .
