@@ -43,6 +43,11 @@ LEVELS: tuple[Level, ...] = (
     ),
     Level(7, "0.5.0", "Functions, runs, posts and their tables; system keys; commits with posts."),
     Level(8, "0.6.0", "Redis commands: keys without history, sorted sets, numbered databases."),
+    Level(
+        9,
+        "0.7.0",
+        "Rules of functions, lanes, waits for events; runs and system keys of the engine.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -57,6 +62,9 @@ RUNS = 7
 
 REDIS: Final = 8
 """From this level on there are Redis commands."""
+
+ENGINE: Final = 9
+"""From this level on there are rules of functions, events, and runs of the engine."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

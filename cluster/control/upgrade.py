@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import logging
 from math import inf
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, Protocol
 
 from cluster.levels import FIRST, LEVELS, encode_level
-from cluster.primitives.table import SINCE
+from cluster.primitives.table import level_of
 from cluster.raft.types import LogFullError
 from cluster.storage.records import LEVEL_KIND
 from cluster.storage.sealed_files import DataDirectoryError
@@ -123,7 +123,7 @@ class Upgrade:
 
     def refuse_new(self, partition: LevelledPartition, command: Command) -> Result | None:
         """The refusal of a command that the partition's level does not allow yet; else None."""
-        needed = SINCE[cast("int", command[0])]
+        needed = level_of(command)
         if needed <= partition.replica.level:
             return None
         level = next(each for each in self._levels if each.number >= needed)

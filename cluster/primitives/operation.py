@@ -107,6 +107,8 @@ class Operation(NamedTuple):
 
     level: int = FIRST
     """The lowest level of a partition at which the command may be written to its log."""
+    needs: Callable[..., int] | None = None
+    """The same for one command, if what it contains may need a higher level."""
     rows_at: int | None = None
     """Index of the field that tells how many rows the command touches: a number, or a list."""
     lists_at: tuple[int, ...] = ()

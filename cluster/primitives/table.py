@@ -21,7 +21,8 @@ from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
-from cluster.primitives.runs.operations import RUN_OPERATIONS, run_due
+from cluster.primitives.runs.lanes import LANE_TIMER, lane_due
+from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
@@ -53,6 +54,7 @@ OPERATIONS: Final = (
     *STREAM_OPERATIONS,
     *GROUP_OPERATIONS,
     *RUN_OPERATIONS,
+    *ENGINE_OPERATIONS,
     *REDIS_OPERATIONS,
     *TRANSFER_OPERATIONS,
 )
@@ -77,6 +79,7 @@ _ROWS_AT: dict[object, int] = {
 _COSTS: dict[object, int] = {
     code: each.cost_bytes for code, each in COMMANDS.items() if each.cost_bytes
 }
+_NEEDS: Final = {code: each.needs for code, each in COMMANDS.items() if each.needs}
 _TOPICS: Final = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
 _ANNOUNCING: Final = {code: each.announces for code, each in COMMANDS.items() if each.announces}
 _LISTS_AT: Final[dict[object, tuple[int, ...]]] = {
@@ -95,6 +98,13 @@ def is_command(command: Sequence[object]) -> bool:
     """
     layout = _LAYOUTS.get(command[0]) if command else None
     return layout is not None and is_row(command, layout)
+
+
+def level_of(command: Command) -> int:
+    """The level that a partition needs for a command whose code is in `SINCE`."""
+    code = cast(int, command[0])
+    needs = _NEEDS.get(code)
+    return SINCE[code] if needs is None else needs(command)
 
 
 def is_read(code: int, args: Sequence[object]) -> bool:
@@ -158,6 +168,7 @@ RULES: Final = Rules(
         ENTRY_TIMER: entry_due,
         LEASE_TIMER: lease_due,
         RUN_TIMER: run_due,
+        LANE_TIMER: lane_due,
     },
     rows_of=rows_of,
 )

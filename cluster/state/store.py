@@ -47,6 +47,8 @@ class Table(IntEnum):
     LISTED = 24
     POSTS = 25
     ELEMENTS = 26
+    LANES = 27
+    LISTENS = 28
 
 
 LATER_TABLES: Final = frozenset(table for table in Table if table > Table.TXNS)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple, TypeAlias
 
 from flo.wire.action_messages import ActionAnswer, ActionBody
+from flo.wire.engine_messages import EngineBody, EngineResult
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
 from flo.wire.group_messages import GroupBody, GroupResult
 from flo.wire.kv_messages import (
@@ -310,6 +311,7 @@ Body: TypeAlias = (
     | StreamBody
     | GroupBody
     | RunBody
+    | EngineBody
     | RedisRead
     | RedisWrite
     | ActionBody
@@ -343,6 +345,7 @@ Result: TypeAlias = (
     | StreamResult
     | GroupResult
     | RunResult
+    | EngineResult
     | RedisReplies
     | ActionAnswer
     | WorkerState

@@ -9,29 +9,14 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
+from flo.wire.run_rules import Rules
+from flo.wire.run_rules import Settings as Settings
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
 """A request that is carried out exactly once, without an answer: `KvPut`, `KvDelete` and `KvIncr`
-without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend` or `RunOrder`."""
-
-
-class Settings(NamedTuple):
-    """The rules for the runs of a function. Where a time is a limit, 0 is none."""
-
-    attempts: int = 3
-    """Failed tasks and lost leases after which a run ends, counted since its last new step."""
-    lease_ms: int = 30_000
-    """A holder that renews it more often than every quarter of this keeps it through any outage."""
-    backoff_first_ms: int = 1000
-    backoff_max_ms: int = 60_000
-    task_ms: int = 0
-    """The longest time of one task."""
-    run_ms: int = 0
-    """The longest time of a run, from the end of its delay."""
-    keep_ms: int = 86_400_000
-    counts_all: bool = False
-    """New steps do not reset the count of failures."""
+without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`, `RunHear` or
+`FunctionRule`."""
 
 
 class FunctionDefine(NamedTuple):
@@ -68,6 +53,7 @@ class FunctionInfo(NamedTuple):
     """Its runs by `RunState`."""
     wanted_version: int
     """The highest version among its ready runs."""
+    rules: Rules = Rules()
 
 
 class Functions(NamedTuple):
@@ -323,6 +309,8 @@ class RunDetails(NamedTuple):
     labels: tuple[bytes, ...] = ()
     parent: bytes = b""
     notes: tuple[Note, ...] = ()
+    """The latest ones; `RunNotes` reads all."""
+    memo: bytes = b""
 
 
 class RunAwait(NamedTuple):

@@ -17,7 +17,6 @@ from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.op import TXN_END, Op, Traits, messages, row
 from flo.wire.payload import Payload, join_payload, split_payload
 from flo.wire.queue_messages import QueueEnqueue
-from flo.wire.run_messages import RunOrder, RunSend, RunStart
 from flo.wire.run_terms import REPORT_BYTES_MAX
 from flo.wire.shapes import items_of, pack, unpack
 from flo.wire.status import Reason
@@ -40,6 +39,14 @@ AWAIT: Final = 0xF049
 LIST: Final = 0xF04A
 COMMIT: Final = 0xF04B
 TXN_COMMIT: Final = 0xF04C
+RULE: Final = 0xF070
+ENGINE_TAKE: Final = 0xF071
+NOTES: Final = 0xF072
+EVENT_PATHS: Final = 0xF073
+EVENT_LISTENERS: Final = 0xF074
+HEAR: Final = 0xF075
+SYSTEM_READ: Final = 0xF076
+SYSTEM_COMMIT: Final = 0xF077
 
 
 class _Packed:
@@ -95,6 +102,16 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(LIST, "run.list", SLOT_READ, shapes.LIST, shapes.PAGE),
     packed_row(COMMIT, "kv.commit", SLOT_WRITE, shapes.COMMIT, shapes.COMMITTED),
     packed_row(TXN_COMMIT, "kv.txn_commit_posts", TXN_END, shapes.TXN_COMMIT, shapes.COMMITTED),
+    packed_row(RULE, "function.rule", SLOT_WRITE, shapes.RULE, shapes.FUNCTIONS),
+    packed_row(ENGINE_TAKE, "engine.take", SLOT_WRITE, shapes.ENGINE_TAKE, shapes.ENGINE_TASKS),
+    packed_row(NOTES, "run.notes", _RUN_READ, shapes.NOTES, shapes.NOTE_PAGE),
+    packed_row(EVENT_PATHS, "event.paths", SLOT_READ, shapes.EVENT_PATHS, shapes.PATHS),
+    packed_row(
+        EVENT_LISTENERS, "event.listeners", SLOT_READ, shapes.EVENT_LISTENERS, shapes.LISTENERS
+    ),
+    packed_row(HEAR, "run.hear", _RUN_WRITE, shapes.HEAR, shapes.ORDERED),
+    packed_row(SYSTEM_READ, "engine.read", SLOT_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS),
+    packed_row(SYSTEM_COMMIT, "engine.commit", SLOT_WRITE, shapes.SYSTEM_COMMIT, shapes.COMMITTED),
 )
 
 _NESTED: Final[dict[object, tuple[int, Any]]] = {
@@ -104,7 +121,7 @@ _NESTED: Final[dict[object, tuple[int, Any]]] = {
     KvExpire: (0x113, kv_v1.TOUCH),
     StreamAppend: (0x130, stream.APPEND_V1),
     QueueEnqueue: (0x170, queue.ENQUEUE_V1),
-    **{op.request: (op.code, op.v1) for op in ROWS if op.request in (RunStart, RunSend, RunOrder)},
+    **{op.request: (op.code, op.v1) for op in ROWS if op.code in (START, SEND, ORDER, RULE, HEAR)},
 }
 _CODECS: Final = dict(_NESTED.values())
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
 from flo.wire import run_terms as terms
+from flo.wire.engine_terms import POSITION_BYTES_MAX
 from flo.wire.kv_messages import TxnCommitted
 from flo.wire.limits import (
     KEY_WITH_NAMESPACE_BYTES_MAX,
@@ -18,6 +20,7 @@ from flo.wire.limits import (
     WAIT_MS_MAX,
 )
 from flo.wire.run_ids import ID_BYTES
+from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Maybe, Record, Shape
 
 FLAG: Final = Bool()
@@ -41,7 +44,7 @@ _NEW_STEP = Record(
     run.NewStep,
     Blob(0, terms.STEP_ID_BYTES_MAX),
     ANY_NAME,
-    Int(0, terms.StepKind.POST.value),
+    Int(0, terms.StepKind.EVENT.value),
     Int(0, terms.StepStatus.FAILED.value),
     DATA,
     Maybe(_MS),
@@ -75,7 +78,7 @@ REPORT: Final = Record(
     _U64,
     _U64,
     ANY_NAME,
-    Int(0, terms.Next.FAIL.value),
+    Int(0, terms.Next.TIME_OUT.value),
     DATA,
     ANY_NAME,
     Maybe(_MS),
@@ -100,6 +103,32 @@ EXPECTED: Final = Many(
 COMMIT: Final = Record(run.Commit, _NAMESPACE, _SLOT, EXPECTED, Many(Shape(), _CHANGES_MAX), _POSTS)
 TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
 
+_CANCEL_ON = Many(Record(CancelOn, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
+RULES: Final = Record(Rules, FLAG, _U32, FLAG, ANY_NAME, _U32, _MS, _MS, _MS, _CANCEL_ON)
+RULE: Final = Record(engine.FunctionRule, *DEFINE.shapes, RULES)
+ENGINE_TAKE: Final = Record(
+    engine.EngineTake, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
+)
+NOTES: Final = Record(engine.RunNotes, _NAMESPACE, RUN, _U64, _LIMIT)
+_POSITION = Blob(0, POSITION_BYTES_MAX)
+EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, Many(_NAME, terms.PATHS_MAX))
+_MATCHES = Many(Record(engine.Match, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX)
+EVENT_LISTENERS: Final = Record(engine.EventListeners, _NAMESPACE, _SLOT, _MATCHES, _LIMIT)
+HEAR: Final = Record(engine.RunHear, _NAMESPACE, RUN, Maybe(STEP_NUMBER), _POSITION, DATA)
+SYSTEM_KEY: Final = Blob(1, 1024)
+_ANY_KEY = Blob(0, 1024)
+SYSTEM_READ: Final = Record(
+    engine.SystemRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, Maybe(_U64), _WAIT
+)
+SYSTEM_COMMIT: Final = Record(
+    engine.SystemCommit,
+    _NAMESPACE,
+    _SLOT,
+    Many(Record(run.Expected, SYSTEM_KEY, _U64), _CHANGES_MAX),
+    Many(Record(engine.SystemChange, SYSTEM_KEY, Maybe(DATA), _MS), _CHANGES_MAX),
+    _POSTS,
+)
+
 
 def _all(shape: Shape) -> Many:
     return Many(shape, U32_MAX)
@@ -108,16 +137,19 @@ def _all(shape: Shape) -> Many:
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
 _SUMMARY = Answer(run.RunSummary)
-_FUNCTION = Answer(run.FunctionInfo, settings=Answer(run.Settings), counts=_PLAIN)
+_RULES = Answer(Rules, cancel_on=_all(Answer(CancelOn)))
+_FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
+_TASK = Answer(run.Task, steps=_STEPS)
 
 FUNCTIONS: Final = Answer(run.Functions, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)
-TASKS: Final = Answer(run.Tasks, tasks=_all(Answer(run.Task, steps=_STEPS)))
+TASKS: Final = Answer(run.Tasks, tasks=_all(_TASK))
 REPORTED: Final = Answer(run.Reported)
 TOUCHED: Final = Answer(run.Touched, reasons=_PLAIN)
 ORDERED: Final = Answer(run.Ordered)
 DETAILS: Final = Answer(
     run.RunDetails,
+    1,
     summary=Maybe(_SUMMARY),
     steps=_STEPS,
     labels=_PLAIN,
@@ -126,3 +158,8 @@ DETAILS: Final = Answer(
 END: Final = Answer(run.RunEnd)
 PAGE: Final = Answer(run.RunPage, runs=_all(_SUMMARY))
 COMMITTED: Final = Answer(TxnCommitted)
+ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
+NOTE_PAGE: Final = Answer(engine.NotePage, notes=_all(Answer(run.Note)))
+PATHS: Final = Answer(engine.Paths, paths=_all(_PLAIN))
+LISTENERS: Final = Answer(engine.Listeners, listeners=_all(Answer(engine.Listener)))
+SYSTEM_ROWS: Final = Answer(engine.SystemRows, rows=_all(Answer(engine.SystemRow)))

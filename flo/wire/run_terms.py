@@ -33,6 +33,14 @@ WORKER_LABELS_MAX: Final = 256
 LABEL_SETS_MAX: Final = 256
 """Different sets of labels among the unfinished runs of a function."""
 DEFAULT_PRIORITY: Final = 10
+HISTORY_MAX: Final = 10_000
+"""A run of the engine keeps so many notes, as they are its history."""
+HISTORY_BYTES_MAX: Final = 1024
+"""For one of these notes. A longer one is cut."""
+CANCEL_ON_MAX: Final = 8
+"""Events that cancel the runs of one function."""
+PATHS_MAX: Final = 64
+"""Different paths by which the open waits of a partition match one event."""
 
 
 class RunState(IntEnum):
@@ -64,6 +72,8 @@ class StepKind(IntEnum):
     """Something that a replay must see again, such as the time, or the winner of a race."""
     POST = 6
     """Marks posts as made, so that a replay leaves them out."""
+    EVENT = 7
+    """An event with the step's name ends it. While it is open, its output is a `Listen`."""
 
 
 class StepStatus(IntEnum):
@@ -94,6 +104,9 @@ class Next(IntEnum):
     """The run is ready again, and no attempt is counted."""
     COMPLETE = 4
     FAIL = 5
+    CANCEL = 6
+    TIME_OUT = 7
+    """These two end the run in that state, with the output as its error."""
 
 
 class Order(IntEnum):

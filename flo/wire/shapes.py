@@ -161,18 +161,22 @@ class Record(Shape):
 
 class Answer(Shape):
     """A named tuple that a node has made. Only `nested` fields are looked at, and fields that a
-    later release has appended are left out."""
+    later release has appended are left out. The last `later` fields may be missing."""
 
-    def __init__(self, kind: type[tuple[object, ...]], **nested: Shape) -> None:
+    def __init__(self, kind: type[tuple[object, ...]], later: int = 0, **nested: Shape) -> None:
         names: tuple[str, ...] = cast("Any", kind)._fields
         self.kind = kind
         self.length = len(names)
+        self.least = len(names) - later
+        self.defaults = [cast("Any", kind)._field_defaults[name] for name in names[self.least :]]
         self.nested = [(names.index(name), name, shape) for name, shape in nested.items()]
 
     def read(self, value: object, field: str) -> object:
         fields = list(items_of(value, field)[: self.length])
         if len(fields) < self.length:
-            raise _wrong(field, f"a list of {self.length} fields")
+            if len(fields) < self.least:
+                raise _wrong(field, f"a list of {self.length} fields")
+            fields += self.defaults[len(fields) - self.least :]
         for at, name, shape in self.nested:
             fields[at] = shape.read(fields[at], name)
         return tuple.__new__(self.kind, fields)

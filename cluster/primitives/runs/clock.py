@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import rows
+from cluster.primitives.runs import lanes, rows
 from cluster.primitives.runs.ending import abort, answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
+from cluster.primitives.runs.layouts import FORGET
 from cluster.primitives.runs.moves import CHANGED, fence, function_of, move, save, withdraw
 from cluster.primitives.runs.record import (
     DELAYED,
     HELD,
+    INSIDE,
     LATE_LEASE,
     LATE_WORK,
     READY,
@@ -23,6 +25,7 @@ from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
+from flo.wire.engine_terms import NAME_MARK, marked
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -56,7 +59,10 @@ def run_due(context: Context, run_id: bytes) -> None:
         if run.state == HELD:
             _look_at_task(context, run)
         elif run.state == DELAYED and run.due_ms <= now_ms:
-            move(context, run, READY)
+            if run.gate in (0, INSIDE):
+                move(context, run, READY)
+            elif run.due_ms:
+                lanes.advance(context, run)
     save(context, run, is_news=before != (run.state, run.order))
 
 
@@ -94,6 +100,10 @@ def _remove(context: Context, run: Run) -> None:
     withdraw(context, function, run)
     txn.delete(Table.RUNS, run.id)
     txn.delete(Table.LISTED, function.listed_key(run.number))
+    if run.by_engine:
+        name = marked(rows.need(txn, run, rows.BIRTH)[1], NAME_MARK)
+        if name is not None:
+            context.posts.add(context, (FORGET, run.namespace, name, run.id))
     if run.steps or run.notes or run.messages:
         context.garbage.add(txn, Table.RUN_ROWS, run.number)
     else:

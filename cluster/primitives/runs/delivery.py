@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
+from cluster.levels import ENGINE, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
-from cluster.primitives.runs import layouts, messages, orders, starting
+from cluster.primitives.runs import layouts, messages, orders, refusals, starting, system
 from cluster.primitives.stream.layouts import STREAM_APPEND
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
@@ -45,6 +46,8 @@ _OF_CLIENTS: Final[dict[object, Layout]] = {
     run_ops.START: shapes.START.shapes,
     run_ops.SEND: shapes.SEND.shapes,
     run_ops.ORDER: shapes.ORDER.shapes,
+    run_ops.RULE: shapes.RULE.shapes,
+    run_ops.HEAR: shapes.HEAR.shapes,
 }
 _TO: Final = shapes.START.shapes[:2]
 _STEP: Final = shapes.STEP_NUMBER
@@ -55,7 +58,9 @@ _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.REJOIN: (*_TO, shapes.RUN, _STEP),
     layouts.LEAVE: (*_TO, shapes.RUN, _STEP),
     layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.DATA, shapes.ANY_NAME),
+    layouts.FORGET: (_TO[0], shapes.ANY_NAME, shapes.RUN),
 }
+_OF_ENGINE: Final = frozenset((run_ops.RULE, run_ops.HEAR, layouts.FORGET))
 POSTS: Final[Commands] = Commands(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
 ALL_POSTS: Final[Commands] = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
@@ -65,6 +70,9 @@ _HANDLERS: Final[dict[int, Callable[[Context, Fields], object]]] = {
     run_ops.START: starting.start_posted,
     run_ops.SEND: messages.send_posted,
     run_ops.ORDER: orders.order,
+    run_ops.RULE: starting.rule,
+    run_ops.HEAR: messages.hear,
+    layouts.FORGET: system.forget,
     layouts.START_CHILD: starting.start_child,
     layouts.JOIN: messages.join,
     layouts.REJOIN: messages.rejoin,
@@ -104,6 +112,29 @@ def to_posts(requests: tuple[Any, ...]) -> tuple[Fields, ...]:
         code = OP_OF_REQUEST[type(request)].code
         posts.append((code, *(_WRITES[code].arguments(request) if code in _WRITES else request)))
     return tuple(posts)
+
+
+def level_of_posts(command: Fields) -> int:
+    """The level that a command needs whose last field are posts."""
+    return ENGINE if any(post[0] in _OF_ENGINE for post in command[-1]) else RUNS
+
+
+def commit_system(context: Context, command: Fields) -> Result:
+    """Changes system keys and makes posts, all or none."""
+    namespace, expected, writes, posts = command[4:]
+    # Work for this partition goes on while another one has no majority.
+    here = context.posts.partition
+    if context.posts.is_full and any(context.posts.target_of(each) != here for each in posts):
+        return refusals.POSTS_FULL
+    refusal = system.check(context, namespace, expected)
+    if refusal is not None:
+        return refusal
+    system.write(context, namespace, writes)
+    revision = context.revision
+    for post in posts:
+        context.posts.add(context, post)
+    carry_out(context)
+    return 0, revision, len(writes)
 
 
 def carry_out(context: Context) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import rows
+from cluster.primitives.runs import lanes, listens, rows
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
 from cluster.primitives.runs.record import COMPLETED, Run
@@ -26,6 +26,10 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
         end_first_wait(context, run, _CUT)
     function = move(context, run, state)
     function.remove_demand(run.demand)
+    if run.gate:
+        lanes.leave(context, function, run)
+    if run.listens:
+        listens.remove_cancellers(context.txn, run)
     keep_ms = function.settings.keep_ms
     run.ended_ms, run.due_ms = context.stamp_ms, context.stamp_ms + keep_ms if keep_ms else 0
     run.paused = run.suspect = False

@@ -3,6 +3,8 @@
 A *line* holds the runs that the same workers may take. Its key is the function's number, the digest
 of a demand, a version, and whether the runs are suspects. A row of LINES is `line + inverted
 priority + number -> id`, and one of LISTED `function's number + inverted number -> id`.
+
+The ready runs of all functions of the engine stand in two lines without a function: `engine_line`.
 """
 
 from __future__ import annotations
@@ -10,9 +12,11 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.levels import ENGINE
 from cluster.primitives.objects import object_key
 from cluster.state.packing import pack, unpack
-from flo.wire.run_messages import Settings
+from flo.wire.engine_terms import MARK
+from flo.wire.run_rules import CancelOn, Rules, Settings
 from flo.wire.run_terms import LABEL_SETS_MAX, RunState, Suspects
 
 if TYPE_CHECKING:
@@ -25,6 +29,9 @@ _ACTION: Final = b"a"
 _TOO: Final = int(Suspects.TOO)
 _ONLY: Final = int(Suspects.ONLY)
 _STATES: Final = len(RunState)
+NO_RULES: Final = Rules()
+ENGINE_TOPIC: Final = b"\x00fengine"
+"""That of takes which wait for runs of the engine."""
 
 
 class Function:
@@ -32,6 +39,7 @@ class Function:
         self.number = number
         self.settings = settings
         self.about = about
+        self.rules = NO_RULES
         self.revision = 1
         self.deleted = False
         self.counts = [0] * _STATES
@@ -42,10 +50,15 @@ class Function:
 
     def encode(self) -> bytes:
         defined = (self.number, self.settings, self.about, self.revision, self.deleted)
-        return pack((*defined, self.counts, self.demands, self.lines))
+        ruled: tuple[Rules, ...] = () if self.rules is NO_RULES else (self.rules,)
+        return pack((*defined, self.counts, self.demands, self.lines, *ruled))
 
-    def add_demand(self, labels: tuple[bytes, ...], version: int) -> bytes:
+    def add_demand(self, labels: tuple[bytes, ...], version: int, level: int) -> bytes:
         """Counts an unfinished run, and returns its demand; nothing if there are too many."""
+        if self.rules.engine:
+            labels, version = (), 0
+        elif labels and level >= ENGINE:
+            labels = tuple([each for each in labels if not each.startswith(MARK)])
         demand = blake2b(pack((labels, version)), digest_size=8).digest()
         known = self.demands.get(demand)
         if known is None and len(self.demands) >= LABEL_SETS_MAX:
@@ -82,7 +95,19 @@ def decode_function(body: bytes) -> Function:
     function = Function(row[0], Settings(*row[1]), row[2])
     function.revision, function.deleted, function.counts = row[3], row[4], list(row[5])
     function.demands, function.lines = row[6], row[7]
+    if len(row) > 8:
+        function.rules = rules_of(row[8])
     return function
+
+
+def rules_of(row: tuple[Any, ...]) -> Rules:
+    """Rules as a command or a record has them."""
+    rules = Rules(*row)._replace(cancel_on=tuple([CancelOn(*each) for each in row[8]]))
+    return NO_RULES if rules == NO_RULES else rules
+
+
+def engine_line(*, suspect: bool) -> bytes:
+    return int(suspect).to_bytes(LINE_BYTES, "big")
 
 
 def function_key(namespace: bytes, name: bytes) -> bytes:

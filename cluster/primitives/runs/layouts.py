@@ -22,5 +22,8 @@ ANSWER: Final = 0x1F045
 REJOIN: Final = 0x1F046
 """an imported caller, its step"""
 
+FORGET: Final = 0x1F047
+"""A post that frees the name of a removed run: namespace, the value of its mark, its id."""
+
 Fields: TypeAlias = tuple[Any, ...]
 """A command; or a post, which is a command without session, sequence number and floor."""

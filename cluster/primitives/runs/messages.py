@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import refusals, rows, steps
+from cluster.primitives.runs import listens, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
-from cluster.primitives.runs.moves import save
+from cluster.primitives.runs.moves import note, save
 from cluster.primitives.runs.record import CANCELLED, FAILED, find_run
 from flo.wire.run_terms import StepStatus
 
@@ -31,6 +31,8 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
         if is_posted:  # Its sender hears no refusal.
             abort(context, run, FAILED, error)
         return refusals.out_of_range(error)
+    if run.by_engine:
+        note(context, run, b"signal_received", name)
     if receiver is None:
         steps.keep_message(context, run, name, data)
     else:
@@ -43,6 +45,35 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
 
 def send_posted(context: Context, command: Fields) -> Result:
     return send(context, command, is_posted=True)
+
+
+def hear(context: Context, command: Fields) -> Result:
+    """Ends a wait with an event, or cancels the run."""
+    namespace, run_id, number, position, data = command[4:]
+    txn, run = context.txn, find_run(context.txn, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    if number is None:
+        keys = rows.need(txn, run, rows.CANCELLERS) if run.listens else ()
+        if not any(listens.counts(key, position) for key in keys):
+            return 0, False, run.state
+        note(context, run, b"cancelled", data)
+        abort(context, run, CANCELLED, data)
+        return 0, True, run.state
+    step = steps.read_step(txn, run, number) if number < run.steps else None
+    if step is None or step.status != steps.OPEN or step.kind != steps.EVENT:
+        return 0, False, run.state
+    if not listens.counts(rows.need(txn, run, rows.wait_place(step.ended_ms, number))[1], position):
+        return 0, False, run.state
+    error = refusals.excess(run, len(data))
+    if error:
+        abort(context, run, FAILED, error)
+    else:
+        step.set_output(run, data)
+        steps.end_wait(context, run, step, steps.DONE)
+        steps.wake(context, run)
+        save(context, run)
+    return 0, True, run.state
 
 
 def answer(context: Context, command: Fields) -> None:

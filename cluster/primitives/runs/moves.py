@@ -8,12 +8,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs import rows
-from cluster.primitives.runs.functions import Function, function_key, line_key
+from cluster.primitives.runs.functions import (
+    ENGINE_TOPIC,
+    Function,
+    engine_line,
+    function_key,
+    line_key,
+)
 from cluster.primitives.runs.record import READY, RUN_TIMER, Run, write_run
 from cluster.state.checksum import corrupt, seal
 from cluster.state.store import Table
 from cluster.state.timers import SOON, SOON_MS
-from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
+from flo.wire.run_terms import HISTORY_BYTES_MAX, HISTORY_MAX, NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -50,23 +56,27 @@ def enlist(context: Context, function: Function, run: Run) -> None:
     `withdraw`."""
     function.counts[run.state] += 1
     if run.state == READY and not run.paused:
-        line = function.line_of(run)
-        function.lines[line] = function.lines.get(line, 0) + 1
+        if run.by_engine:
+            line, topic = engine_line(suspect=run.suspect), ENGINE_TOPIC
+        else:
+            line, topic = function.line_of(run), function_key(run.namespace, run.function)
+            function.lines[line] = function.lines.get(line, 0) + 1
         key = line_key(line, run)
         context.txn.insert(_LINES, key, seal(key, run.id))
-        context.touch(function_key(run.namespace, run.function), 1)
+        context.touch(topic, 1)
 
 
 def withdraw(context: Context, function: Function, run: Run) -> None:
     """Undoes `enlist`. Raises `CorruptState`."""
     function.counts[run.state] -= 1
     if run.state == READY and not run.paused:
-        line = function.line_of(run)
+        line = engine_line(suspect=run.suspect) if run.by_engine else function.line_of(run)
         if not context.txn.delete(_LINES, line_key(line, run)):
             raise corrupt(Table.RUNS, run.id, "a ready run is not in its line")
-        function.lines[line] -= 1
-        if not function.lines[line]:
-            del function.lines[line]
+        if not run.by_engine:
+            function.lines[line] -= 1
+            if not function.lines[line]:
+                del function.lines[line]
 
 
 def fence(context: Context, run: Run) -> None:
@@ -83,10 +93,11 @@ def lease(context: Context, run: Run, lease_ms: int) -> None:
 
 def note(context: Context, run: Run, kind: bytes, detail: bytes = b"") -> None:
     """Adds a line to the history of a run, in place of the oldest if there are too many."""
-    if run.notes >= NOTES_MAX:
-        rows.delete(context.txn, run, rows.NOTE + (run.notes - NOTES_MAX).to_bytes(8, "big"))
-    row = (kind, detail[:TEXT_BYTES_MAX], context.stamp_ms)
-    rows.put(context.txn, run, rows.NOTE + run.notes.to_bytes(8, "big"), row)
+    kept = HISTORY_MAX if run.by_engine else NOTES_MAX
+    if run.notes >= kept:
+        rows.delete(context.txn, run, rows.note_place(run.notes - kept))
+    row = (kind, detail[: HISTORY_BYTES_MAX if run.by_engine else TEXT_BYTES_MAX], context.stamp_ms)
+    rows.put(context.txn, run, rows.note_place(run.notes), row)
     run.notes += 1
 
 

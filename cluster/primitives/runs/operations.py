@@ -6,31 +6,35 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import RUNS
+from cluster.levels import ENGINE, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     clock,
     delivery,
+    listens,
     messages,
     orders,
     reads,
     reporting,
     starting,
+    system,
     taking,
 )
-from cluster.primitives.runs.functions import function_key
+from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.moves import CHANGED, ENDED
-from cluster.primitives.runs.steps import CALL, OPEN
+from cluster.primitives.runs.steps import CALL, EVENT, OPEN
 from cluster.state.fields import U16, U64, Each
 from cluster.state.packing import pack
+from flo.wire import engine_messages as engine
 from flo.wire import run_messages as wire
 from flo.wire import run_ops as ops
 from flo.wire import run_shapes as shapes
+from flo.wire.engine_terms import WORKFLOW
 from flo.wire.errors import ProtocolError
 from flo.wire.registry import OPS
 from flo.wire.run_ids import slot_of_id
-from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.run_terms import ITEMS_MAX, Next
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -50,16 +54,15 @@ def run_due(context: Context, run_id: bytes) -> None:
     delivery.carry_out(context)
 
 
-def _report(context: Context, command: Fields) -> Result:
-    result = reporting.report(context, command)
-    delivery.carry_out(context)
-    return result
+def _with_posts(handler: Callable[[Context, Fields], Result]) -> Callable[..., Result]:
+    """A handler that may leave posts behind."""
 
+    def run(context: Context, command: Fields) -> Result:
+        result = handler(context, command)
+        delivery.carry_out(context)
+        return result
 
-def _order(context: Context, command: Fields) -> Result:
-    result = orders.order(context, command)
-    delivery.carry_out(context)
-    return result
+    return run
 
 
 class _Translation:
@@ -120,6 +123,8 @@ def _take_topics(args: Sequence[Any]) -> Topics:
 
 def _started_topic(command: Fields) -> bytes:
     namespace, _, function, _, delay_ms, _, labels, _ = command[4:]
+    if function.startswith(WORKFLOW):
+        return ENGINE_TOPIC
     return b"" if delay_ms or labels else function_key(namespace, function)
 
 
@@ -145,11 +150,31 @@ def _report_arguments(body: wire.RunReport) -> Arguments:
     return *body[:9], *kept, delivery.to_posts(body.posts)
 
 
+def _level_of_report(command: Fields) -> int:
+    if command[9] > Next.FAIL or any(step[2] == EVENT for step in command[13]):
+        return ENGINE
+    return delivery.level_of_posts(command)
+
+
+def _engine_topics(args: Sequence[Any]) -> Topics:
+    return b"tengine%d" % args[3], b"lengine%d" % args[3], ENGINE_TOPIC
+
+
+def _refuse_system(body: engine.SystemCommit) -> Refusal | None:
+    if any(0 in each.key for each in body.expected) or any(0 in each.key for each in body.writes):
+        return malformed("a system key contains a NUL byte")
+    return delivery.refuse_posts(body.posts)
+
+
+def _system_arguments(body: engine.SystemCommit) -> Arguments:
+    return body.namespace, _plain(body.expected), _plain(body.writes), delivery.to_posts(body.posts)
+
+
 _ORDER_COST = 128 << 10
 
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
-    _operation(ops.START, shapes.START, shapes.STARTED, starting.start)._replace(
+    _operation(ops.START, shapes.START, shapes.STARTED, _with_posts(starting.start))._replace(
         announces=_started_topic
     ),
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
@@ -159,16 +184,19 @@ RUN_OPERATIONS = (
         rows_at=7,
         expand=taking.expand,
     ),
-    _operation(ops.REPORT, shapes.REPORT, shapes.REPORTED, _report)._replace(
+    _operation(ops.REPORT, shapes.REPORT, shapes.REPORTED, _with_posts(reporting.report))._replace(
         layout=(*shapes.REPORT.shapes[:-1], delivery.POSTS),
         arguments=_report_arguments,
         early=_refuse_report,
+        needs=_level_of_report,
         rows_at=13,
         lists_at=(17,),
     ),
     _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, taking.touch)._replace(rows_at=6),
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
-    _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(cost_bytes=_ORDER_COST),
+    _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _with_posts(orders.order))._replace(
+        cost_bytes=_ORDER_COST
+    ),
     Operation(
         DELIVER,
         "write",
@@ -176,6 +204,7 @@ RUN_OPERATIONS = (
         delivery.deliver,
         requests=(),
         level=RUNS,
+        needs=delivery.level_of_posts,
         rows_at=5,
         lists_at=(6,),
     ),
@@ -189,3 +218,38 @@ RUN_OPERATIONS = (
     ),
     _operation(ops.LIST, shapes.LIST, shapes.PAGE, reads.list_runs),
 )
+
+_OF_ENGINE = (
+    # As a post it needs its slot, so the command has it too.
+    _operation(ops.RULE, shapes.RULE, shapes.FUNCTIONS, starting.rule)._replace(
+        layout=shapes.RULE.shapes, arguments=tuple
+    ),
+    _operation(
+        ops.ENGINE_TAKE, shapes.ENGINE_TAKE, shapes.ENGINE_TASKS, taking.engine_take
+    )._replace(
+        empty=engine.EngineTasks(()),
+        waits_for=_engine_topics,
+        finds=taking.engine_finds,
+        rows_at=6,
+        expand=taking.expand,
+    ),
+    _operation(ops.HEAR, shapes.HEAR, shapes.ORDERED, _with_posts(messages.hear)),
+    _operation(
+        ops.SYSTEM_COMMIT, shapes.SYSTEM_COMMIT, shapes.COMMITTED, delivery.commit_system
+    )._replace(
+        layout=(shapes.SYSTEM_COMMIT.shapes[0], *shapes.SYSTEM_COMMIT.shapes[2:4], delivery.POSTS),
+        arguments=_system_arguments,
+        early=_refuse_system,
+        rows_at=5,
+        lists_at=(6, 7),
+    ),
+    _operation(ops.SYSTEM_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS, system.read)._replace(
+        empty=engine.SystemRows(None), waits_for=system.topics
+    ),
+    _operation(ops.NOTES, shapes.NOTES, shapes.NOTE_PAGE, reads.get_notes),
+    _operation(ops.EVENT_PATHS, shapes.EVENT_PATHS, shapes.PATHS, listens.read_paths),
+    _operation(
+        ops.EVENT_LISTENERS, shapes.EVENT_LISTENERS, shapes.LISTENERS, listens.read_listeners
+    ),
+)
+ENGINE_OPERATIONS = tuple([each._replace(level=ENGINE) for each in _OF_ENGINE])

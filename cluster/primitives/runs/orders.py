@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import refusals, rows, steps
+from cluster.primitives.runs import lanes, listens, refusals, rows, steps
 from cluster.primitives.runs.ending import abort
 from cluster.primitives.runs.moves import enlist, fence, function_of, move, note, save, withdraw
-from cluster.primitives.runs.record import CANCELLED, COMPLETED, HELD, READY, Run, find_run
+from cluster.primitives.runs.record import CANCELLED, COMPLETED, HELD, PACED, READY, Run, find_run
 from flo.wire.run_terms import Order, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -50,9 +50,11 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     if first and first >= run.steps:
         return refusals.no_step(run)
     txn, function = context.txn, function_of(context, run)
-    _, labels, version, _, _ = rows.need(txn, run, rows.BIRTH)
-    if not function.add_demand(labels, version):
+    data, labels, version, _, _ = rows.need(txn, run, rows.BIRTH)
+    demand = function.add_demand(labels, version, context.level)
+    if not demand:
         return refusals.TOO_MANY_DEMANDS
+    run.demand = demand
     _drop_steps(context, run, run.steps if first is None else first)
     output, _, error = rows.need(txn, run, rows.END)
     note(context, run, b"retried", error or output)
@@ -61,7 +63,12 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     run.run_end_ms = context.stamp_ms + run_ms if run_ms else 0
     run.failures, run.ended_ms, run.only_called = 0, 0, False
     fence(context, run)
-    move(context, run, READY)
+    listens.add_cancellers(txn, run, function.rules, data, labels)
+    if function.rules.has_lanes:
+        run.lane, run.gate = lanes.key_of(function, data), PACED
+        lanes.advance(context, run)
+    else:
+        move(context, run, READY)
     save(context, run)
     return 0, True, run.state
 

@@ -9,6 +9,7 @@ from collections import deque
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.primitives.runs.layouts import FORGET
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.stream.layouts import STREAM_APPEND
 from cluster.state.checksum import seal, unseal
@@ -16,7 +17,7 @@ from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
 from flo.wire.run_ids import slot_of_id
-from flo.wire.run_ops import START
+from flo.wire.run_ops import RULE, START
 
 if TYPE_CHECKING:
     from cluster.primitives.runs.layouts import Fields
@@ -72,7 +73,9 @@ class Posts:
 
     def target_of(self, post: Fields) -> int:
         code, namespace, name = post[0], post[1], post[2]
-        if code >= START:
+        if code == RULE:
+            return partition_of_slot(name, self.partition_count)
+        if code >= START and code != FORGET:
             return partition_of_slot(slot_of_id(name), self.partition_count)
         home = stream_home(name) if code == STREAM_APPEND else name
         return partition_of(namespace, home, self.partition_count)

@@ -6,12 +6,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import read_object, scan_objects
 from cluster.primitives.runs import refusals, rows
-from cluster.primitives.runs.functions import Function, decode_function, function_key, version_of
+from cluster.primitives.runs.functions import (
+    NO_RULES,
+    Function,
+    decode_function,
+    function_key,
+    version_of,
+)
 from cluster.primitives.runs.record import COMPLETED, DELAYED, Run, find_run, read_run
 from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
+from flo.wire.run_terms import NOTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -29,7 +36,11 @@ _LOOKED_AT_MAX: Final = 2000
 def describe_function(name: bytes, function: Function) -> rows.Row:
     wanted = max(map(version_of, function.lines), default=0)
     defined = (name, function.revision, function.deleted, tuple(function.settings), function.about)
-    return *defined, tuple(function.counts), wanted
+    described = (*defined, tuple(function.counts), wanted)
+    rules = function.rules
+    if rules is NO_RULES:
+        return described
+    return *described, (*rules[:-1], tuple([each[:] for each in rules.cancel_on]))
 
 
 def list_functions(view: View, args: Sequence[Any]) -> Result:
@@ -57,7 +68,7 @@ def read_steps(txn: ReadTransaction, run: Run, first: int, room: int) -> tuple[l
     return steps, room
 
 
-def _summary(run: Run) -> rows.Row:
+def summary_of(run: Run) -> rows.Row:
     what = (run.id, run.function, run.state, run.paused, run.change, run.version, run.priority)
     times = (run.created_ms, run.taken_ms, run.ended_ms, run.due_ms if run.state == DELAYED else 0)
     counts = (run.steps, run.waits, run.messages, run.order)
@@ -80,11 +91,30 @@ def get(view: View, args: Sequence[Any]) -> Result:
         return (EMPTY,)
     steps = [] if first_step is None else read_steps(txn, run, first_step, PAGE_BYTES)[0]
     if not whole:
-        return 0, _summary(run), steps, *rows.NO_END, b"", (), b"", ()
+        return 0, summary_of(run), steps, *rows.NO_END, b"", (), b"", ()
     data, labels, _, parent, _ = rows.need(txn, run, rows.BIRTH)
-    notes = [row for _, row in rows.scan(txn, run, rows.NOTE)] if run.notes else []
+    latest = rows.note_place(max(0, run.notes - NOTES_MAX))
+    notes = [row for _, row in rows.scan(txn, run, rows.NOTE, latest)] if run.notes else []
+    memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
-    return 0, _summary(run), steps, *end, data, labels, parent, notes
+    return 0, summary_of(run), steps, *end, data, labels, parent, notes, memo
+
+
+def get_notes(view: View, args: Sequence[Any]) -> Result:
+    namespace, run_id, first, limit = args
+    run = _find(view, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    notes: list[rows.Row] = []
+    room = PAGE_BYTES
+    for place, row in rows.scan(view.txn, run, rows.NOTE, rows.note_place(first)):
+        if len(notes) == limit or room < 0:
+            return 0, first, notes, True
+        if not notes:
+            first = int.from_bytes(place[1:], "big")
+        notes.append(row)
+        room -= len(row[0]) + len(row[1])
+    return 0, first, notes, False
 
 
 def get_end(view: View, args: Sequence[Any]) -> Result:
@@ -117,5 +147,5 @@ def list_runs(view: View, args: Sequence[Any]) -> Result:
         if len(found) == limit or looked_at == _LOOKED_AT_MAX:
             return 0, found, int.from_bytes(run.number, "big")
         if states >> run.state & 1:
-            found.append(_summary(run))
+            found.append(summary_of(run))
     return 0, found, 0

@@ -28,8 +28,16 @@ LATE_LEASE: Final = 1
 LATE_WORK: Final = 2
 """The longest time of task or run is over: only a report that ends the task is in time."""
 
+BEFORE: Final = 1
+"""Where a run is in its lane: it waits for its delay or debounce."""
+PACED: Final = 2
+"""The throttle has given it a time."""
+QUEUED: Final = 3
+INSIDE: Final = 4
+
 _RUNS: Final = Table.RUNS
 _BLANK: Final = (*[b""] * 5, *[False] * 3, *[0] * 28)
+_NO_RULES: Final = (False, b"", 0, 0)
 
 
 class Run:
@@ -82,9 +90,15 @@ class Run:
         self.memo_bytes: int = row[34]
         self.nbytes: int = row[35]
         """The size of input, steps and messages."""
+        ruled: tuple[Any, ...] = row[36:] or _NO_RULES
+        self.by_engine: bool = ruled[0]
+        self.lane: bytes = ruled[1]
+        self.gate: int = ruled[2]
+        self.listens: int = ruled[3]
+        """How many events would cancel it."""
 
     def row(self) -> list[object]:
-        return [
+        row: list[object] = [
             self.number,
             self.namespace,
             self.function,
@@ -122,6 +136,9 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         ]
+        if self.by_engine or self.lane or self.listens:
+            row += (self.by_engine, self.lane, self.gate, self.listens)
+        return row
 
     @property
     def has_ended(self) -> bool:

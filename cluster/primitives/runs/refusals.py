@@ -29,6 +29,14 @@ ID_TAKEN: Final[Result] = (
     int(Reason.CONDITION_FAILED),
     b"a run of another function has this id: make a new one",
 )
+OTHER_SERVER: Final[Result] = (
+    int(Reason.CONDITION_FAILED),
+    b"a function of workers and one of the engine cannot have the same name: choose another one",
+)
+
+
+def disabled(name: bytes) -> Result:
+    return int(Reason.CONDITION_FAILED), b"%b is disabled: enable it first" % shown(name)
 
 
 def state_name(state: int) -> bytes:

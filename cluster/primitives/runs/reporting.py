@@ -5,17 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.pauses import pause_ms
-from cluster.primitives.runs import refusals, rows, steps
+from cluster.primitives.runs import listens, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, count_failure, finish
 from cluster.primitives.runs.layouts import JOIN, START_CHILD
 from cluster.primitives.runs.moves import function_of, lease, move, note, save
 from cluster.primitives.runs.record import (
+    CANCELLED,
     COMPLETED,
     DELAYED,
     FAILED,
     HELD,
     LATE_WORK,
     READY,
+    TIMED_OUT,
     WAITING,
     Run,
     find_run,
@@ -36,6 +38,7 @@ _WAIT: Final = int(Next.WAIT)
 _RELEASE: Final = int(Next.RELEASE)
 _COMPLETE: Final = int(Next.COMPLETE)
 _FAIL: Final = int(Next.FAIL)
+_CANCEL: Final = int(Next.CANCEL)
 _CHECKSUM: Final = 1 << 32
 """Marks a checksum in the place of a report's number."""
 
@@ -58,7 +61,7 @@ def report(context: Context, command: Fields) -> Result:
         if max(abandoned) >= run.steps:
             return refusals.no_step(run)
         steps.abandon(context, run, abandoned)
-    error = _excess(run, command[13])
+    error = _excess(context, run, command[13]) if command[13] else b""
     if error:
         abort(context, run, FAILED, error)
         return refusals.out_of_range(error)
@@ -69,13 +72,17 @@ def report(context: Context, command: Fields) -> Result:
     return 0, run.state
 
 
-def _excess(run: Run, new: tuple[rows.Row, ...]) -> bytes:
+def _excess(context: Context, run: Run, new: tuple[rows.Row, ...]) -> bytes:
     nbytes = waits = 0
+    events: list[tuple[bytes, bytes]] = []
     for step in new:
         nbytes += steps.bytes_of_step(step)
         if step[3] == steps.OPEN:
             waits += 1
-    return refusals.excess(run, nbytes, steps=len(new), waits=waits) if new else b""
+            if step[2] == steps.EVENT:
+                events.append((step[1], step[4]))
+    error = refusals.excess(run, nbytes, steps=len(new), waits=waits)
+    return listens.excess(context.txn, run.namespace, events) if events and not error else error
 
 
 def _keep(context: Context, run: Run, command: Fields) -> None:
@@ -123,6 +130,8 @@ def _go_on(context: Context, run: Run, command: Fields) -> None:
         release(context, run)
         if amount:
             move(context, run, DELAYED, context.stamp_ms + amount)
+    elif what >= _CANCEL:
+        finish(context, run, CANCELLED if what == _CANCEL else TIMED_OUT, output)
     elif not count_failure(context, run, b"failed", output) or what == _FAIL:
         finish(context, run, FAILED, output)
     else:

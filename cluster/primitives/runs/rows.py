@@ -23,7 +23,7 @@ MEMO: Final = b"\x02"
 STEP: Final = b"\x03"
 """+ step: the fields of `flo.wire.run_messages.Step`"""
 WAIT: Final = b"\x04"
-"""+ time + step: whether it is pooled"""
+"""+ time + step: whether it is pooled; of a wait for an event also its key in LISTENS"""
 MESSAGE: Final = b"\x05"
 """+ digest of the name + position: name, data"""
 NOTE: Final = b"\x06"
@@ -34,6 +34,8 @@ CALLER: Final = b"\x08"
 """+ the caller's id + its step: nothing"""
 RECEIVER: Final = b"\x09"
 """+ digest of the name + step, for an open wait for a message: nothing"""
+CANCELLERS: Final = b"\x0a"
+"""the keys in LISTENS of the events that cancel it"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")
@@ -43,6 +45,10 @@ _ROWS: Final = Table.RUN_ROWS
 
 def step_place(step: int) -> bytes:
     return STEP + step.to_bytes(2, "big")
+
+
+def note_place(number: int) -> bytes:
+    return NOTE + number.to_bytes(8, "big")
 
 
 def wait_place(until_ms: int, step: int) -> bytes:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import refusals, rows
-from cluster.primitives.runs.ending import add_caller, refuse_caller
-from cluster.primitives.runs.functions import Function, function_key
-from cluster.primitives.runs.moves import enlist, save
+from cluster.primitives.runs import lanes, listens, refusals, rows, system
+from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
+from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
+from cluster.primitives.runs.moves import enlist, move, note, save
 from cluster.primitives.runs.reads import describe_function
-from cluster.primitives.runs.record import DELAYED, Run, read_run
+from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, read_run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
-from flo.wire.run_messages import Settings
+from flo.wire.run_ids import format_id
+from flo.wire.run_rules import Rules, Settings
 from flo.wire.run_terms import Define
 
 if TYPE_CHECKING:
@@ -25,7 +26,16 @@ _LISTED: Final = Table.LISTED
 
 def define(context: Context, command: Fields) -> Result:
     """Sets the settings of a function; they apply to later tasks of existing runs too."""
-    namespace, name, mode, settings, about = command[4:]
+    return _define(context, command[4], command[5:], NO_RULES)
+
+
+def rule(context: Context, command: Fields) -> Result:
+    """The same with rules. Runs keep the lane, and the events that cancel them, of their start."""
+    return _define(context, command[4], command[6:10], rules_of(command[10]))
+
+
+def _define(context: Context, namespace: bytes, definition: Fields, rules: Rules) -> Result:
+    name, mode, settings, about = definition
     full = function_key(namespace, name)
     function = context.functions.get(context.txn, full)
     if mode == Define.DELETE:
@@ -37,11 +47,19 @@ def define(context: Context, command: Fields) -> Result:
         return 0, (), False
     if function is None:
         function = Function(context.new_id().to_bytes(8, "big"), Settings(*settings), about)
+        function.rules = rules
         context.functions.create(context.txn, full, function)
+        if rules.engine:
+            system.call_engine(context.txn)
+    elif function.rules.engine != rules.engine:
+        return refusals.OTHER_SERVER
     elif mode == Define.REPLACE or function.deleted:
         function.settings, function.about, function.deleted = Settings(*settings), about, False
+        limit, function.rules = function.rules.concurrency, rules
         function.revision += 1
         context.functions.changed(full, function)
+        if limit and not 0 < rules.concurrency <= limit:
+            lanes.widen(context, function)
     return 0, (describe_function(name, function),), False
 
 
@@ -84,16 +102,23 @@ def _start(
         function = context.functions.get(context.txn, full)
         if function is None or function.deleted:
             return refusals.no_function(name)
+        if function.rules.disabled:
+            return refusals.disabled(name)
+        version = version or function.rules.version
         labels = tuple(sorted(set(labels))) if labels else ()
         run = Run(run_id)
-        run.demand = function.add_demand(labels, version)
+        run.demand = function.add_demand(labels, version, context.level)
         if not run.demand:
             return refusals.TOO_MANY_DEMANDS
         context.functions.changed(full, function)
         run.namespace, run.function, run.priority, run.version = namespace, name, priority, version
-        run.nbytes, run.only_called = len(data), True
+        run.nbytes, run.only_called, run.by_engine = len(data), True, function.rules.engine
         _create(context, function, run, delay_ms)
         rows.put(context.txn, run, rows.BIRTH, (data, labels, version, parent, parent_function))
+        if function.rules is not NO_RULES:
+            listens.add_cancellers(context.txn, run, function.rules, data, labels)
+            if function.rules.has_lanes:
+                _join_lane(context, function, run, data)
     elif run.namespace != namespace or run.function != name:
         return refusals.ID_TAKEN
     if step is None:
@@ -114,3 +139,28 @@ def _create(context: Context, function: Function, run: Run, delay_ms: int) -> No
     key = function.listed_key(run.number)
     context.txn.insert(_LISTED, key, seal(key, run.id))
     enlist(context, function, run)
+
+
+def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> None:
+    rules, now_ms = function.rules, context.stamp_ms
+    run.lane, run.gate = lanes.key_of(function, data), BEFORE
+    due_ms = run.due_ms
+    if rules.debounce_ms:
+        lane = lanes.read_lane(context.txn, run.lane)
+        first_ms = lane.first_ms or now_ms
+        older = read_run(context.txn, lane.pending) if lane.pending else None
+        if older is not None:
+            reason = f"the later run {format_id(run.id)} has taken its place".encode()
+            note(context, older, b"cancelled", reason)
+            abort(context, older, CANCELLED, reason)
+            lane = lanes.read_lane(context.txn, run.lane)
+        lane.pending, lane.first_ms = run.id, first_ms
+        lanes.write_lane(context, lane)
+        quiet_ms = now_ms + rules.debounce_ms
+        if rules.debounce_max_ms:
+            quiet_ms = min(quiet_ms, first_ms + rules.debounce_max_ms)
+        due_ms = max(due_ms, quiet_ms)
+    if due_ms > now_ms:
+        move(context, run, DELAYED, due_ms)
+    else:
+        lanes.advance(context, run)

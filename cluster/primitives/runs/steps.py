@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import rows
+from cluster.primitives.runs import listens, rows
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import move
 from cluster.primitives.runs.record import READY, WAITING, Run
+from flo.wire.engine_terms import decode_listen
 from flo.wire.run_terms import STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
 RECEIVE: Final = int(StepKind.RECEIVE)
 CALL: Final = int(StepKind.CALL)
+EVENT: Final = int(StepKind.EVENT)
 OPEN: Final = int(StepStatus.OPEN)
 DONE: Final = int(StepStatus.DONE)
 ELAPSED: Final = int(StepStatus.ELAPSED)
@@ -95,7 +97,10 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
 def open_wait(txn: WriteTransaction, run: Run, step: Step, *, pooled: bool) -> None:
     """Writes an open step, and the rows by which its end finds it."""
     step.write(txn, run)
-    rows.insert(txn, run, rows.wait_place(step.ended_ms, step.number), (pooled,))
+    wait: rows.Row = (pooled,)
+    if step.kind == EVENT:
+        wait = (pooled, listens.add(txn, run, step.number, step.name, decode_listen(step.output)))
+    rows.insert(txn, run, rows.wait_place(step.ended_ms, step.number), wait)
     if step.kind == RECEIVE:
         rows.insert(txn, run, step.receiver_place(), ())
     run.waits += 1
@@ -109,6 +114,10 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
     place = rows.wait_place(until_ms, step.number)
     if status != ABANDONED:
         run.unseen += 1 if status == DONE and rows.need(txn, run, place)[0] else URGENT
+    if step.kind == EVENT:
+        listens.remove(txn, rows.need(txn, run, place)[1])
+        if status != DONE:
+            step.set_output(run, b"")
     rows.delete(txn, run, place)
     run.waits -= 1
     context.posts.room -= STEP_COST

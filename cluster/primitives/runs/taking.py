@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from heapq import merge
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import read_object
 from cluster.primitives.runs import rows
-from cluster.primitives.runs.functions import LINE_BYTES, decode_function, function_key
+from cluster.primitives.runs.functions import (
+    ENGINE_TOPIC,
+    LINE_BYTES,
+    decode_function,
+    engine_line,
+    function_key,
+)
 from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
 from cluster.primitives.runs.record import HELD, LATE_WORK, READY, Run, find_run, read_run
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
+from flo.wire.run_terms import Suspects
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -58,9 +65,7 @@ def take(context: Context, command: Fields) -> Result:
     taken: list[tuple[bytes, int]] = []
     room = PAGE_BYTES
     for key, row in list(islice(lines[0] if len(lines) == 1 else merge(*lines, key=_rank), limit)):
-        run = read_run(txn, unseal(_LINES, key, row))
-        if run is None:
-            raise corrupt(_LINES, key, "a run that stands in a line is missing")
+        run = _standing(txn, key, row)
         room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
         if taken and room < 0:
             break
@@ -71,6 +76,42 @@ def take(context: Context, command: Fields) -> Result:
         if length:  # This take may have been woken for a run that it has left.
             context.touch(function_key(namespace, name), 1)
     return 0, _TAKEN, tuple(taken)
+
+
+def _engine_rows(txn: ReadTransaction, suspects: int) -> Iterator[tuple[bytes, bytes]]:
+    """The runs that an engine wants; suspects come last."""
+    first = engine_line(suspect=suspects == Suspects.ONLY)
+    last = engine_line(suspect=suspects != Suspects.NONE)
+    return takewhile(lambda row: row[0][:LINE_BYTES] <= last, txn.scan(_LINES, first))
+
+
+def engine_finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
+    return next(_engine_rows(txn, args[3]), None) is not None
+
+
+def engine_take(context: Context, command: Fields) -> Result:
+    """Leases runs of the engine by priority, then by age."""
+    _, worker, limit, suspects = command[4:]
+    found = list(islice(_engine_rows(context.txn, suspects), limit + 1))
+    taken: list[tuple[bytes, int]] = []
+    room = PAGE_BYTES
+    for key, row in found[:limit]:
+        run = _standing(context.txn, key, row)
+        room -= run.nbytes + run.memo_bytes + STEP_BYTES
+        if taken and room < 0:
+            break
+        _hold(context, run, worker, None)
+        taken.append((run.id, run.task))
+    if len(taken) < len(found):
+        context.touch(ENGINE_TOPIC, 1)
+    return (0, _TAKEN, tuple(taken)) if taken else (EMPTY,)
+
+
+def _standing(txn: ReadTransaction, key: bytes, row: bytes) -> Run:
+    run = read_run(txn, unseal(_LINES, key, row))
+    if run is None:
+        raise corrupt(_LINES, key, "a run that stands in a line is missing")
+    return run
 
 
 def _rank(row: tuple[bytes, bytes]) -> bytes:
@@ -103,10 +144,11 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             continue
         data, _, _, parent, parent_function = rows.need(txn, run, rows.BIRTH)
         memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
-        steps, room = read_steps(txn, run, 0, room)
+        steps, room = read_steps(txn, run, max(0, run.steps - 1) if run.by_engine else 0, room)
         what = (run.id, task, run.function, data, run.version, run.attempt, run.failures)
         whence = (run.lease_ms, run.created_ms, parent, parent_function)
-        tasks.append((*what, *whence, memo, run.order, run.steps, steps))
+        whole = (*what, *whence, memo, run.order, run.steps, steps)
+        tasks.append((run.namespace, whole) if run.by_engine else whole)
     return 0, tuple(tasks)
 
 

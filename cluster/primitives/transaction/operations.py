@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 from cluster.gate.refusals import malformed
 from cluster.levels import RUNS
 from cluster.primitives.operation import Operation
-from cluster.primitives.runs.delivery import POSTS, refuse_posts, to_posts
+from cluster.primitives.runs.delivery import POSTS, level_of_posts, refuse_posts, to_posts
 from cluster.primitives.transaction.commands import WRITES, commit, commit_keys
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX, TXN_COMMIT
 from cluster.state.fields import NAME, U64, Commands, ListOf
@@ -69,6 +69,7 @@ TRANSACTION_OPERATIONS = (
         early=_refuse_early,
         slot=_slot,
         level=RUNS,
+        needs=level_of_posts,
         rows_at=6,
         lists_at=(5, 7),
     ),

@@ -29,7 +29,7 @@ def rebuild(context: Context, whole: WholeRun) -> bool:
     labels = tuple(sorted(set(head.labels)))
     # The demand of an ended run is not counted, but a retry needs it.
     counting = Function(b"", function.settings, b"") if run.has_ended else function
-    run.demand = counting.add_demand(labels, head.asked_version)
+    run.demand = counting.add_demand(labels, head.asked_version, context.level)
     if not run.demand:
         return False
     context.functions.changed(full, function)

@@ -4,8 +4,10 @@ from itertools import count
 
 from cluster.storage.wal_config import WalConfig
 from flo.wire import run_messages as wire
+from flo.wire.engine_messages import FunctionRule
 from flo.wire.rules import checked
 from flo.wire.run_ids import new_id
+from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.state.run_audit import audit
@@ -54,6 +56,12 @@ class Runs:
     def define(self, name=b"f", **settings):
         for slot in range(4):
             self.ask(wire.FunctionDefine(NS, slot, name, settings=wire.Settings(**settings)))
+
+    def rule(self, name=b"f", settings=None, **rules):
+        for slot in range(4):
+            body = FunctionRule(NS, slot, name, 0, settings or wire.Settings(), b"", Rules(**rules))
+            answer = self.ask(body)
+        return answer
 
     def starting(self, name=b"f", slot=1, data=b"in", **fields):
         return wire.RunStart(NS, new_id(slot, 0, next(self._chance)), name, data, **fields)

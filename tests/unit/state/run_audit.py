@@ -3,10 +3,24 @@
 from collections import Counter
 
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import rows, steps
-from cluster.primitives.runs.functions import decode_function, function_key, line_key
+from cluster.primitives.runs import lanes, rows, steps
+from cluster.primitives.runs.functions import (
+    decode_function,
+    engine_line,
+    function_key,
+    line_key,
+)
 from cluster.primitives.runs.posts import Posts
-from cluster.primitives.runs.record import READY, RUN_TIMER, WAITING, read_run
+from cluster.primitives.runs.record import (
+    BEFORE,
+    DELAYED,
+    INSIDE,
+    QUEUED,
+    READY,
+    RUN_TIMER,
+    WAITING,
+    read_run,
+)
 from cluster.state.store import Table
 
 
@@ -22,6 +36,10 @@ def audit(txn):
     for full, function in functions.items():
         own = [run for run in runs if function_key(run.namespace, run.function) == full]
         ready = [run for run in own if run.state == READY and not run.paused]
+        assert all(run.by_engine == function.rules.engine for run in own)
+        if function.rules.engine:
+            lines += [line_key(engine_line(suspect=run.suspect), run) for run in ready]
+            ready = []
         assert own or not function.deleted
         assert function.counts == [sum(run.state == state for run in own) for state in range(8)]
         assert function.lines == dict(Counter(map(function.line_of, ready)))
@@ -40,11 +58,43 @@ def audit(txn):
     assert owners - garbage == {run.number for run in runs}
     for run in runs:
         _audit_run(txn, run)
+    _audit_lanes(txn, runs)
+    _audit_listens(txn, runs)
     posts = Posts(0, 1)
     posts.load(txn)
     sizes = [len(row) for _, row in txn.scan(Table.POSTS, b"")]
     assert (posts.rows, posts.nbytes) == (len(sizes), sum(sizes))
     return runs
+
+
+def _audit_lanes(txn, runs):
+    keys = keys_of(txn, Table.LANES)
+    stored = {key: lanes.read_lane(txn, key) for key in keys if len(key) == lanes.LANE_BYTES}
+    queued = [run for run in runs if run.gate == QUEUED]
+    assert sorted(set(keys) - set(stored)) == sorted(line_key(run.lane, run) for run in queued)
+    assert all(run.lane in stored for run in runs if run.gate in (QUEUED, INSIDE))
+    assert all(run.state == DELAYED for run in runs if 0 < run.gate < INSIDE)
+    assert not any(run.gate for run in runs if run.has_ended)
+    gates = Counter((run.lane, run.gate) for run in runs)
+    pending = {(run.lane, run.id) for run in runs if run.gate == BEFORE}
+    for key, lane in stored.items():
+        assert (lane.inside, lane.queued) == (gates[key, INSIDE], gates[key, QUEUED])
+        assert lane.inside or not lane.queued, "a run is queued in an empty lane"
+        assert not lane.pending or (key, lane.pending) in pending
+        assert bool(lane.at_ms) != bool(lane.inside or lane.queued or lane.pending)
+    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == lanes.LANE_TIMER]
+    due = sorted((lane.at_ms, key) for key, lane in stored.items() if lane.at_ms)
+    assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
+
+
+def _audit_listens(txn, runs):
+    keys = set()
+    for run in runs:
+        cancellers = rows.get(txn, run, rows.CANCELLERS) or ()
+        assert len(cancellers) == run.listens
+        assert not (run.has_ended and cancellers)
+        keys.update(cancellers, *[row[1:] for _, row in rows.scan(txn, run, rows.WAIT)])
+    assert keys_of(txn, Table.LISTENS) == sorted(keys), "LISTENS and the runs differ"
 
 
 def _audit_run(txn, run):

@@ -1,0 +1,148 @@
+"""Lanes: debounce, throttle and limit of concurrency for the runs with one value at a path.
+
+A row of LANES is `function's number + digest of the value -> Lane`; its queued runs follow it, as
+`lane + inverted priority + number -> id`. A lane without runs goes when its throttle has passed.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.primitives.runs.functions import line_key
+from cluster.primitives.runs.inputs import value_at
+from cluster.primitives.runs.moves import function_of, move, save
+from cluster.primitives.runs.record import BEFORE, DELAYED, INSIDE, PACED, QUEUED, READY, read_run
+from cluster.state.checksum import corrupt, seal, unseal
+from cluster.state.packing import pack, unpack
+from cluster.state.store import Table
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.functions import Function
+    from cluster.primitives.runs.record import Run
+    from cluster.state.store import ReadTransaction
+
+LANE_TIMER: Final = 8
+LANE_BYTES: Final = 24
+_LANES: Final = Table.LANES
+_ADMITTED_MAX: Final = 1000
+"""What one command lets in beyond the place that it has freed. Each later end lets in more."""
+_BLANK: Final = (0, 0, b"", 0, 0, 0)
+
+
+class Lane:
+    def __init__(self, key: bytes, row: tuple[Any, ...]) -> None:
+        self.key = key
+        self.inside: int = row[0]
+        self.queued: int = row[1]
+        self.pending: bytes = row[2]
+        """The run that waits for the debounce."""
+        self.first_ms: int = row[3]
+        """When the first of the runs came that `pending` has replaced."""
+        self.next_ms: int = row[4]
+        """The next time that the throttle gives out."""
+        self.at_ms: int = row[5]
+
+
+def key_of(function: Function, data: bytes) -> bytes:
+    """The lane of an input. Inputs without a value at the path share one."""
+    value = value_at(data, function.rules.key) or b""
+    return function.number + blake2b(value, digest_size=16).digest()
+
+
+def read_lane(txn: ReadTransaction, key: bytes) -> Lane:
+    stored = txn.get(_LANES, key)
+    row: Any = _BLANK if stored is None else unpack(unseal(_LANES, key, stored))
+    return Lane(key, row)
+
+
+def write_lane(context: Context, lane: Lane) -> None:
+    txn, key = context.txn, lane.key
+    is_used = bool(lane.inside or lane.queued or lane.pending)
+    at_ms = 0 if is_used or lane.next_ms <= context.stamp_ms else lane.next_ms
+    if at_ms != lane.at_ms:
+        if lane.at_ms:
+            context.timers.remove(txn, lane.at_ms, LANE_TIMER, key)
+        if at_ms:
+            context.timers.insert(txn, at_ms, LANE_TIMER, key)
+    if is_used or at_ms:
+        row = (lane.inside, lane.queued, lane.pending, lane.first_ms, lane.next_ms, at_ms)
+        txn.put(_LANES, key, seal(key, pack(row)))
+    else:
+        txn.delete(_LANES, key)
+
+
+def lane_due(context: Context, key: bytes) -> None:
+    """The handler of a lane's timer."""
+    context.txn.delete(_LANES, key)
+
+
+def advance(context: Context, run: Run) -> None:
+    """Takes a run whose time has come as far as its lane allows."""
+    lane, rules = read_lane(context.txn, run.lane), function_of(context, run).rules
+    now_ms = due_ms = context.stamp_ms
+    if lane.pending == run.id:
+        lane.pending, lane.first_ms = b"", 0
+    if run.gate == BEFORE and rules.throttle_ms:
+        due_ms = max(now_ms, lane.next_ms)
+        lane.next_ms = due_ms + rules.throttle_ms
+    if due_ms > now_ms:
+        run.gate = PACED
+        move(context, run, DELAYED, due_ms)
+    elif 0 < rules.concurrency <= lane.inside:
+        run.gate = QUEUED
+        lane.queued += 1
+        key = line_key(run.lane, run)
+        context.txn.insert(_LANES, key, seal(key, run.id))
+        move(context, run, DELAYED)
+    else:
+        run.gate = INSIDE
+        lane.inside += 1
+        move(context, run, READY)
+    write_lane(context, lane)
+
+
+def leave(context: Context, function: Function, run: Run) -> None:
+    """Takes an ended run out of its lane, and lets the next ones in."""
+    lane = read_lane(context.txn, run.lane)
+    if run.gate == INSIDE:
+        lane.inside -= 1
+    elif run.gate == QUEUED:
+        lane.queued -= 1
+        context.txn.delete(_LANES, line_key(run.lane, run))
+    elif lane.pending == run.id:
+        lane.pending, lane.first_ms = b"", 0
+    run.gate = 0
+    _admit(context, function, lane, _ADMITTED_MAX if context.posts.room > 0 else 1)
+
+
+def widen(context: Context, function: Function) -> None:
+    """Lets runs in after the limit was raised."""
+    start, left = function.number, _ADMITTED_MAX
+    while left > 0:
+        row = next(iter(context.txn.scan(_LANES, start)), None)
+        if row is None or not row[0].startswith(function.number):
+            return
+        left -= 1 + _admit(context, function, read_lane(context.txn, row[0]), left)
+        start = row[0] + b"\xff" * 10
+
+
+def _admit(context: Context, function: Function, lane: Lane, most: int) -> int:
+    """Lets in as many as there is room for, writes the lane, and returns their number."""
+    txn, limit = context.txn, function.rules.concurrency
+    count = max(0, min(most, lane.queued, limit - lane.inside if limit else most))
+    for _ in range(count):
+        key, row = next(iter(txn.scan(_LANES, lane.key + b"\x00")))
+        run = read_run(txn, unseal(_LANES, key, row))
+        if run is None:
+            raise corrupt(_LANES, key, "a run that stands in a lane is missing")
+        txn.delete(_LANES, key)
+        run.gate = INSIDE
+        move(context, run, READY)
+        save(context, run)
+    lane.queued -= count
+    lane.inside += count
+    context.posts.room -= 1024 * count
+    write_lane(context, lane)
+    return count

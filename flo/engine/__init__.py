@@ -1,0 +1,1 @@
+"""The engine: workflows, schedules and followers of streams, in a process beside each node."""

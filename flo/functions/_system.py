@@ -1,0 +1,40 @@
+"""Reads and changes the system keys of a namespace; `flo.wire.engine_terms` has their names."""
+
+from typing import cast
+
+from flo.functions._gateway import Gateway
+from flo.wire.engine_messages import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
+from flo.wire.kv_messages import TxnCommitted
+from flo.wire.run_messages import Expected, Post
+from flo.wire.run_terms import ITEMS_MAX
+
+
+async def get(gateway: Gateway, slot: int, key: bytes) -> SystemRow | None:
+    page: SystemRows = await gateway.ask(SystemRead(gateway.namespace, slot, key), slot)
+    return page.rows[0] if page.rows and page.rows[0].key == key else None
+
+
+async def scan(gateway: Gateway, slot: int, prefix: bytes) -> list[SystemRow]:
+    found: list[SystemRow] = []
+    while True:
+        body = SystemRead(
+            gateway.namespace, slot, prefix, found[-1].key if found else b"", ITEMS_MAX
+        )
+        page: SystemRows = await gateway.ask(body, slot)
+        found += page.rows
+        if not page.more or not page.rows:
+            return found
+
+
+async def commit(
+    gateway: Gateway,
+    slot: int,
+    expected: dict[bytes, int],
+    writes: tuple[SystemChange, ...],
+    posts: tuple[Post, ...] = (),
+) -> int:
+    """Returns the new version of the keys. Raises ConflictError if one has another version than
+    expected; 0 expects that it is absent."""
+    versions = tuple([Expected(*each) for each in expected.items()])
+    body = SystemCommit(gateway.namespace, slot, versions, writes, posts)
+    return cast(TxnCommitted, await gateway.write(body, slot)).commit_index

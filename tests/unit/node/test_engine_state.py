@@ -1,0 +1,141 @@
+"""What partitions keep for the engine: its runs, its keys, and who listens to events."""
+
+import pytest
+
+from cluster.primitives.runs.system import needs_engine
+from flo.wire import engine_messages as engine
+from flo.wire import run_messages as wire
+from flo.wire.engine_terms import (
+    AFTER_MARK,
+    ENGINE,
+    NAME_MARK,
+    Listen,
+    encode_listen,
+    mark,
+    name_key,
+)
+from flo.wire.routing import partition_of
+from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.run_terms import PATHS_MAX, Next, RunState, StepKind, StepStatus
+from flo.wire.status import Reason
+from tests.unit.node.run_kit import NS, done, receive
+
+
+def take(runs, **fields):
+    return runs.ask(engine.EngineTake(ENGINE, 1, b"w", 10, **fields)).tasks
+
+
+def event(name, *listen, ms=None):
+    output = encode_listen(Listen(*listen))
+    return wire.NewStep(name, name, StepKind.EVENT, StepStatus.OPEN, output, ms)
+
+
+def listeners(runs, *matches, limit=100):
+    return runs.ask(engine.EventListeners(NS, 1, tuple(map(engine.Match._make, matches)), limit))
+
+
+def test_only_the_engine_takes_its_runs_and_sees_their_last_step(runs):
+    assert not runs.partition(1).look(needs_engine)
+    runs.rule(b"w", engine=True, version=4)
+    assert runs.partition(1).look(needs_engine)
+    run, _ = runs.start(b"w"), runs.start()
+    assert runs.take(b"w") == ()
+    ((namespace, task),) = take(runs)
+    assert (namespace, task.run, task.version) == (NS, run, 4)
+    runs.report(task, steps=(done(b"a"), receive(b"m")), memo=b"memo")
+    runs.send(run, b"m", b"yes")
+    ((_, task),) = take(runs)
+    assert (task.memo, task.step_count, [step.output for step in task.steps]) == (
+        b"memo",
+        2,
+        [b"yes"],
+    )
+    runs.report(task, Next.TIME_OUT, output=b"late")
+    details = runs.get(run)
+    assert (details.summary.state, details.error, details.memo) == (
+        RunState.TIMED_OUT,
+        b"late",
+        b"memo",
+    )
+
+
+def test_a_waiting_take_gets_a_run_that_starts_later(runs):
+    runs.rule(b"w", engine=True)
+    waiting = runs.cluster.start(engine.EngineTake(ENGINE, 1, b"w", wait_ms=5000))
+    run = runs.start(b"w")
+    assert [each.task.run for each in waiting.answer.tasks] == [run]
+
+
+def test_a_function_stays_with_its_server_and_a_disabled_one_starts_nothing(runs):
+    assert runs.rule(engine=True).reason == Reason.CONDITION_FAILED
+    assert runs.rule(disabled=True).functions[0].rules == Rules(disabled=True)
+    assert "disabled" in runs.ask(runs.starting()).message
+
+
+def test_the_history_of_a_run_is_read_from_its_beginning(runs):
+    runs.rule(b"w", engine=True)
+    run = runs.start(b"w")
+    ((_, task),) = take(runs)
+    for number in (1, 2):
+        runs.report(task, Next.GO_ON, number, notes=(wire.Note(b"n%d" % number, b""),) * 100)
+    page = runs.ask(engine.RunNotes(NS, run, 99, 2))
+    assert (page.first, [note.kind for note in page.notes], page.more) == (99, [b"n1", b"n2"], True)
+    assert {note.kind for note in runs.get(run).notes} == {b"n2"}
+
+
+def test_a_name_goes_with_its_run(runs):
+    runs.rule(b"w", wire.Settings(keep_ms=1000), engine=True)
+    start = runs.starting(b"w", labels=(mark(NAME_MARK, "order-7"),))
+    key, home = name_key(b'"order-7"'), partition_of(NS, b'"order-7"', 4)
+    absent, write = (wire.Expected(key, 0),), (engine.SystemChange(key, start.run),)
+    commit = engine.SystemCommit(NS, home, absent, write, (start,))
+    runs.ask(commit)
+    assert runs.ask(commit).reason == Reason.CAS_MISMATCH
+    runs.report(take(runs)[0].task, Next.COMPLETE)
+    assert runs.ask(engine.SystemRead(NS, home, key)).rows[0].value == start.run
+    runs.advance(2)
+    assert runs.ask(engine.SystemRead(NS, home, key)).rows == ()
+
+
+@pytest.mark.parametrize("prefix", [b"\x01dir/", b"\x01dir/key"])
+def test_a_read_of_system_keys_waits_for_a_change(runs, prefix):
+    seen = runs.ask(engine.SystemRead(NS, 1, prefix)).digest
+    waiting = runs.cluster.start(engine.SystemRead(NS, 1, prefix, seen=seen, wait_ms=5000))
+    assert not waiting.answers
+    runs.ask(engine.SystemCommit(NS, 1, writes=(engine.SystemChange(b"\x01dir/key", b"v"),)))
+    assert [row.value for row in waiting.answer.rows] == [b"v"]
+
+
+def test_a_wait_hears_only_a_later_record_with_its_value_and_only_once(runs):
+    task = runs.held()
+    runs.report(task, steps=(event(b"paid", b"05", b"id", b"7"), event(b"paid", b"05", ms=1000)))
+    assert set(runs.ask(engine.EventPaths(NS, 1, (b"paid",))).paths[0]) == {b"", b"id"}
+    matches = [
+        (b"paid", b"id", value, at)
+        for value, at in ((b"7", b"05"), (b"8", b"06"), (b"7", b"07"), (b"7", b"08"))
+    ]
+    assert listeners(runs, *matches) == (((2, task.run, 0),), False)
+    hear = engine.RunHear(NS, task.run, 0, b"07", b"first")
+    tries = (hear._replace(position=b"05"), hear, hear._replace(data=b"second"))
+    assert [runs.ask(each).changed for each in tries] == [False, True, False]
+    runs.advance(1)
+    ends = [(step.status, step.output) for step in runs.take()[0].steps]
+    assert ends == [(StepStatus.DONE, b"first"), (StepStatus.ELAPSED, b"")]
+    assert runs.ask(engine.EventPaths(NS, 1, (b"paid",))).paths == ((),)
+
+
+def test_an_event_cancels_the_runs_with_its_value(runs):
+    runs.rule(cancel_on=(CancelOn(b"stop", b"id"),))
+    run = runs.start(data=b'{"id": "a"}', labels=(mark(AFTER_MARK, "05"),))
+    runs.start(data=b'{"id": "b"}'), runs.start(data=b"no JSON")
+    assert len(runs.take(limit=3)) == 3, "a mark asks nothing of workers"
+    assert listeners(runs, (b"stop", b"id", b'"a"', b"05")).listeners == ()
+    assert listeners(runs, (b"stop", b"id", b'"a"', b"06")).listeners == ((0, run, None),)
+    assert runs.ask(engine.RunHear(NS, run, None, b"06", b"why")) == (True, RunState.CANCELLED)
+
+
+def test_too_many_paths_fail_the_run(runs):
+    task = runs.held()
+    waits = tuple(event(b"e", b"", b"p%d" % number, b"1") for number in range(PATHS_MAX + 1))
+    assert "different paths" in runs.report(task, steps=waits).message
+    assert runs.state(task.run) == RunState.FAILED
