@@ -101,7 +101,7 @@ def test_a_name_goes_with_its_run(runs):
 def test_a_read_of_system_keys_waits_for_a_change(runs, prefix):
     seen = runs.ask(engine.SystemRead(NS, 1, prefix)).digest
     waiting = runs.cluster.start(engine.SystemRead(NS, 1, prefix, seen=seen, wait_ms=5000))
-    assert not waiting.answers
+    assert not waiting.given
     runs.ask(engine.SystemCommit(NS, 1, writes=(engine.SystemChange(b"\x01dir/key", b"v"),)))
     assert [row.value for row in waiting.answer.rows] == [b"v"]
 
