@@ -19,6 +19,7 @@ from flo._names import encode_namespace, encode_prefix
 from flo.exceptions import ValidationError
 from flo.wire.export import unpack_rows
 from flo.wire.export_messages import (
+    KNOWS_ENGINE,
     KNOWS_MEMBERS,
     RUN_KINDS,
     RUNS,
@@ -59,24 +60,26 @@ async def export_objects(
 
 
 async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator[Document, None]:
-    """A document for each function, in however many partitions it is, and one for each run. A run
-    that was removed before its last part was read is left out."""
-    function: Row = ()
+    """A document for each function and system key, in however many partitions it is, and one for
+    each run. A run that was removed before its last part was read is left out."""
+    named: Row = ()
     parts: list[Row] = []
     async for row in rows:
-        if function and row[:3] != function[:3]:
-            yield to_document(function)
-            function = ()
+        if named and row[:3] != named[:3]:
+            yield to_document(named)
+            named = ()
         if row[0] == Kind.FUNCTION:
-            function = max(function, row)  # Prefers one that is marked as spread.
+            named = max(named, row)  # Prefers one that is marked as spread.
+        elif row[0] == Kind.SYSTEM:
+            named = min(named or row, row)  # Of the cursors of a stream, the one that is behind.
         elif row[0] == Kind.RUN:
             parts = [row]
         else:
             parts.append(row)
             if row[0] == Kind.RUN_INPUT:
                 yield run_document(parts)
-    if function:
-        yield to_document(function)
+    if named:
+        yield to_document(named)
 
 
 async def read_rows(
@@ -84,7 +87,7 @@ async def read_rows(
 ) -> AsyncGenerator[Row, None]:
     """Yields the rows after a place, of one namespace or of all (None). Raises FloError."""
     count = caller.partition_count
-    max_bytes = _PAGES_BYTES // count | KNOWS_MEMBERS
+    max_bytes = _PAGES_BYTES // count | KNOWS_MEMBERS | KNOWS_ENGINE
     sources = [
         _Source(caller, ExportRead(partition, max_bytes, namespace, prefix, after))
         for partition in range(count)

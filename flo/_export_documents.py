@@ -18,7 +18,7 @@ from flo._export_fields import (
     Score,
     Text,
 )
-from flo._export_runs import FUNCTION_FIELDS, run_parts
+from flo._export_runs import FUNCTION_FIELDS, RULE_FIELDS, SYSTEM_FIELDS, run_parts
 from flo.wire.export_messages import (
     IMPORT_DELIVERIES_MAX,
     PLACE_FIELDS,
@@ -68,6 +68,7 @@ _NAMES: dict[Kind, str] = {
     Kind.CONSUMER: "consumer",
     Kind.PENDING: "pending",
     Kind.FUNCTION: "function",
+    Kind.SYSTEM: "system",
 }
 
 _FIELDS: dict[Kind, tuple[Field, ...]] = {
@@ -123,6 +124,7 @@ _FIELDS: dict[Kind, tuple[Field, ...]] = {
         Text("consumer", GROUP_NAME_BYTES_MAX, optional=True),
     ),
     Kind.FUNCTION: FUNCTION_FIELDS,
+    Kind.SYSTEM: SYSTEM_FIELDS,
 }
 
 _PAUSES = (
@@ -138,6 +140,7 @@ _MORE_FIELDS: dict[Kind, tuple[Field, ...]] = {
     Kind.MESSAGE: (_EXCUSED, Digest("key_hash", 16, optional=True)),
     Kind.DEDUP: (Number("until_delivered", without=0, most=1),),
     Kind.GROUP: _PAUSES,
+    Kind.FUNCTION: RULE_FIELDS,
     Kind.PENDING: (
         *(_EXCUSED, Number("paused", without=0, most=1), Number("dead", without=0, most=1)),
     ),

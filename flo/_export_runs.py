@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from flo._export_fields import Choice, Document, Field, Malformed, Number, Text
 from flo.wire import run_terms as terms
+from flo.wire.engine_terms import SYSTEM_KEY_BYTES_MAX, home_of, system_key
 from flo.wire.export_messages import Field as Value
 from flo.wire.export_messages import Kind, Row
 from flo.wire.export_runs import COUNT_MAX, KEPT_MESSAGES_MAX, SEQ_MAX, TIME_MS_MAX, WholeRun
@@ -88,6 +89,37 @@ class _Labels:
         return tuple(cast(bytes, row[0]) for row in self._list.read(document))
 
 
+class _CancelOn:
+    names = ("cancel_on",)
+
+    def __init__(self) -> None:
+        self._list = _List("cancel_on", terms.CANCEL_ON_MAX, _Name("event"), _text("path"))
+
+    def write(self, document: Document, value: Value) -> None:
+        self._list.write(document, cast("tuple[tuple[bytes, bytes], ...]", value))
+
+    def read(self, document: Document) -> tuple[tuple[bytes, bytes], ...]:
+        return cast("tuple[tuple[bytes, bytes], ...]", tuple(self._list.read(document)))
+
+
+class _SystemKey:
+    def __init__(self) -> None:
+        self._home, self._name = (
+            _text("home", SYSTEM_KEY_BYTES_MAX),
+            _text("name", SYSTEM_KEY_BYTES_MAX),
+        )
+        self.names = (*self._name.names, *self._home.names)
+
+    def write(self, document: Document, value: Value) -> None:
+        key = cast(bytes, value)
+        home = home_of(key) or b""
+        self._home.write(document, home)
+        self._name.write(document, key[len(home) + 1 :])
+
+    def read(self, document: Document) -> bytes:
+        return system_key(*(cast(bytes, each.read(document)) for each in (self._home, self._name)))
+
+
 def _names_of(fields: Sequence[Field]) -> set[str]:
     return {name for field in fields for name in field.names}
 
@@ -126,6 +158,17 @@ FUNCTION_FIELDS: tuple[Field, ...] = (
     *(Number(name, most=TTL_MS_MAX) for name in Settings._fields[1:-1]),
     *(*_numbers(1, "counts_all"), _text("about", TEXT_BYTES_MAX)),
 )
+RULE_FIELDS: tuple[Field, ...] = (
+    *(*_numbers(1, "engine"), *_numbers(U32_MAX, "version"), *_numbers(1, "disabled")),
+    *(_text("lane_key"), *_numbers(U32_MAX, "concurrency")),
+    *(*_numbers(TTL_MS_MAX, "debounce_ms", "debounce_max_ms", "throttle_ms"), _CancelOn()),
+)
+SYSTEM_FIELDS: tuple[Field, ...] = (
+    _NAMES[0],
+    _SystemKey(),
+    *_numbers(TTL_MS_MAX, "expires_at_ms"),
+    Text("value", DATA_BYTES_MAX),
+)
 _RUN: tuple[Field, ...] = (
     *(*_NAMES, Number("seq", most=SEQ_MAX), _RunId("run"), _choice("state", RunState)),
     *(*_numbers(1, "paused", "suspect", "only_called"), Number("priority", most=U8_MAX)),
@@ -148,7 +191,7 @@ _MESSAGE = (_Name("name"), Text("data", DATA_BYTES_MAX))
 _NOTE = (_Name("kind"), _text("detail", TEXT_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
 _LISTS = {
     int(Kind.RUN_MESSAGE): _List("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
-    int(Kind.RUN_NOTE): _List("notes", terms.NOTES_MAX, *_NOTE),
+    int(Kind.RUN_NOTE): _List("notes", terms.HISTORY_MAX, *_NOTE),
     int(Kind.RUN_STEP): _List("steps", STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}

@@ -13,6 +13,7 @@ from flo._export_documents import describe, to_rows
 from flo._export_fields import Malformed
 from flo.exceptions import ValidationError
 from flo.export_types import PROBLEMS_MAX, ImportResult
+from flo.wire.engine_terms import ENGINE, home_of
 from flo.wire.export_messages import (
     EXISTS,
     FUNCTIONS,
@@ -23,6 +24,7 @@ from flo.wire.export_messages import (
     RUNS,
     SECTIONS,
     STREAMS,
+    SYSTEM,
     Imported,
     ImportRows,
     Kind,
@@ -58,6 +60,7 @@ async def import_objects(
                 raise ValidationError(str(error)) from error
             await work.add(rows)
         await work.flush()
+        await work.add_followers()
     finally:
         await work.close()
     await work.finish()
@@ -76,6 +79,7 @@ class _Import:
         self._in_members = False
         self._phase = STREAMS
         self._spread: set[Row] = set()
+        self._of_followers: list[Row] = []
         self._counts = [0] * (REFUSED + 1)
         self._problems: list[str] = []
 
@@ -89,10 +93,25 @@ class _Import:
             self._phase = phase
         if phase == RUNS:
             await self._add_run(rows)
+        elif phase == SYSTEM:
+            if home_of(cast(bytes, row[2])):
+                await self._lanes[self._home_of(row)].add((0, row))
+            else:
+                self._of_followers.append(row)
         elif phase == FUNCTIONS:
             await self._add_function(row)
         else:
             await self._add_data(row)
+
+    async def add_followers(self) -> None:
+        """Writes the system keys that each partition has. They come last, and those that start
+        followers last of all, since a follower must find its cursor and all runs that listen."""
+        for is_last in (False, True):
+            for row in self._of_followers:
+                if (row[1] == ENGINE) == is_last:
+                    for lane in self._lanes:
+                        await lane.add((0, row))
+            await self.flush()
 
     async def _add_function(self, row: Row) -> None:
         lanes = [self._lanes[self._home_of(row)]]
@@ -118,7 +137,9 @@ class _Import:
             self._count(last, REFUSED, why)
 
     def _home_of(self, row: Row) -> int:
-        return self._caller.partition_of(*cast("tuple[bytes, bytes]", row[1:3]))
+        namespace, name = cast("tuple[bytes, bytes]", row[1:3])
+        home = home_of(name) or b"" if row[0] == Kind.SYSTEM else name
+        return self._caller.partition_of(namespace, home)
 
     async def _add_data(self, row: Row) -> None:
         kind, namespace, name = cast(_Name, row[:3])
@@ -166,7 +187,7 @@ class _Import:
             section = SECTIONS[cast(int, row[0])]
             if row[0] == Kind.RUN_INPUT:
                 self._count(row, outcome, _RUN_REFUSED)
-            elif section < FUNCTIONS or (section == FUNCTIONS and self._home_of(row) == partition):
+            elif section < FUNCTIONS or (section < RUNS and self._home_of(row) == partition):
                 why = "exists already" if outcome == EXISTS else "contradicts what is there"
                 self._count(row, outcome, why)
 

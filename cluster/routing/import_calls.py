@@ -8,9 +8,11 @@ from cluster.gate import refusals
 from cluster.primitives.table import is_command
 from cluster.primitives.transfer.layouts import IMPORT_MEMBERS, first_fields, import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
+from flo.wire.engine_terms import home_of
 from flo.wire.errors import ProtocolError
 from flo.wire.export import unpack_rows
-from flo.wire.export_messages import RUN_KINDS, SECTIONS, STREAMS, Kind
+from flo.wire.export_messages import KNOWS_ENGINE, KNOWS_MEMBERS, RUN_KINDS, SECTIONS, STREAMS, Kind
+from flo.wire.export_runs import needs_engine
 from flo.wire.limits import check_key, check_length, check_namespace
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
 from flo.wire.run_ids import format_id, slot_of_id
@@ -50,16 +52,22 @@ def code_of_import(request: ImportRows) -> int:
     return IMPORT_RUNS if rows and rows[0][1][0] in RUN_KINDS else import_code(rows)
 
 
-def refuse_members(packed: bytes) -> Refusal | None:
-    """Refuses a page to a client that cannot read it: a backup must not lack keys silently."""
-    for row in unpack_rows(packed):
-        if row[0] == Kind.MEMBER:
-            namespace = cast(bytes, row[1]).decode(errors="replace")
-            return refusals.malformed(
-                f"namespace {namespace!r} has sorted sets, which this client cannot export: use"
-                " Flo 0.6.0 or newer, or export another namespace"
-            )
+def refuse_page(packed: bytes, flags: int) -> Refusal | None:
+    """Refuses a page to a client that cannot read it: a backup must not lack anything silently."""
+    for row in () if flags & KNOWS_ENGINE else unpack_rows(packed):
+        if row[0] == Kind.MEMBER and not flags & KNOWS_MEMBERS:
+            return _too_old(row, "sorted sets", "0.6.0")
+        if needs_engine(row):
+            return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
     return None
+
+
+def _too_old(row: Row, what: str, release: str) -> Refusal:
+    namespace = cast(bytes, row[1]).decode(errors="replace")
+    return refusals.malformed(
+        f"namespace {namespace!r} has {what}, which this client cannot export: use Flo {release}"
+        " or newer, or export another namespace"
+    )
 
 
 def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
@@ -68,7 +76,14 @@ def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
             check_namespace(cast(bytes, row[1]))
         except ProtocolError as error:
             return error.refusal
-        if row[0] != Kind.FUNCTION:
+        if row[0] == Kind.SYSTEM:
+            namespace, key = cast("tuple[bytes, bytes]", row[1:3])
+            home = home_of(key)
+            if home is None or 0 in key:
+                return refusals.malformed("a system key is malformed")
+            if home and partition_of(namespace, home, partition_count) != request.partition:
+                return refusals.lives_elsewhere(home, request.partition)
+        elif row[0] != Kind.FUNCTION:
             run = cast(bytes, row[4])
             if partition_of_slot(slot_of_id(run), partition_count) != request.partition:
                 return refusals.lives_elsewhere(format_id(run).encode(), request.partition)

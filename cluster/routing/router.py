@@ -16,7 +16,7 @@ from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.routing.action_calls import ActionCalls
 from cluster.routing.calls import Outcome, answering
 from cluster.routing.gather import Gather
-from cluster.routing.import_calls import code_of_import, refuse_import, refuse_members
+from cluster.routing.import_calls import code_of_import, refuse_import, refuse_page
 from cluster.routing.key_calls import KeyCalls
 from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
@@ -27,6 +27,7 @@ from cluster.routing.worker_calls import WorkerCalls
 from flo.wire import messages as wire
 from flo.wire.export import pack_place, unpack_place
 from flo.wire.export_messages import (
+    KNOWS_ENGINE,
     KNOWS_MEMBERS,
     RUN_KINDS,
     ExportPage,
@@ -297,15 +298,15 @@ class Router:
             return
 
         code = EXPORT_RUNS if after and after[0] in RUN_KINDS else EXPORT
-        is_older = code == EXPORT and not max_bytes & KNOWS_MEMBERS
+        knows = max_bytes & (KNOWS_MEMBERS | KNOWS_ENGINE)
 
         def exported(result: "Result") -> wire.Result | Refusal:
             rows, last = cast("tuple[bytes, bytes | None]", result[1:])
-            refusal = refuse_members(rows) if is_older else None
+            refusal = refuse_page(rows, knows)
             return refusal or ExportPage(rows, None if last is None else unpack_place(last))
 
         most = self._limits.scan_page_bytes_max
-        max_bytes = min(max_bytes & ~KNOWS_MEMBERS or most, most)
+        max_bytes = min(max_bytes & ~knows or most, most)
         args: Arguments = (namespace or b"", prefix, pack_place(after), max_bytes)
         if code == EXPORT_RUNS:
             args = (*args, partition, self._partition_count)

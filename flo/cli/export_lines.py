@@ -24,7 +24,7 @@ class Scope(NamedTuple):
         """Whether an object is in the scope."""
         if self.namespace not in (None, document.get("namespace")):
             return False
-        names = (document.get(kind) for kind in ("key", "queue", "stream", "function"))
+        names = (document.get(kind) for kind in ("key", "queue", "stream", "function", "home"))
         return not self.prefix or any(str(name or "").startswith(self.prefix) for name in names)
 
     def __str__(self) -> str:

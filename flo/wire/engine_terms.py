@@ -26,6 +26,7 @@ that the run's partition has not yet followed."""
 POSITION_BYTES_MAX: Final = 32
 """A *position* is the id of a record as hexadecimal digits, which sort as the records do."""
 
+SYSTEM_KEY_BYTES_MAX: Final = 1024
 _HOME_END: Final = b"\x01"
 
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 from typing import cast
 
 from flo.wire.codec import Codec
+from flo.wire.engine_terms import SYSTEM_KEY_BYTES_MAX
 from flo.wire.errors import refused, unreadable
 from flo.wire.export_messages import (
     MEMBER_DIGEST_BYTES,
@@ -99,8 +100,9 @@ def is_place(place: object) -> bool:
 
 def _is_among_runs(place: tuple[object, ...]) -> bool:
     kinds = (int, bytes, bytes, int, bytes, bytes)
+    most = SYSTEM_KEY_BYTES_MAX if place[0] == Kind.SYSTEM else NAME_BYTES_MAX
     return all(
-        type(field) is kind and not (isinstance(field, bytes) and len(field) > NAME_BYTES_MAX)
+        type(field) is kind and not (isinstance(field, bytes) and len(field) > most)
         for field, kind in zip(place, kinds, strict=False)
     )
 

@@ -60,9 +60,10 @@ class Kind(IntEnum):
     RUN_INPUT = 16
     POSTS = 17
     MEMBER = 18
+    SYSTEM = 19
 
 
-RUN_KINDS = frozenset(range(Kind.FUNCTION, Kind.POSTS + 1))
+RUN_KINDS = frozenset((*range(Kind.FUNCTION, Kind.POSTS + 1), int(Kind.SYSTEM)))
 """Those that `export_runs` describes."""
 
 SCORE = Struct(">d")
@@ -96,15 +97,17 @@ PLACE_FIELDS: dict[int, int] = {
     Kind.RUN: 6,
     Kind.POSTS: 1,
     Kind.MEMBER: 4,
+    Kind.SYSTEM: 3,
 }
 """Number of fields in the place of each kind."""
 
-KEYS, QUEUES, STREAMS, FUNCTIONS, RUNS = 0, 1, 2, 3, 4
+KEYS, QUEUES, STREAMS, FUNCTIONS, SYSTEM, RUNS = range(6)
 SECTIONS: dict[int, int] = {
     **dict.fromkeys((Kind.VERSION, Kind.KEY, Kind.MEMBER), KEYS),
     **dict.fromkeys((Kind.QUEUE, Kind.MESSAGE, Kind.DEDUP), QUEUES),
     **dict.fromkeys((Kind.STREAM, Kind.RECORD, Kind.GROUP, Kind.CONSUMER, Kind.PENDING), STREAMS),
     Kind.FUNCTION: FUNCTIONS,
+    Kind.SYSTEM: SYSTEM,
     **dict.fromkeys(range(Kind.RUN, Kind.RUN_INPUT + 1), RUNS),
 }
 """The sections come in this order; in each, names in byte order."""
@@ -117,6 +120,8 @@ ENTRY_PARKED, ENTRY_LEASED, ENTRY_DELAYED, ENTRY_DUE = 0, 1, 2, 3
 KNOWS_MEMBERS = 1 << 31
 """A flag in `ExportRead.max_bytes`, where nodes before 0.6.0 take it for a large page. Without it,
 a page with a MEMBER is refused."""
+KNOWS_ENGINE = 1 << 30
+"""The same for nodes before 0.7.0, and the rows of which `export_runs.needs_engine` says so."""
 
 
 class ExportRead(NamedTuple):

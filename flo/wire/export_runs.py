@@ -1,6 +1,8 @@
 """The rows of functions and runs in exports and imports.
 
     FUNCTION      namespace, function | 1: spread, 1: deleted, revision, the `Settings`, about
+                  [the `Rules`]
+    SYSTEM        namespace, a system key of the engine | expires_at_ms or 0, value
 
 A run may be larger than a frame, so it travels in parts. Each begins with its kind, the namespace,
 the function, a number that orders the function's runs, and the run's id. They come in this order:
@@ -37,9 +39,20 @@ SEQ_MAX: Final[int] = 2**52
 COUNT_MAX: Final[int] = 2**31
 KEPT_MESSAGES_MAX: Final[int] = terms.MESSAGES_MAX + terms.STEPS_MAX
 """Abandoned waits give their messages back, whatever the limit."""
-PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.NOTES_MAX + terms.STEPS_MAX
+PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.HISTORY_MAX + terms.STEPS_MAX
+_PARTS_MAX_BEFORE: Final[int] = PARTS_MAX - terms.HISTORY_MAX + terms.NOTES_MAX
+RULES_AT: Final = 15
+"""The index of the first rule in the row of a function."""
 BYTES_MAX: Final[int] = 2 * terms.RUN_BYTES_MAX
 """For all parts of a run, which may have been read at different times."""
+
+
+def needs_engine(row: tuple[Any, ...], number: int = 0) -> bool:
+    """Whether only releases from 0.7.0 on know a row; `number` is that of a run's part."""
+    if row[0] == Kind.FUNCTION:
+        return len(row) > RULES_AT
+    is_event = row[0] == Kind.RUN_STEP and row[7] == StepKind.EVENT
+    return bool(row[0] == Kind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
 
 
 class Head(NamedTuple):
@@ -104,7 +117,7 @@ class WholeRun:
         self.id: bytes = first[4]
         self.head = Head(*first[5:])
         self.messages = [part[5:] for part in parts if part[0] == Kind.RUN_MESSAGE]
-        self.notes = [part[5:] for part in parts if part[0] == Kind.RUN_NOTE][-terms.NOTES_MAX :]
+        self.notes = [part[5:] for part in parts if part[0] == Kind.RUN_NOTE][-terms.HISTORY_MAX :]
         self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == Kind.RUN_STEP]
         self.input: bytes = parts[-1][5]
 

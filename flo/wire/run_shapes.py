@@ -7,7 +7,7 @@ from typing import Final
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
 from flo.wire import run_terms as terms
-from flo.wire.engine_terms import POSITION_BYTES_MAX
+from flo.wire.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_MAX
 from flo.wire.kv_messages import TxnCommitted
 from flo.wire.limits import (
     KEY_WITH_NAMESPACE_BYTES_MAX,
@@ -115,8 +115,8 @@ EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, Many(_NAME, te
 _MATCHES = Many(Record(engine.Match, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX)
 EVENT_LISTENERS: Final = Record(engine.EventListeners, _NAMESPACE, _SLOT, _MATCHES, _LIMIT)
 HEAR: Final = Record(engine.RunHear, _NAMESPACE, RUN, Maybe(STEP_NUMBER), _POSITION, DATA)
-SYSTEM_KEY: Final = Blob(1, 1024)
-_ANY_KEY = Blob(0, 1024)
+SYSTEM_KEY: Final = Blob(1, SYSTEM_KEY_BYTES_MAX)
+_ANY_KEY = Blob(0, SYSTEM_KEY_BYTES_MAX)
 SYSTEM_READ: Final = Record(
     engine.SystemRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, Maybe(_U64), _WAIT
 )

@@ -12,6 +12,8 @@ from flo.wire import OP_OF_REQUEST, ProtocolError
 from flo.wire.labels import offered_labels, wanted_labels
 from flo.wire.limits import cut_text
 from flo.wire.run_ids import derived_id, format_id, new_id, parse_id, slot_of_id, time_of_id
+from flo.wire.run_messages import FunctionInfo, RunDetails
+from flo.wire.run_rules import Rules
 from flo.wire.shapes import pack, unpack
 from tests.property import wire_runs
 from tests.property.test_wire_round_trip import answered, sent
@@ -103,6 +105,21 @@ def damaged(value: object) -> Iterator[object]:
             yield from ((*value[:at], other, *value[at + 1 :]) for other in damaged(part))
 
 
+def begins_as(read: object, sent: object) -> bool:
+    """Whether both are equal, but for last fields that an earlier release does not send."""
+    if not isinstance(read, tuple) or not isinstance(sent, tuple):
+        return pack(read) == pack(sent)
+    later = isinstance(read, FunctionInfo | RunDetails)
+    return 0 <= len(read) - len(sent) <= later and all(map(begins_as, read, sent))
+
+
+def test_the_answers_of_an_earlier_release_are_read() -> None:
+    body, result = RUNS["function.list"]
+    (function,) = result.functions
+    read = OP_OF_REQUEST[type(body)].v1.decode_result(pack(((function[:-1],), True)), body)
+    assert read.functions == (function._replace(rules=Rules()),)
+
+
 @pytest.mark.parametrize("name", RUNS)
 def test_a_damaged_message_is_refused_or_read_as_it_is(name: str) -> None:
     body, result = RUNS[name]
@@ -115,6 +132,6 @@ def test_a_damaged_message_is_refused_or_read_as_it_is(name: str) -> None:
             assert codec.encode_request(read).value == value
     for value in map(pack, damaged(result)):
         with suppress(ProtocolError):
-            assert codec.encode_result(codec.decode_result(value, body)) == value
+            assert begins_as(codec.decode_result(value, body), unpack(value))
     assert repr(answered(body, result, 1, None)) == repr(result)
     assert codec.decode_result(pack((*result, b"of a later release")), body) == result

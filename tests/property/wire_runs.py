@@ -6,10 +6,12 @@ from hypothesis import strategies as st
 
 from flo.wire import Body, KvDelete, KvExpire, KvIncr, KvPut, Result
 from flo.wire import action_messages as action
+from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.queue_messages import QueueEnqueue
 from flo.wire.redis_messages import RedisRead, RedisWrite
+from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.stream_messages import StreamAppend, StreamItem
 from flo.wire.worker_messages import (
     WorkerDeregister,
@@ -65,10 +67,27 @@ _POSTS = few(
     )
 )
 _SETTINGS = st.builds(run.Settings, LIMIT, MS, MS, MS, MS, MS, MS, FLAG)
-_STEPS = few(st.builds(run.NewStep, DATA, NAME, upto(6), upto(2), DATA, maybe(MS), RUN, FLAG))
+_STEPS = few(st.builds(run.NewStep, DATA, NAME, upto(7), upto(2), DATA, maybe(MS), RUN, FLAG))
 _NOTES = few(st.builds(run.Note, NAME, DATA, U64))
 _SERVED = few(st.builds(run.Served, NAME, maybe(U32)), 1)
-_REPORT = (NS, RUN, U64, U64, NAME, upto(5), DATA, NAME, maybe(MS), _STEPS, few(STEP))
+_REPORT = (NS, RUN, U64, U64, NAME, upto(7), DATA, NAME, maybe(MS), _STEPS, few(STEP))
+_RULES = st.builds(
+    Rules, FLAG, U32, FLAG, DATA, U32, MS, MS, MS, few(st.builds(CancelOn, NAME, DATA))
+)
+_POSITION = st.binary(max_size=32)
+_MATCHES = few(st.builds(engine.Match, NAME, DATA, DATA, _POSITION))
+_EXPECTED = few(st.builds(run.Expected, NAME, U64))
+_WRITES = few(st.builds(engine.SystemChange, NAME, maybe(DATA), MS))
+_OF_ENGINE = {
+    engine.FunctionRule: (U16, NAME, upto(2), _SETTINGS, DATA, _RULES),
+    engine.EngineTake: (U16, NAME, st.integers(1, 256), upto(2), WAIT),
+    engine.RunNotes: (RUN, U64, LIMIT),
+    engine.EventPaths: (U16, few(NAME)),
+    engine.EventListeners: (U16, _MATCHES, LIMIT),
+    engine.RunHear: (RUN, maybe(STEP), _POSITION, DATA),
+    engine.SystemRead: (U16, DATA, DATA, LIMIT, maybe(U64), WAIT),
+    engine.SystemCommit: (U16, _EXPECTED, _WRITES, _POSTS),
+}
 
 RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.FunctionDefine: st.builds(run.FunctionDefine, NS, U16, NAME, upto(2), _SETTINGS, DATA),
@@ -88,10 +107,9 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     RedisRead: st.builds(RedisRead, NS, U16, upto(7), DATA),
     RedisWrite: st.builds(RedisWrite, NS, U16, upto(7), DATA, few(st.tuples(NAME, U64))),
     run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT),
-    run.Commit: st.builds(
-        run.Commit, NS, U16, few(st.builds(run.Expected, NAME, U64)), few(_CHANGE), _POSTS
-    ),
+    run.Commit: st.builds(run.Commit, NS, U16, _EXPECTED, few(_CHANGE), _POSTS),
     run.TxnCommitPosts: st.builds(run.TxnCommitPosts, NS, U64, _POSTS),
+    **{kind: st.builds(kind, NS, *fields) for kind, fields in _OF_ENGINE.items()},
 }
 _INVOKE, _TASK = (NS, NAME, DATA, maybe(DATA)), (NS, NAME, NAME, NAME)
 _FIELDS: dict[type, tuple[st.SearchStrategy[object], ...]] = {

@@ -103,6 +103,16 @@ def advance(context: Context, run: Run) -> None:
     write_lane(context, lane)
 
 
+def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
+    """Puts an imported run into its lane. One that had begun is inside, whatever the limit."""
+    run.lane = key_of(function, data)
+    run.gate = PACED if run.state == DELAYED and not run.attempt else INSIDE
+    if run.gate == INSIDE:
+        lane = read_lane(context.txn, run.lane)
+        lane.inside += 1
+        write_lane(context, lane)
+
+
 def leave(context: Context, function: Function, run: Run) -> None:
     """Takes an ended run out of its lane, and lets the next ones in."""
     lane = read_lane(context.txn, run.lane)

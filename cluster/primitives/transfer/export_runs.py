@@ -1,4 +1,4 @@
-"""Exports the functions of a partition, then their runs, oldest first.
+"""Exports the functions of a partition, the system keys of the engine, then runs, oldest first.
 
 A page ends between two runs, so each is read at one moment, unless it is large itself.
 """
@@ -8,16 +8,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.levels import RUNS
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.commands import live
+from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import rows
-from cluster.primitives.runs.functions import Function, decode_function
+from cluster.primitives.runs.functions import NO_RULES, Function, decode_function
 from cluster.primitives.runs.posts import read_targets
-from cluster.primitives.runs.record import HELD, WAITING, Run, read_run
+from cluster.primitives.runs.record import HELD, QUEUED, WAITING, Run, read_run
 from cluster.primitives.runs.steps import OPEN, Step
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.export import Scope, scan_names
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.machine import read_level
 from cluster.state.store import Table
+from flo.wire.engine_terms import home_of
 from flo.wire.export import pack_place, pack_rows, unpack_place
 from flo.wire.export_messages import Kind
 from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
@@ -53,7 +57,7 @@ def export_runs(view: View, args: Sequence[Any]) -> Result:
     view.check_timers()
     page: list[Any] = []
     scope = Scope(namespace or None, _ACTION + prefix)
-    for place, row in _scan(view.txn, scope, after, (partition, count)):
+    for place, row in _scan(view, scope, after, (partition, count)):
         if row:
             page.append(row)
         room -= _ROW_BYTES + bytes_of(row)
@@ -64,16 +68,20 @@ def export_runs(view: View, args: Sequence[Any]) -> Result:
 
 
 def _scan(
-    txn: ReadTransaction, scope: Scope, after: Fields, here: tuple[int, int]
+    view: View, scope: Scope, after: Fields, here: tuple[int, int]
 ) -> Iterator[tuple[Fields, Fields]]:
     """Places with their rows. An empty row only counts towards the size of the page."""
+    txn = view.txn
     if after[0] == Kind.FUNCTION:
         for namespace, name, function in _scan_functions(txn, scope, after):
             place: Fields = (int(Kind.FUNCTION), namespace, name)
             if place != after:
                 spread = partition_of(namespace, name, here[1]) != here[0]
                 numbers = (spread, function.deleted, function.revision, *function.settings)
-                yield place, (*place, *map(int, numbers), function.about)
+                yield place, (*place, *map(int, numbers), function.about, *_rules(function))
+        after = (int(Kind.SYSTEM), b"", b"")
+    if after[0] == Kind.SYSTEM:
+        yield from _scan_keys(view, scope, after)
         after = ()
     for namespace, name, function in _scan_functions(txn, scope, after):
         names: Fields = (namespace, name)
@@ -87,6 +95,29 @@ def _scan(
                     yield (int(Kind.RUN), *of, at), (kind, *of, *fields)
         if seq < _NUMBER_MAX:
             yield (int(Kind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
+
+
+def _rules(function: Function) -> Fields:
+    rules = function.rules
+    if rules is NO_RULES:
+        return ()
+    cancel_on = tuple([each[:] for each in rules.cancel_on])
+    return int(rules.engine), rules.version, int(rules.disabled), *rules[3:-1], cancel_on
+
+
+def _scan_keys(view: View, scope: Scope, after: Fields) -> Iterator[tuple[Fields, Fields]]:
+    """A prefix selects keys by their homes."""
+    head = system_namespace(b"")
+    wanted = head if scope.namespace is None else head + scope.namespace + b"\x00"
+    start = head + after[1] + b"\x00" + after[2] if after[1] else b""
+    for full, record in keyspace.scan(view.txn, wanted, start):
+        namespace, _, key = full[len(head) :].partition(b"\x00")
+        place: Fields = (int(Kind.SYSTEM), namespace, key)
+        is_wanted = home_of(key) is not None and key.startswith(scope.prefix[len(_ACTION) :])
+        if is_wanted and live(record, view.stamp_ms) is not None:
+            yield place, (*place, record.expires_at_ms, record.value)
+        else:
+            yield place, ()
 
 
 def _scan_functions(
@@ -154,7 +185,7 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
         *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
         *(labels, asked_version, run.version, parent, parent_function),
         *(run.attempt, run.failures, run.holder, run.created_ms, run.taken_ms, run.ended_ms),
-        0 if run.state == HELD else run.due_ms,
+        0 if run.state == HELD else run.created_ms if run.gate == QUEUED else run.due_ms,
         run.run_end_ms,
         run.least - run.unseen if run.state == WAITING else 0,
         rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b"",

@@ -11,9 +11,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.primitives.runs import rows
+from cluster.levels import ENGINE, RUNS
+from cluster.primitives.kv.commands import kv_get
+from cluster.primitives.kv.system import system_namespace
+from cluster.primitives.runs import lanes, rows, system
 from cluster.primitives.runs.delivery import carry_out
-from cluster.primitives.runs.functions import Function, function_key
+from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.layouts import REJOIN
 from cluster.primitives.runs.record import read_run
 from cluster.primitives.runs.starting import forget_if_unused
@@ -25,7 +28,7 @@ from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.export_messages import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, Kind
-from flo.wire.export_runs import BYTES_MAX, WholeRun
+from flo.wire.export_runs import BYTES_MAX, RULES_AT, WholeRun, needs_engine
 from flo.wire.run_messages import Settings
 
 if TYPE_CHECKING:
@@ -38,6 +41,10 @@ _RUN: Final = b"r"
 _FUNCTION: Final = b"f"
 
 
+def level_of_rows(command: Fields) -> int:
+    return ENGINE if any(needs_engine(row, number) for number, row in command[6]) else RUNS
+
+
 def restore_runs(context: Context, command: Fields) -> Result:
     source, replace, numbered = command[4:]
     marks = _marks_of(source)
@@ -45,6 +52,8 @@ def restore_runs(context: Context, command: Fields) -> Result:
     for number, row in numbered:
         if row[0] == Kind.FUNCTION:
             outcomes.append(_import_function(context, marks, row, replace=bool(replace)))
+        elif row[0] == Kind.SYSTEM:
+            outcomes.append(_import_key(context, row, replace=bool(replace)))
         elif row[0] == Kind.RUN_INPUT:
             whole = _collect(context, marks, number, row)
             outcomes.append(REFUSED if whole is None else _import_run(context, marks, whole))
@@ -73,23 +82,44 @@ def finish_runs(context: Context, source: int) -> bool:
 
 def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bool) -> int:
     _, namespace, name, _, deleted, revision = row[:6]
-    settings, about = Settings(*row[6:-2])._replace(counts_all=bool(row[-2])), row[-1]
+    settings, about = Settings(*row[6:13])._replace(counts_all=bool(row[13])), row[14]
+    ruled = row[RULES_AT:]
+    rules = rules_of((bool(ruled[0]), ruled[1], bool(ruled[2]), *ruled[3:])) if ruled else NO_RULES
     full = function_key(namespace, name)
     function = context.functions.get(context.txn, full)
     if function is None:
         function = Function(context.new_id().to_bytes(8, "big"), settings, about)
-        function.revision = revision
+        function.revision, function.rules = revision, rules
         context.functions.create(context.txn, full, function)
-    elif function.settings == settings and function.about == about and function.deleted <= deleted:
+        if rules.engine:
+            system.call_engine(context.txn)
+    elif function.rules.engine != rules.engine:
+        return REFUSED
+    elif (function.settings, function.about, function.rules) == (settings, about, rules) and (
+        function.deleted <= deleted
+    ):
         return THERE
     elif replace or function.deleted:
         function.settings, function.about, function.deleted = settings, about, False
-        function.revision = max(function.revision + 1, revision)
+        function.revision, function.rules = max(function.revision + 1, revision), rules
         context.functions.changed(full, function)
+        lanes.widen(context, function)
     else:
         return EXISTS
     if deleted:
         _mark(context, marks + _FUNCTION + function.number, (full, function.revision))
+    return WRITTEN
+
+
+def _import_key(context: Context, row: Fields, *, replace: bool) -> int:
+    _, namespace, key, expires_at_ms, value = row
+    present = kv_get(context.txn, context.stamp_ms, system_namespace(namespace), key)
+    if present is not None and (present.value == value or not replace):
+        return THERE if present.value == value else EXISTS
+    if 0 < expires_at_ms <= context.stamp_ms:
+        return EXPIRED
+    ttl_ms = expires_at_ms - context.stamp_ms if expires_at_ms else 0
+    system.write(context, namespace, ((key, value, ttl_ms),))
     return WRITTEN
 
 

@@ -6,7 +6,7 @@ from cluster.levels import REDIS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.transfer import commands, export_queries
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS, export_runs
-from cluster.primitives.transfer.import_runs import restore_runs
+from cluster.primitives.transfer.import_runs import level_of_rows, restore_runs
 from cluster.primitives.transfer.layouts import (
     IMPORT,
     IMPORT_COUNTERS,
@@ -66,6 +66,13 @@ TRANSFER_OPERATIONS = (
         requests=(),
     ),
     Operation(
-        IMPORT_RUNS, "write", IMPORT_RUNS_LAYOUT, restore_runs, requests=(), level=RUNS, rows_at=6
+        IMPORT_RUNS,
+        "write",
+        IMPORT_RUNS_LAYOUT,
+        restore_runs,
+        requests=(),
+        level=RUNS,
+        needs=level_of_rows,
+        rows_at=6,
     ),
 )

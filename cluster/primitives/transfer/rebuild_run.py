@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import rows, steps
+from cluster.primitives.runs import lanes, listens, rows, steps
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
+from flo.wire.run_terms import NOTES_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -29,6 +30,7 @@ def rebuild(context: Context, whole: WholeRun) -> bool:
     labels = tuple(sorted(set(head.labels)))
     # The demand of an ended run is not counted, but a retry needs it.
     counting = Function(b"", function.settings, b"") if run.has_ended else function
+    run.by_engine = function.rules.engine
     run.demand = counting.add_demand(labels, head.asked_version, context.level)
     if not run.demand:
         return False
@@ -46,8 +48,13 @@ def rebuild(context: Context, whole: WholeRun) -> bool:
     if run.has_ended or head.error:
         error = head.error.decode(errors="ignore").encode()
         rows.put(txn, run, rows.END, (head.output, head.outcome, error))
-    for number, note in enumerate(whole.notes):
-        rows.put(txn, run, rows.NOTE + number.to_bytes(8, "big"), note)
+    for note in whole.notes if run.by_engine else whole.notes[-NOTES_MAX:]:
+        rows.put(txn, run, rows.note_place(run.notes), note)
+        run.notes += 1
+    if not run.has_ended:
+        listens.add_cancellers(txn, run, function.rules, whole.input, labels)
+        if function.rules.has_lanes:
+            lanes.adopt(context, function, run, whole.input)
     _write_steps(context, run, whole)
     _write_messages(context, run, whole)
     steps.wake(context, run)
@@ -65,7 +72,7 @@ def _record_of(whole: WholeRun) -> Run:
     run.created_ms, run.taken_ms, run.ended_ms = head.created_ms, head.taken_ms, head.ended_ms
     run.due_ms = head.until_ms if run.has_ended or run.state == DELAYED else 0
     run.run_end_ms = head.deadline_ms
-    run.steps, run.notes = len(whole.steps), len(whole.notes)
+    run.steps = len(whole.steps)
     run.nbytes, run.memo_bytes = len(whole.input), len(head.memo)
     return run
 

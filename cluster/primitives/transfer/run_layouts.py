@@ -9,8 +9,17 @@ from cluster.state.fields import U8, U32, U64, Bytes, Each, Layout, ListOf, Numb
 from flo.wire import run_terms as terms
 from flo.wire.export_messages import IMPORT_REPLACE, Kind
 from flo.wire.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
-from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX
-from flo.wire.run_shapes import ANY_NAME, ANY_RUN, DATA, RUN, SETTINGS, STEP_NUMBER
+from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
+from flo.wire.run_shapes import (
+    ANY_NAME,
+    ANY_RUN,
+    DATA,
+    RULES,
+    RUN,
+    SETTINGS,
+    STEP_NUMBER,
+    SYSTEM_KEY,
+)
 from flo.wire.shapes import Blob
 
 IMPORT_RUNS: Final = 0x1F051
@@ -31,16 +40,18 @@ _ROWS: dict[object, Layout] = {
     int(Kind.RUN_MESSAGE): (*_PART, _NAME, DATA),
     int(Kind.RUN_NOTE): (*_PART, _NAME, _TEXT, _TIME),
     int(Kind.RUN_STEP): (
-        *(*_PART, Bytes(terms.STEP_ID_BYTES_MAX), ANY_NAME, Number(0, int(terms.StepKind.POST))),
+        *(*_PART, Bytes(terms.STEP_ID_BYTES_MAX), ANY_NAME, Number(0, int(terms.StepKind.EVENT))),
         *(Number(0, int(terms.StepStatus.DROPPED)), DATA, ANY_RUN, ANY_NAME, STEP_NUMBER),
         *(_TIME, _TIME, _BIT),
     ),
     int(Kind.RUN_INPUT): (*_PART, DATA),
+    int(Kind.SYSTEM): (*_NAMES[:2], SYSTEM_KEY, Number(0, TTL_MS_MAX), DATA),
 }
+_RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:])
 
 IMPORT_RUNS_LAYOUT: Layout = (
     U64,
     Number(0, IMPORT_REPLACE),
-    ListOf((Number(0, PARTS_MAX), AnyRow(_ROWS, {})), IMPORT_ROWS_MAX),
+    ListOf((Number(0, PARTS_MAX), AnyRow(_ROWS, {int(Kind.FUNCTION): _RULES})), IMPORT_ROWS_MAX),
 )
 """Fields and result are those of the other imports. The last part of a run has its outcome."""

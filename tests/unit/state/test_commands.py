@@ -34,6 +34,7 @@ from tests.unit.state.queue_bench import EVERY_COMMAND, dequeue, enqueue, touch
 RUN = bytes(16)
 POSTS = ((INCR, b"n", b"k", 1), (0xF046, b"n", RUN, b"m", b"data"))
 STEPS = ((b"id", b"name", 3, 0, b"", None, RUN, True),)
+RULED = (True, 1, False, b"id", 2, 3, 4, 5, ((b"stop", b""),))
 OF_RUNS = {
     0xF040: (b"n", b"f", 0, (3, 9, 1, 2, 0, 0, 5, False), b"{}"),
     0xF042: (b"n", RUN, b"f", b"input", 0, 10, (b"a=1",), 1),
@@ -43,6 +44,10 @@ OF_RUNS = {
     0xF046: POSTS[1][1:],
     0xF047: (b"n", RUN, 4, 0, b"patch"),
     0xF04B: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS),
+    0xF070: (b"n", 3, b"f", 0, (3, 9, 1, 2, 0, 0, 5, False), b"{}", RULED),
+    0xF071: (b"n", b"w", 256, 0),
+    0xF075: (b"n", RUN, None, b"0f", b"why"),
+    0xF077: (b"n", ((b"k", 0),), ((b"k", None, 0),), POSTS),
     0x1F040: (3, (5, 8, 9), (*POSTS, (0x1F043, b"n", RUN, RUN, 0))),
     0x1F041: (3, 9),
 }

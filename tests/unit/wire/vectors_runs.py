@@ -3,8 +3,10 @@ and for those on actions and workers that the SDKs' vectors lack in a revision."
 
 from flo.wire import Body, Done, KvPut, Result, TxnCommitted
 from flo.wire import action_messages as action
+from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
 from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.worker_messages import (
     WorkerDeregister,
     WorkerDrain,
@@ -16,6 +18,8 @@ from flo.wire.worker_messages import (
 NS = b"default"
 RUN, CHILD = bytes(range(16)), bytes(range(16, 32))
 SETTINGS = run.Settings(5, 6000, 100, 900, 7, 8, 9, True)
+RULES = Rules(True, 2, True, b"a.b", 3, 4, 5, 6, (CancelOn(b"stop", b"id"),))
+HEAR = engine.RunHear(NS, RUN, 3, b"0f", b"{}")
 PUT = KvPut(NS, b"k", b"v")
 START = run.RunStart(NS, CHILD, b"f", b"{}", 250, 11, (b"gpu=true",), 2)
 NEW_STEP = run.NewStep(b"0/f/1", b"f", 3, 0, b"", 5000, CHILD, True)
@@ -24,7 +28,7 @@ _STEP = run.Step(b"0/f/1", b"f", 3, 1, b"7", CHILD, b"success", 2, 100, 200)
 _TASK = run.Task(RUN, 4, b"f", b"{}", 2, 3, 1, 6000, 99, CHILD, b"g", b"memo", 5, 6, (_STEP,))
 _SUMMARY = run.RunSummary(RUN, b"f", 4, False, 9, 2, 11, 3, 1, b"w", 99, 100, 200, 0, 5, 6, 7, 8)
 _FUNCTIONS = run.Functions(
-    (run.FunctionInfo(b"f", 3, False, SETTINGS, b"{}", tuple(range(8)), 2),), True
+    (run.FunctionInfo(b"f", 3, False, SETTINGS, b"{}", tuple(range(8)), 2, RULES),), True
 )
 
 RUNS: dict[str, tuple[Body, Result]] = {
@@ -46,7 +50,9 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "run.order": (run.RunOrder(NS, RUN, 4, 2, b"7"), run.Ordered(True, 2)),
     "run.get": (
         run.RunGet(NS, RUN, 0, True, 8, 50),
-        run.RunDetails(_SUMMARY, (_STEP,), b"7", b"ok", b"boom", b"{}", (b"a=1",), CHILD, (NOTE,)),
+        run.RunDetails(
+            _SUMMARY, (_STEP,), b"7", b"ok", b"boom", b"{}", (b"a=1",), CHILD, (NOTE,), b"m"
+        ),
     ),
     "run.result": (run.RunAwait(NS, RUN, 50), run.RunEnd(4, b"7", b"ok")),
     "run.list": (run.RunList(NS, 3, b"f", 48, 77, 10), run.RunPage((_SUMMARY,), 66)),
@@ -55,6 +61,28 @@ RUNS: dict[str, tuple[Body, Result]] = {
         TxnCommitted(8, 1),
     ),
     "kv.txn_commit_posts": (run.TxnCommitPosts(NS, 7, (START,)), TxnCommitted(8, 2)),
+    "function.rule": (engine.FunctionRule(NS, 300, b"f", 1, SETTINGS, b"{}", RULES), _FUNCTIONS),
+    "engine.take": (
+        engine.EngineTake(NS, 3, b"w", 8, 1, 50),
+        engine.EngineTasks((engine.EngineTask(b"shop", _TASK),)),
+    ),
+    "run.notes": (engine.RunNotes(NS, RUN, 5, 10), engine.NotePage(6, (NOTE,), True)),
+    "event.paths": (engine.EventPaths(NS, 3, (b"paid",)), engine.Paths(((b"", b"id"),))),
+    "event.listeners": (
+        engine.EventListeners(NS, 3, (engine.Match(b"paid", b"id", b"7", b"0f"),), 10),
+        engine.Listeners((engine.Listener(0, RUN, None),), True),
+    ),
+    "run.hear": (HEAR, run.Ordered(True, 0)),
+    "engine.read": (
+        engine.SystemRead(NS, 3, b"k", b"j", 10, 77, 50),
+        engine.SystemRows(78, (engine.SystemRow(b"k", b"v", 7),), True),
+    ),
+    "engine.commit": (
+        engine.SystemCommit(
+            NS, 3, (run.Expected(b"k", 7),), (engine.SystemChange(b"k", b"v", 500),), (HEAR,)
+        ),
+        TxnCommitted(8, 1),
+    ),
     "redis.read": (
         RedisRead(NS, 3, 1, b"\x91\x92\xc4\x03GET\xc4\x01k"),
         RedisReplies((b"$-1\r\n",)),

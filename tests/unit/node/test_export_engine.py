@@ -1,0 +1,91 @@
+"""Export and import of rules, lanes, listeners and system keys."""
+
+import pytest
+
+from flo import FloError
+from flo.wire import engine_messages as engine
+from flo.wire import run_messages as wire
+from flo.wire.engine_terms import ENGINE, system_key
+from flo.wire.export_messages import KNOWS_ENGINE, ExportRead, ImportRows, Kind
+from flo.wire.routing import partition_of
+from flo.wire.run_rules import CancelOn
+from flo.wire.run_terms import Next, Order, RunState
+from tests.unit.node.run_kit import NS, Runs
+from tests.unit.node.test_engine_state import event, listeners, take
+from tests.unit.node.test_export_runs import exported, restore
+
+
+def put(runs, slot, key, value, namespace=NS):
+    runs.ask(engine.SystemCommit(namespace, slot, writes=(engine.SystemChange(key, value),)))
+
+
+async def copy_of(runs, before=None):
+    other = Runs()
+    result = await restore(other, await exported(runs), before)
+    assert not result.problems
+    other.audit()
+    return other
+
+
+async def test_lanes_and_listeners_go_on(runs):
+    runs.rule(concurrency=1, cancel_on=(CancelOn(b"stop"),))
+    inside, queued = runs.held(), runs.start()
+    runs.report(inside, steps=(event(b"paid", b"05", b"id", b"7"),))
+    other = await copy_of(runs)
+    other.advance(1)
+    assert other.state(queued) == RunState.DELAYED
+    assert listeners(other, (b"paid", b"id", b"7", b"06")).listeners == ((0, inside.run, 0),)
+    assert len(listeners(other, (b"stop", b"", b"", b"06")).listeners) == 2
+    other.order(inside.run, Order.CANCEL)
+    assert [task.run for task in other.take()] == [queued]
+
+
+async def test_a_run_of_the_engine_keeps_its_whole_history(runs):
+    runs.rule(b"w", engine=True)
+    run = runs.start(b"w")
+    ((_, task),) = take(runs)
+    for number in (1, 2):
+        runs.report(task, Next.GO_ON, number, notes=(wire.Note(b"n%d" % number, b""),) * 100)
+    other = await copy_of(runs)
+    assert len(other.ask(engine.RunNotes(NS, run, 0, 1000)).notes) == 200
+    assert [each.task.run for each in take(other)] == [run]
+
+
+async def test_keys_follow_their_homes_and_every_partition_gets_the_slowest_cursor_last(runs):
+    home, own, cursor = partition_of(NS, b"w", 4), system_key(b"w", b"a"), system_key(b"", b"c")
+    put(runs, home, own, b"definition")
+    put(runs, 0, cursor, b"09"), put(runs, 2, cursor, b"04"), put(runs, 0, cursor, b"", ENGINE)
+    runs.start()
+    order = []
+
+    def before(body):
+        if isinstance(body, ImportRows):
+            order.extend((row[0], row[1]) for _, row in body.rows)
+        return body
+
+    other = await copy_of(runs, before)
+    assert other.ask(engine.SystemRead(NS, home, own)).rows[0].value == b"definition"
+    cursors = [other.ask(engine.SystemRead(NS, slot, cursor)).rows[0].value for slot in range(4)]
+    assert cursors == [b"04"] * 4
+    assert order[-8:] == [(Kind.SYSTEM, NS)] * 4 + [(Kind.SYSTEM, ENGINE)] * 4
+
+
+async def test_an_export_goes_on_after_any_line(runs):
+    runs.rule(concurrency=1), runs.start()
+    for name in (b"a", b"b"):
+        put(runs, partition_of(NS, name, 4), system_key(name, b"k"), name)
+    lines = await exported(runs)
+    assert [each["type"] for each in lines] == ["function", "system", "system", "run"]
+    for number, line in enumerate(lines):
+        assert await exported(runs, after=line) == lines[number + 1 :]
+
+
+async def test_an_earlier_client_is_told_what_its_export_would_lack(runs):
+    def earlier(body):
+        is_read = isinstance(body, ExportRead)
+        return body._replace(max_bytes=body.max_bytes & ~KNOWS_ENGINE) if is_read else body
+
+    assert await exported(runs, earlier) == await exported(runs)
+    runs.rule(concurrency=1)
+    with pytest.raises(FloError, match=r"use Flo 0\.7\.0"):
+        await exported(runs, earlier)
