@@ -86,11 +86,14 @@ class Node:
         if self._state is not _State.NEW:
             raise RuntimeError(f"a Node is started once: this one {self._state.value}")
         # Import late, so that a program loads the server only when it runs one.
+        from cluster.engine.inline import InlineEngine
         from cluster.node import NodeCore
 
         self._state = _State.STARTING
         self._loop = asyncio.get_running_loop()
-        self._core = NodeCore(self._config, clock=self._clock, on_failure=self._fail)
+        self._core = NodeCore(
+            self._config, clock=self._clock, on_failure=self._fail, engine=InlineEngine
+        )
         try:
             async with AsyncExitStack() as undo:
                 await self._start_core()

@@ -1,7 +1,11 @@
 """What nodes know of their cluster, in the form in which findings are looked for."""
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
+
+ENGINE_STARTING: Final = "starting"
+ENGINE_UP: Final = "up"
+ENGINE_DOWN: Final = "down"
 
 
 class Replica(NamedTuple):
@@ -110,6 +114,13 @@ class Vitals(NamedTuple):
     """Partitions in which it has not been level with the leader for long."""
     busy: tuple[Busy, ...] = ()
     stalled: tuple[Stalled, ...] = ()
+    engine: str = ""
+    """One of `ENGINE_STARTING`, `ENGINE_UP` and `ENGINE_DOWN`; empty while it has needed none."""
+    engine_restarts: int = 0
+    engine_failures: int = 0
+    """Ends of its engine since one last worked for a minute."""
+    engine_ending: str = ""
+    """How the latest of these came about."""
 
     def document(self) -> dict[str, object]:
         """For reports and the status document."""

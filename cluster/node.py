@@ -18,6 +18,9 @@ from cluster.doors.http.server import HttpServer
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import FIRST_BYTE, RespDoor
 from cluster.doors.resp.pool import Pool
+from cluster.engine.duties import Duties
+from cluster.engine.site import Site
+from cluster.engine.supervisor import EngineState, Running, Supervisor
 from cluster.errors import DataDamagedError, NodeFailedError, StartError
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sources import Sources
@@ -41,7 +44,8 @@ class NodeCore:
     """One node in this process. Call `start` and `stop` once each, from the same event loop.
 
     `on_failure` is called once if the node fails; the caller must then stop it. `command` is the
-    command line that started the node, for use in messages to operators.
+    command line that started the node, for use in messages to operators. `engine` starts an engine
+    when one is needed; without it the node has none.
     """
 
     def __init__(
@@ -51,12 +55,15 @@ class NodeCore:
         clock: Clock | None = None,
         on_failure: "Callable[[NodeFailedError], None]",
         command: str = "flo node ...",
+        engine: "Callable[[Site], Running] | None" = None,
     ) -> None:
         self.config = config
         self._advice = RepairAdvice(config, command)
         self._clock = clock or SystemClock()
         self._on_failure = on_failure
         self._failed = False
+        self._launch_engine = engine
+        self.engine: Supervisor | None = None
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = 0.0
 
@@ -80,6 +87,7 @@ class NodeCore:
         except BaseException:
             self._data.close()
             raise
+        self._supervise_engine()
         self._schedule_tick()
         for partition in self.partitions.values():
             self._parts.turns.request(partition)
@@ -87,11 +95,13 @@ class NodeCore:
     async def hand_over(self) -> None:
         """Transfers leadership to other nodes where possible; requests are served meanwhile."""
         self.monitor.is_stopping = True
+        await self._stop_engine()
         if not self._failed:
             await self._parts.leadership.hand_over_all(_HAND_OVER_S)
 
     async def stop(self) -> None:
         """Closes all connections and the data. Call `hand_over` first."""
+        await self._stop_engine()
         await self._gateway.close()
         await self._http.close()
         if self._tick_timer is not None:
@@ -161,6 +171,7 @@ class NodeCore:
             is_new=data.is_new,
         )
         self._reports = handler.reports
+        self._duties = Duties(self._parts, topology, handler.reports)
         self._gateway = self._new_gateway()
         self.monitor = self._new_monitor(topology)
         self._http = HttpServer(config, self._gateway, self.monitor)
@@ -205,6 +216,26 @@ class NodeCore:
             await self._gateway.close()
             raise StartError(str(failed)) from failed
 
+    def _supervise_engine(self) -> None:
+        if self._launch_engine is not None:
+            site = Site(self.config, self.router, self._clock, self._client_port)
+            launch = partial(self._launch_engine, site)
+            self.engine = Supervisor(self._duties.look, launch, self._clock, self._tell_engine)
+
+    def _tell_engine(self, engine: EngineState) -> None:
+        describe = self._parts.describe
+        describe.vitals = describe.vitals._replace(
+            engine=engine.state,
+            engine_restarts=engine.restarts,
+            engine_failures=engine.failures,
+            engine_ending=engine.ending,
+        )
+        self._reports.hurry()
+
+    async def _stop_engine(self) -> None:
+        if self.engine is not None:
+            await self.engine.stop()
+
     def _schedule_tick(self) -> None:
         delay_s = IDLE_TICK_S if self._parts.is_idle else TICK_S
         self._tick_due = self._clock.monotonic() + delay_s
@@ -215,6 +246,8 @@ class NodeCore:
         self._schedule_tick()
         self._parts.tick()
         self.monitor.tick(late_s)
+        if self.engine is not None and not self._failed:
+            self.engine.tick()
         self._advice.tell_broken(self.partitions)
         self._chronicle.tick()
         self._send_report()

@@ -21,6 +21,7 @@ import uvloop
 from cluster.clock import SystemClock
 from cluster.config import NodeConfig
 from cluster.embedded import Node
+from cluster.engine.inline import was_busy
 from cluster.errors import StartError
 from cluster.primitives.runs.record import Run, read_run
 from cluster.state.store import ReadTransaction, Table
@@ -241,7 +242,7 @@ class MovedClock(SystemClock):
 
     async def advance(self, duration: Duration, *, timeout: Duration = 30) -> None:
         """Moves on by `duration` (seconds, or text such as "3d"), from one due time of a run to the
-        next. Before and after each move, workers finish what they can.
+        next. Before and after each move, workers and the engine finish what they can.
 
         Raises TimeoutError if they need more than `timeout` of real time for that.
         """
@@ -269,7 +270,7 @@ class MovedClock(SystemClock):
         until, looks = self.monotonic() + timeout_s, 0
         while True:
             runs, is_behind = await self._node._look()
-            held = [run for run in runs if run.state == RunState.HELD]
+            held = [run for run in runs if run.state == RunState.HELD or _awaits_engine(run)]
             ready = {run.id for run in runs if run.state == RunState.READY and not run.paused}
             unserved &= ready
             looks = 0 if held or is_behind else looks + 1
@@ -349,8 +350,8 @@ class ClockedNode:
         return self._node
 
     async def _look(self) -> tuple[list[Run], bool]:
-        """Brings the present time into each log. Returns the unfinished runs, and whether timers or
-        posts are left to do."""
+        """Brings the present time into each log. Returns the unfinished runs, and whether timers,
+        posts or followers have work left."""
         await asyncio.sleep(_LOOK_S)
         gateway, partitions = self.client().runs._gateway, self._running._core.partitions
         now_ms = self.clock.wall_ms()
@@ -358,7 +359,7 @@ class ClockedNode:
             *(gateway.write(RunTouch(gateway.namespace, at, b"", ()), at) for at in partitions)
         )
         runs = [run for each in partitions.values() for run in each.look(_unfinished) or ()]
-        return runs, any(
+        return runs, was_busy(self._running._core.engine) or any(
             each.replica.timers_due_ms <= now_ms or each.look(_has_posts)
             for each in partitions.values()
         )
@@ -367,6 +368,10 @@ class ClockedNode:
 def _unfinished(txn: ReadTransaction) -> list[Run]:
     runs = [read_run(txn, key) for key, _ in txn.scan(Table.RUNS, b"")]
     return [run for run in runs if run is not None and not run.has_ended]
+
+
+def _awaits_engine(run: Run) -> bool:
+    return run.by_engine and run.state == RunState.READY and not run.paused
 
 
 def _has_posts(txn: ReadTransaction) -> bool:

@@ -1,0 +1,59 @@
+"""Finds the code that serves a function of the engine, and loads it for its first task."""
+
+import asyncio
+import importlib
+from collections.abc import Awaitable, Callable
+from types import ModuleType
+from typing import TypeAlias, cast
+
+from flo.engine.work import Handler
+from flo.functions._gateway import Gateway
+from flo.functions._values import text_of
+from flo.wire.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
+
+GatewayOf: TypeAlias = Callable[[bytes], Gateway]
+Follow: TypeAlias = Callable[[GatewayOf, int], Awaitable[None]]
+
+
+async def _load(name: str) -> ModuleType:
+    # In a thread: the loop may be that of a node, and an import can outlast an election timeout.
+    return await asyncio.to_thread(importlib.import_module, f"flo.engine.{name}")
+
+
+async def _interpreter() -> Handler:
+    return cast(Handler, (await _load("workflows.interpreter")).Interpreter().serve)
+
+
+async def _schedules() -> Handler:
+    return cast(Handler, (await _load("schedules")).serve)
+
+
+async def _deploy() -> Handler:
+    return cast(Handler, (await _load("workflows.deploy")).serve)
+
+
+async def load_follow() -> Follow:
+    return cast(Follow, (await _load("followers")).follow)
+
+
+LOADERS: dict[bytes, Callable[[], Awaitable[Handler]]] = {
+    WORKFLOW: _interpreter,
+    SCHEDULE: _schedules,
+    DEPLOY: _deploy,
+}
+"""By the name of a function, up to and with its first `/`."""
+
+
+class Handlers:
+    """The handlers of one engine. Each is made once, as it may keep state in memory."""
+
+    def __init__(self) -> None:
+        self._loaded: dict[bytes, Handler] = {}
+
+    async def of(self, function: bytes) -> Handler:
+        kind = function[: function.find(b"/") + 1] or function
+        if kind not in self._loaded:
+            if kind not in LOADERS:
+                raise LookupError(f"the engine has no function {text_of(function)!r}")
+            self._loaded.setdefault(kind, await LOADERS[kind]())
+        return self._loaded[kind]
