@@ -114,6 +114,8 @@ from flo.functions.outbox import Outbox
 from flo.functions.run import Run
 from flo.functions.run_types import FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.functions.runs import RunOperations
+from flo.functions.schedule_types import ScheduleInfo
+from flo.functions.schedules import ScheduleOperations
 from flo.functions.worker import FunctionWorker
 from flo.kv_txn import Transaction
 from flo.lock import Lock
@@ -341,6 +343,8 @@ __all__ = [
     "RunStep",
     "ScanOptions",
     "ScanResult",
+    "ScheduleInfo",
+    "ScheduleOperations",
     "ServerError",
     "StatusCode",
     "StepError",

@@ -27,6 +27,7 @@ from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
 from flo.export_types import ImportResult
 from flo.functions._client import FunctionCalls
 from flo.functions.runs import RunOperations
+from flo.functions.schedules import ScheduleOperations
 from flo.kv import KVOperations
 from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
@@ -341,6 +342,7 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.queue: QueueOperations = QueueOperations(self._open_caller, namespace)
         self.stream: StreamOperations = StreamOperations(self._open_caller, namespace)
         self.runs: RunOperations = RunOperations(self._open_caller, namespace)
+        self.schedules: ScheduleOperations = ScheduleOperations(self._open_caller, namespace)
         self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
         self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)

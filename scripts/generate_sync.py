@@ -39,6 +39,7 @@ CLASSES = (
     Row("flo.streams", "StreamOperations", "flo.sync._streams"),
     Row("flo.functions.run", "Run", "flo.sync._run"),
     Row("flo.functions.runs", "RunOperations", "flo.sync._runs"),
+    Row("flo.functions.schedules", "ScheduleOperations", "flo.sync._schedules"),
 )
 
 WRITTEN = (Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),)

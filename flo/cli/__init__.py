@@ -109,6 +109,12 @@ def _run() -> click.Command:
     return run_group
 
 
+def _schedule() -> click.Command:
+    from flo.cli.schedule import schedule_group
+
+    return schedule_group
+
+
 def _stream() -> click.Command:
     from flo.cli.stream import streams
 
@@ -140,6 +146,7 @@ main.loaders = {
     "node": _node,
     "queue": _queue,
     "run": _run,
+    "schedule": _schedule,
     "stream": _stream,
     "up": _up,
     "worker": _worker,

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from flo.engine.work import Work
 from flo.functions._gateway import Gateway
-from flo.functions._schedules import Memo, Place, Stored, restart, slots_of
+from flo.functions._schedules import Memo, Place, Stored, restart, run_of_slot, slots_of
 from flo.wire.engine_terms import MARK, SCHEDULE, mark
-from flo.wire.run_ids import derived_id, slot_of_id
+from flo.wire.run_ids import slot_of_id
 from flo.wire.run_messages import FunctionList, Post, RunGet, RunReport, RunStart
 from flo.wire.run_terms import Next, RunState
 
@@ -68,11 +68,15 @@ async def serve(work: Work) -> RunReport:
     function = task.function.removeprefix(SCHEDULE)
     place = Place(gateway, function)
     stored, _ = await place.read()
-    if stored is None or task.run != place.run:
-        return work.report(Next.CANCEL, output=b"the function has no such schedule")
+    if stored is None:
+        return work.report(Next.CANCEL, output=b"the function has no schedule")
+    if task.run != place.run:
+        # It was imported from a cluster with another number of partitions.
+        successor = place.posts(exists=True, memo=task.memo)
+        return work.report(Next.CANCEL, output=b"another run serves the schedule", posts=successor)
     run = await gateway.ask(RunGet(gateway.namespace, task.run), slot_of_id(task.run))
     now_ms = gateway.now_ms()
-    slot_ms, memo, wake_ms = decide(stored, Memo.decode(task.memo), now_ms)
+    slot_ms, memo, wake_ms = decide(stored, Memo.decode(task.memo or task.input), now_ms)
     posts: tuple[Post, ...] = ()
     if slot_ms is not None:
         most = stored.schedule.max_concurrent
@@ -92,8 +96,7 @@ async def serve(work: Work) -> RunReport:
 
 
 def start_of(gateway: Gateway, function: bytes, data: bytes, slot_ms: int) -> RunStart:
-    # A caller's idempotency key has no NUL, so it never names the run of a slot.
-    run = derived_id(gateway.home(function), gateway.namespace, function, b"\0slot %d" % slot_ms)
+    run = run_of_slot(gateway, function, slot_ms)
     moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=slot_ms)
     text = moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
     return RunStart(gateway.namespace, run, function, data, labels=(mark(SLOT_MARK, text),))

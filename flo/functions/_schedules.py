@@ -64,6 +64,11 @@ class Stored(NamedTuple):
     def paused(self) -> bool:
         return self.held or (self.schedule.paused and not self.resumed)
 
+    def resume(self, now_ms: int) -> "Stored":
+        if not self.paused:
+            return self
+        return Stored(self.schedule, now_ms, resumed=self.schedule.paused)
+
     def encode(self) -> bytes:
         head = {**self._asdict(), "schedule": self.schedule._asdict()}
         return json.dumps(head, default=lambda _: None).encode() + b"\n" + self.schedule.input
@@ -93,12 +98,20 @@ class Memo(NamedTuple):
     def has(self, slot_ms: int) -> bool:
         return any(first <= slot_ms <= last for first, last in self.done)
 
+    def next_slot(self, slots: "Cron | Interval", now_ms: int) -> int | None:
+        """The first slot after `now_ms` that was not served before the clock went back."""
+        slot_ms = slots.after(now_ms)
+        for first, last in self.done:
+            if slot_ms is not None and first <= slot_ms <= last:
+                slot_ms = slots.after(last)
+        return slot_ms
+
     def encode(self) -> bytes:
         return json.dumps(self._asdict()).encode()
 
     @classmethod
     def decode(cls, memo: bytes) -> "Memo":
-        if not memo:
+        if memo in (b"", b"null"):
             return cls()
         fields = json.loads(memo)
         fields["done"] = tuple([(first, last) for first, last in fields["done"]])
@@ -171,6 +184,8 @@ class Place:
 
     async def read(self) -> tuple[Stored | None, int]:
         """The schedule, and the version of its key."""
+        if len(self._name) > NAME_BYTES_MAX:
+            return None, 0
         row = await _system.get(self._gateway, self._slot, self._key)
         return (None, 0) if row is None else (Stored.decode(row.value), row.version)
 
@@ -186,24 +201,27 @@ class Place:
             run if summary and summary.state < RunState.COMPLETED and not summary.paused else None
         )
 
-    async def change(self, decide: Callable[[Stored | None], Stored | None]) -> None:
-        """Replaces the schedule by what `decide` makes of it, and starts a stopped one again."""
+    async def change(self, decide: Callable[[Stored | None], Stored | None]) -> bool:
+        """Replaces the schedule by what `decide` makes of it, and starts a stopped one again.
+        Returns false if there was nothing to do."""
         while True:
             old, version = await self.read()
             new = decide(old)
             if old is not None and new is not None and await self.living_run() is None:
                 new = new._replace(since_ms=self._gateway.now_ms(), owed_ms=0)
             elif new == old:
-                return
+                return False
             write = SystemChange(self._key, None if new is None else new.encode())
-            expected, posts = {self._key: version}, self._posts(exists=new is not None)
+            expected, posts = {self._key: version}, self.posts(exists=new is not None)
             try:
                 await _system.commit(self._gateway, self._slot, expected, (write,), posts)
             except ConflictError:
                 continue
-            return
+            return True
 
-    def _posts(self, *, exists: bool) -> tuple[Post, ...]:
+    def posts(self, *, exists: bool, memo: bytes = b"") -> tuple[Post, ...]:
+        """What makes the run look at the schedule again, or ends it. A new run begins with
+        `memo`, which is its input."""
         namespace = self._gateway.namespace
         mode = Define.REPLACE if exists else Define.DELETE
         rule = FunctionRule(
@@ -213,8 +231,13 @@ class Place:
             reason = b"the schedule was removed"
             return RunOrder(namespace, self.run, Order.CANCEL.value, None, reason), rule
         # The orders do nothing unless the run exists, and the start nothing if it does.
-        start = RunStart(namespace, self.run, self._name, b"null", priority=_PRIORITY)
+        start = RunStart(namespace, self.run, self._name, memo or b"null", priority=_PRIORITY)
         return rule, *restart(namespace, self.run, b"the schedule was changed"), start
+
+
+def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
+    # A caller's idempotency key has no NUL, so it never names the run of a slot.
+    return derived_id(gateway.home(function), gateway.namespace, function, b"\0slot %d" % slot_ms)
 
 
 def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:
@@ -242,8 +265,7 @@ def changed(old: Stored | None, schedule: Schedule, now_ms: int) -> Stored:
 async def set_schedule(gateway: "Gateway", function: bytes, schedule: Schedule | None) -> None:
     """Sets or removes the schedule of a function. An operator's pause stays."""
     if schedule is None:
-        if len(function) <= FUNCTION_BYTES_MAX:
-            await Place(gateway, function).change(lambda _: None)
+        await Place(gateway, function).change(lambda _: None)
         return
     check_name(function)
     check_schedule(schedule)

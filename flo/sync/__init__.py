@@ -24,6 +24,7 @@ from flo.sync._namespaces import NamespaceOperations
 from flo.sync._queue import QueueOperations
 from flo.sync._run import Run
 from flo.sync._runs import RunOperations
+from flo.sync._schedules import ScheduleOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
 
@@ -40,6 +41,7 @@ __all__ = [
     "QueueOperations",
     "Run",
     "RunOperations",
+    "ScheduleOperations",
     "StreamOperations",
     "Transaction",
     "WorkerOperations",

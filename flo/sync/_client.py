@@ -27,6 +27,7 @@ from flo.sync._queue import QueueOperations
 from flo.sync._run import Run
 from flo.sync._runner import Runner
 from flo.sync._runs import RunOperations
+from flo.sync._schedules import ScheduleOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
 from flo.wire.run_terms import DEFAULT_PRIORITY
@@ -439,6 +440,7 @@ class FloClient:
         self.queue: QueueOperations = QueueOperations(self._wrapped.queue, runner)
         self.stream: StreamOperations = StreamOperations(self._wrapped.stream, runner)
         self.runs: RunOperations = RunOperations(self._wrapped.runs, runner)
+        self.schedules: ScheduleOperations = ScheduleOperations(self._wrapped.schedules, runner)
         self.action: ActionOperations = ActionOperations(self._wrapped.action, runner)
         self.worker: WorkerOperations = WorkerOperations(self._wrapped.worker, runner)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._wrapped.namespaces, runner)

@@ -1,0 +1,130 @@
+"""Lists and controls the schedules of a namespace."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+from flo._caller import Caller
+from flo.exceptions import NotFoundError
+from flo.functions._gateway import Gateway, name_of_target
+from flo.functions._schedules import Memo, Place, Stored, run_of_slot, slots_of
+from flo.functions._values import UNKNOWN, text_of
+from flo.functions.app import Function
+from flo.functions.run import Run
+from flo.functions.schedule_types import ScheduleInfo
+from flo.wire.engine_terms import SCHEDULE
+from flo.wire.run_ids import format_id
+from flo.wire.status import Ran, Reason
+
+_READ_AT_ONCE = 32
+
+
+class ScheduleOperations:
+    """`client.schedules`: the schedules that `every=` of functions and `schedule:` of workflows
+    have set. A workflow is named `@workflow/<name>` here.
+
+    All methods but `list` raise NotFoundError if the function has no schedule.
+
+    Example:
+        for schedule in await client.schedules.list():
+            await client.schedules.pause(schedule.function)
+    """
+
+    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+        self._gateway = Gateway(caller, namespace)
+
+    async def list(self) -> list[ScheduleInfo]:
+        """Lists the schedules by the names of their functions.
+
+        Example:
+            for schedule in await client.schedules.list():
+                print(schedule.function, schedule.cron, schedule.next_ms)
+        """
+        gateway = self._gateway
+        partitions = range(gateway.partition_count)
+        pages = await asyncio.gather(*(gateway.functions(at, SCHEDULE) for at in partitions))
+        names = sorted({each.name.removeprefix(SCHEDULE) for page in pages for each in page})
+        found: list[ScheduleInfo | None] = []
+        for at in range(0, len(names), _READ_AT_ONCE):
+            found += await asyncio.gather(*map(self._info, names[at : at + _READ_AT_ONCE]))
+        return [each for each in found if each is not None]
+
+    async def pause(self, function: Function[Any, Any] | str) -> bool:
+        """Skips all slots until `resume`, also after new deployments. False if it was so before.
+
+        Example:
+            for schedule in await client.schedules.list():
+                await client.schedules.pause(schedule.function)
+        """
+        return await self._change(function, lambda old: old._replace(held=True))
+
+    async def resume(self, function: Function[Any, Any] | str) -> bool:
+        """Goes on with the next slot. False if the schedule was not paused.
+
+        Example:
+            for schedule in await client.schedules.list():
+                await client.schedules.resume(schedule.function)
+        """
+        return await self._change(function, lambda old: old.resume(self._gateway.now_ms()))
+
+    async def run(self, function: Function[Any, Any] | str) -> Run[Any]:
+        """Starts a run with the schedule's input now, whatever its pause and `max_concurrent`.
+
+        Example:
+            for schedule in await client.schedules.list():
+                print((await client.schedules.run(schedule.function)).id)
+        """
+        gateway, name = self._gateway, name_of_target(function)
+        stored, _ = await Place(gateway, name).read()
+        data = self._needed(name, stored).schedule.input
+        body = gateway.new_start(text_of(name), None)._replace(input=data)
+        await gateway.start(text_of(name), body)
+        return Run(gateway, body.run, UNKNOWN)
+
+    async def delete(self, function: Function[Any, Any] | str) -> None:
+        """Removes a schedule whose code is gone. A worker that still has it sets it again when it
+        starts.
+
+        Example:
+            for schedule in await client.schedules.list():
+                await client.schedules.delete(schedule.function)
+        """
+        await self._change(function, lambda _: None)
+
+    async def _change(
+        self, function: Function[Any, Any] | str, decide: Callable[[Stored], Stored | None]
+    ) -> bool:
+        name = name_of_target(function)
+        return await Place(self._gateway, name).change(lambda old: decide(self._needed(name, old)))
+
+    def _needed(self, name: bytes, stored: Stored | None) -> Stored:
+        if stored is None:
+            raise NotFoundError(
+                f"{text_of(name)!r} has no schedule in namespace"
+                f" {text_of(self._gateway.namespace)!r}: `flo schedule ls` lists those that exist",
+                reason=Reason.NOT_FOUND,
+                ran=Ran.NO,
+            )
+        return stored
+
+    async def _info(self, name: bytes) -> ScheduleInfo | None:
+        place = Place(self._gateway, name)
+        stored, _ = await place.read()
+        if stored is None:
+            return None
+        run, schedule = await place.living_run(), stored.schedule
+        memo = Memo.decode(b"" if run is None else run.memo)
+        paused = stored.paused or run is None
+        last_run = run_of_slot(self._gateway, name, memo.last_ms)
+        return ScheduleInfo(
+            function=text_of(name),
+            cron=schedule.cron or None,
+            interval_ms=schedule.interval_ms or None,
+            timezone=schedule.timezone,
+            max_concurrent=schedule.max_concurrent,
+            paused=paused,
+            next_ms=None if paused else memo.next_slot(slots_of(schedule), self._gateway.now_ms()),
+            last_ms=memo.last_ms or None,
+            last_run=format_id(last_run) if memo.last_ms else None,
+            skipped=memo.skipped,
+        )
