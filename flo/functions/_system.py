@@ -1,12 +1,16 @@
 """Reads and changes the system keys of a namespace; `flo.wire.engine_terms` has their names."""
 
-from typing import cast
+from __future__ import annotations
 
-from flo.functions._gateway import Gateway
+from typing import TYPE_CHECKING, cast
+
 from flo.wire.engine_messages import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
 from flo.wire.kv_messages import TxnCommitted
 from flo.wire.run_messages import Expected, Post
 from flo.wire.run_terms import ITEMS_MAX
+
+if TYPE_CHECKING:
+    from flo.functions._gateway import Gateway
 
 
 async def get(gateway: Gateway, slot: int, key: bytes) -> SystemRow | None:

@@ -50,7 +50,7 @@ class RunStep:
     id: str
     name: str
     kind: str
-    """step, sleep, receive, call, try, value or post."""
+    """step, sleep, receive, event, call, try, value or post."""
     status: str
     """open, done, failed, elapsed, abandoned, cut or dropped."""
     output: bytes
@@ -105,3 +105,14 @@ class FunctionInfo:
     """Its runs by state."""
     wanted_version: int
     """The highest version among its ready runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Emitted:
+    """An event that the cluster has stored."""
+
+    id: str
+    runs: dict[str, str]
+    """The ids of the runs that it starts, by the names of their functions."""
+    existed: bool = False
+    """Whether an earlier event had its key. Then `id` and `runs` are those of that event."""

@@ -1,0 +1,220 @@
+"""The events of a namespace, as emitters and workers reach them.
+
+Only requests of the gateway are awaited here, so that a simulation can drive the coroutines.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from flo.exceptions import ConflictError, ValidationError
+from flo.functions import _system as system
+from flo.functions._event_records import Event, Start, encode_event, fits
+from flo.functions._following import Followed, end_of, entry_of, id_after, position_of, set_entry
+from flo.functions.run_types import Emitted
+from flo.wire.engine_messages import SystemChange
+from flo.wire.engine_terms import EVENTS, system_key
+from flo.wire.limits import READ_LIMIT_MAX
+from flo.wire.routing import partition_of_slot
+from flo.wire.run_ids import format_id
+from flo.wire.stream_messages import (
+    Records,
+    Retention,
+    StreamAppend,
+    StreamCreate,
+    StreamItem,
+    StreamRead,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from flo.functions._gateway import Gateway
+
+KEEP_S = 7 * 86_400
+KEY_KEEP_MS = 86_400_000
+TRIGGERS = system_key(EVENTS, b"triggers")
+CURSOR = system_key(b"", b"events")
+"""In each partition that follows: a position, `:`, and how many starts of that record are made,
+in four digits, or `WHOLE`. So the values sort as the follower goes."""
+WHOLE = b"done"
+
+_TRIGGERS_BYTES_MAX = 256 << 10
+"""With it, the runs of a record fit beside its data."""
+_TRIGGERS_MAX = 1000
+_RENEW_MS = 60_000
+"""How long it is taken for granted that the stream has its retention, and a partition follows."""
+_NAMES_MAX = 4096
+_ARRIVAL_MS = 10_000
+
+
+class Trigger(NamedTuple):
+    """What emitters know of a function with `on=`."""
+
+    on: tuple[str, ...]
+    version: int = 0
+    cancel_on: tuple[str, ...] = ()
+
+
+class Triggers:
+    """One version of the triggers of a namespace."""
+
+    def __init__(self, value: bytes = b"{}", version: int = 0) -> None:
+        self.version = version
+        self.by_function = {
+            name: Trigger(tuple(each["on"]), each["version"], tuple(each["cancel_on"]))
+            for name, each in json.loads(value).items()
+        }
+        self._by_event: dict[str, list[tuple[str, Trigger]]] = {}
+
+    def of(self, event: str) -> list[tuple[str, Trigger]]:
+        if event not in self._by_event:
+            if len(self._by_event) == _NAMES_MAX:
+                self._by_event.clear()
+            self._by_event[event] = [
+                (function, trigger)
+                for function, trigger in self.by_function.items()
+                if any(fits(pattern, event) for pattern in trigger.on)
+            ]
+        return self._by_event[event]
+
+
+class EventLog:
+    """`gateway.events`; `flo.testing` has one without a server."""
+
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self._triggers = Triggers()
+        self._kept_ms: int | None = None
+        self._followed_ms: dict[int, int] = {}
+        self.has_emitted = False
+
+    async def end(self) -> bytes:
+        """The position behind all events so far."""
+        return await end_of(self._gateway, self._gateway.namespace, EVENTS)
+
+    async def follow(self, slot: int) -> None:
+        """Makes sure that a partition follows the events that come from now on."""
+        gateway = self._gateway
+        partition = partition_of_slot(slot, gateway.partition_count)
+        if self._is_recent(self._followed_ms.get(partition)):
+            return
+        if await system.get(gateway, slot, CURSOR) is None:
+            cursor = SystemChange(CURSOR, await self.end() + b":" + WHOLE)
+            with suppress(ConflictError):
+                await system.commit(gateway, slot, {CURSOR: 0}, (cursor,))
+        followed = Followed(gateway.namespace)
+        if await entry_of(gateway, slot, followed) is None:
+            with suppress(ConflictError):
+                await set_entry(gateway, slot, followed, b"", 0)
+        self._followed_ms[partition] = gateway.now_ms()
+
+    async def announce(self, changes: Mapping[str, Trigger | None]) -> None:
+        """Sets the triggers of functions, and withdraws those with None; may be repeated."""
+        gateway = self._gateway
+        for function, trigger in changes.items():
+            if trigger is not None:
+                await self.follow(gateway.home(function.encode()))
+        while changes:
+            old = await self._read_triggers()
+            merged = {**old.by_function, **changes}
+            new = {name: each for name, each in sorted(merged.items()) if each is not None}
+            if new == old.by_function:
+                return
+            write = SystemChange(TRIGGERS, _encode_triggers(new))
+            with suppress(ConflictError):
+                await system.commit(gateway, self._slot, {TRIGGERS: old.version}, (write,))
+                return
+
+    async def emit(self, event: Event) -> Emitted:
+        """Appends an event with the runs that it starts, unless its key is known."""
+        gateway, slot = self._gateway, self._slot
+        triggers = self._triggers if self._is_recent(self._kept_ms) else await self.triggers()
+        key = system_key(EVENTS, f"key/{event.name} {event.key}".encode())
+        while True:
+            event = self.with_starts(event, triggers)
+            emitted = Emitted(
+                event.id, {each.function: format_id(each.run) for each in event.starts}
+            )
+            expected = {TRIGGERS: triggers.version}
+            writes: tuple[SystemChange, ...] = ()
+            if event.key is not None:
+                answer = json.dumps([emitted.id, emitted.runs], ensure_ascii=False).encode()
+                expected[key], writes = 0, (SystemChange(key, answer, KEY_KEEP_MS),)
+            with suppress(ConflictError):
+                await system.commit(gateway, slot, expected, writes, (self.append_of(event),))
+                return emitted
+            if event.key is not None and (row := await system.get(gateway, slot, key)):
+                first, runs = json.loads(row.value)
+                return Emitted(first, runs, existed=True)
+            triggers = await self._read_triggers()
+
+    async def triggers(self) -> Triggers:
+        """Prepares an emit, and returns the present triggers."""
+        gateway, self.has_emitted = self._gateway, True
+        if self._is_recent(self._kept_ms):
+            return await self._read_triggers()
+        # Now and then, since an append makes a deleted stream anew, without limits.
+        create = StreamCreate(gateway.namespace, EVENTS, 1, Retention(max_age_s=KEEP_S))
+        with suppress(ConflictError):  # Somebody has made it with several partitions.
+            await gateway.write(create, self._slot)
+        triggers = await self._read_triggers()
+        self._kept_ms = gateway.now_ms()
+        return triggers
+
+    def with_starts(self, event: Event, triggers: Triggers) -> Event:
+        home = self._gateway.home
+        starts = [
+            Start(name, event.run_id(home(name.encode()), name), each.version, each.cancel_on)
+            for name, each in triggers.of(event.name)
+        ]
+        return event._replace(starts=tuple(starts))
+
+    def append_of(self, event: Event) -> StreamAppend:
+        return StreamAppend(self._gateway.namespace, EVENTS, (StreamItem(encode_event(event)),))
+
+    async def arrival(self, event_id: bytes, after: bytes) -> None:
+        """Returns when a posted event is in the stream, where it comes behind `after`.
+
+        It gives up on one that does not come, since the stream may have been deleted.
+        """
+        gateway, head, since_ms = self._gateway, b'{"id":"%b"' % event_id, self._gateway.now_ms()
+        while True:
+            start = id_after(after)
+            body = StreamRead(
+                gateway.namespace, EVENTS, start, limit=READ_LIMIT_MAX, wait_ms=_ARRIVAL_MS
+            )
+            page: Records = await gateway.ask(body, self._slot, _ARRIVAL_MS)
+            if not page.records or any(each.payload.startswith(head) for each in page.records):
+                return
+            if not self._is_recent(since_ms):
+                return
+            after = position_of(page.records[-1].id)
+
+    @property
+    def _slot(self) -> int:
+        return self._gateway.home(EVENTS)
+
+    def _is_recent(self, at_ms: int | None) -> bool:
+        return at_ms is not None and 0 <= self._gateway.now_ms() - at_ms < _RENEW_MS
+
+    async def _read_triggers(self) -> Triggers:
+        row = await system.get(self._gateway, self._slot, TRIGGERS)
+        if row is None:
+            self._triggers = Triggers()
+        elif row.version != self._triggers.version:
+            self._triggers = Triggers(row.value, row.version)
+        return self._triggers
+
+
+def _encode_triggers(triggers: Mapping[str, Trigger]) -> bytes:
+    fields = {name: each._asdict() for name, each in triggers.items()}
+    value = json.dumps(fields, ensure_ascii=False).encode()
+    if len(triggers) > _TRIGGERS_MAX or len(value) > _TRIGGERS_BYTES_MAX:
+        raise ValidationError(
+            f"{len(triggers)} functions with on=, in {len(value)} bytes: a namespace has room for"
+            f" {_TRIGGERS_MAX}, in {_TRIGGERS_BYTES_MAX} bytes. Use several namespaces"
+        )
+    return value
