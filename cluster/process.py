@@ -12,6 +12,7 @@ import uvloop
 
 from cluster.describe import build
 from cluster.doors.gateway import allow_files
+from cluster.engine.child import ChildEngine
 from cluster.errors import NodeFailedError, StartError
 from cluster.log_lines import is_json, log_to_stderr
 from cluster.node import NodeCore
@@ -57,7 +58,7 @@ async def _run(config: "NodeConfig", command: str, signals: StopSignals) -> int:
         if not ended.done():
             ended.set_result(failure)
 
-    node = NodeCore(config, on_failure=end, command=command)
+    node = NodeCore(config, on_failure=end, command=command, engine=ChildEngine)
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))
     await node.start()

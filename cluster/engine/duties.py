@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from cluster.upkeep.reports import Reports
 
 _SUSPECTS_ONLY: Final = (b"", b"", 1, int(Suspects.ONLY))
+_READS_PER_LOOK: Final = 32
+"""A node with more replicas reads them in turns."""
 
 
 class Duty(NamedTuple):
@@ -31,11 +33,13 @@ class Duties:
         self._topology = topology
         self._reports = reports
         self._is_needed = False
+        self._looks = 0
         self._read_at: dict[int, int] = {}
         self._suspected: dict[int, tuple[int, bool]] = {}
 
     def look(self) -> Duty | None:
         """None as long as this node has never needed an engine."""
+        self._looks += 1
         adopted = self._adopted()
         self._is_needed = self._is_needed or bool(adopted) or self._is_called()
         if not self._is_needed:
@@ -48,10 +52,13 @@ class Duties:
         numbers = sorted({*led, *adopted})
         return Duty(tuple(numbers), tuple([each for each in numbers if self._has_suspects(each)]))
 
+    def _has_turn(self, number: int) -> bool:
+        return (number + self._looks) % (1 + len(self._parts.partitions) // _READS_PER_LOOK) == 0
+
     def _is_called(self) -> bool:
         for number, partition in self._parts.partitions.items():
             index = partition.replica.applied_index
-            if self._read_at.get(number) != index:
+            if self._read_at.get(number) != index and self._has_turn(number):
                 is_called = partition.look(needs_engine)
                 if is_called:
                     return True
@@ -64,7 +71,7 @@ class Duties:
         if partition is None:
             return True
         index, known = partition.replica.applied_index, self._suspected.get(number)
-        if known is None or known[0] != index:
+        if known is None or (known[0] != index and self._has_turn(number)):
             found = partition.look(_finds_suspect)
             if found is None:
                 return True

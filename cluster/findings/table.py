@@ -13,7 +13,7 @@ from cluster.findings.partitions import (
     time_ahead,
 )
 from cluster.findings.rows import Finding, Row, Trouble, by_partition
-from cluster.findings.work import BEHIND_MAX, behind, refusing, stalled
+from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, stalled
 from cluster.knowledge import Known, Partition
 
 
@@ -105,6 +105,13 @@ TABLE: tuple[Row, ...] = (
         "a partition keeps refusing work",
         refusing,
         "let clients send less at a time, or spread the work over more names",
+    ),
+    Row(
+        "engine_failing",
+        "warning",
+        "a node's engine has failed three times without a minute of work in between",
+        engine_failing,
+        "the node's log says why; cancel a run that brings it down with `flo run cancel`",
     ),
     Row(
         "disk_filling",

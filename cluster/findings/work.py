@@ -1,10 +1,11 @@
-"""Findings about work that is not done in time: by followers, by copies, and by leaders."""
+"""Findings about work that is not done in time: by followers, copies, leaders and engines."""
 
 from cluster.findings.rows import Trouble, about, size
 from cluster.knowledge import Known, Stalled, Vitals
 
 BEHIND_MAX = 10_000
 """Committed entries that a replica may lack: what is known of it may be a few seconds old."""
+ENGINE_FAILURES = 3
 
 
 def behind(known: Known) -> list[Trouble]:
@@ -81,4 +82,18 @@ def refusing(known: Known) -> list[Trouble]:
         )
         for each in known.nodes
         if each.vitals.log_too_long
+    ]
+
+
+def engine_failing(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"the engine of node {each.node} has failed {each.vitals.engine_failures} times in a"
+            f" row; the last one {each.vitals.engine_ending}",
+            f"the log of node {each.node} says why; a run that brings it down is among those of"
+            " `flo run ls --state running`, and `flo run cancel RUN` ends it",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.engine_failures >= ENGINE_FAILURES
     ]

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from cluster.describe import build
 from cluster.findings.table import TABLE
 from cluster.gate.counts import DOORS
+from cluster.knowledge import ENGINE_DOWN
 from cluster.monitor.disk import free_bytes, state_bytes
 from cluster.monitor.labels import text_of
 from cluster.monitor.table import METRICS, Series
@@ -100,6 +101,9 @@ def read_node(sources: "Sources", into: Readings) -> None:
     codes = [each.code for each in parts.describe.findings]
     for row in TABLE:
         into.add("flo_findings", (row.code, row.severity), codes.count(row.code))
+    vitals = parts.describe.vitals
+    into.add("flo_engine_down", (), int(vitals.engine == ENGINE_DOWN))
+    into.add("flo_engine_restarts_total", (), vitals.engine_restarts)
     if parts.partitions:
         into.add("flo_level", (), min(each.replica.level for each in parts.partitions.values()))
     into.add("flo_build_info", (full_version(), build()), 1)

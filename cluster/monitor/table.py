@@ -123,6 +123,8 @@ METRICS: tuple[Metric, ...] = (
         ("code", "severity"),
         "How many findings of a code this node sees in the cluster",
     ),
+    Metric("flo_engine_down", "gauge", (), "1 if the engine is needed and does not answer, else 0"),
+    Metric("flo_engine_restarts_total", "counter", (), "How often the engine was started again"),
     Metric("flo_ready", "gauge", (), "1 if /ready answers with 200, else 0"),
     Metric("flo_level", "gauge", (), "The lowest level of this node's replicas"),
     Metric("flo_build_info", "gauge", ("version", "build"), "Always 1"),

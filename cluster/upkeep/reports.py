@@ -1,8 +1,8 @@
 """What nodes tell each other about themselves, so that each can tell an operator about all of them.
 
 Every node sends a report to all connected ones every few seconds: its release, the state of its
-replicas, its vitals, and how many requests it has answered. Nothing but what operators see, and a
-hand-over that one has asked for, depends on it.
+replicas, its vitals, and how many requests it has answered. Nothing depends on it but what
+operators see, a hand-over that one has asked for, and who stands in for an engine that is down.
 """
 
 from __future__ import annotations

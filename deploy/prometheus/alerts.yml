@@ -101,6 +101,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a partition keeps refusing work"
           description: "Run `flo doctor`. To do: let clients send less at a time, or spread the work over more names."
+      - alert: FloEngineFailing
+        expr: max by (job, code) (flo_findings{code="engine_failing"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node's engine has failed three times without a minute of work in between"
+          description: "Run `flo doctor`. To do: the node's log says why; cancel a run that brings it down with `flo run cancel`."
       - alert: FloDiskFilling
         expr: max by (job, code) (flo_findings{code="disk_filling"}) > 0
         for: 5m

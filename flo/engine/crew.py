@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 
@@ -15,13 +14,14 @@ from flo.functions._gateway import BLOCK_MS
 from flo.wire.engine_messages import EngineTake, EngineTask, EngineTasks
 from flo.wire.engine_terms import ENGINE
 from flo.wire.run_messages import Lease, RunTouch
-from flo.wire.run_terms import TAKE_MAX, Suspects
+from flo.wire.run_terms import Suspects
 
 HELD_MAX = 256
 HELD_BYTES_MAX = 16 << 20
 """Both for each partition, so that one without a majority holds up no other."""
-_TAKE_MAX = min(64, TAKE_MAX)
+_TAKE_MAX = 64
 """Less than `HELD_MAX`, so that the next take is under way while a batch is decided."""
+_REPORT_S = 5.0
 _LOOK_S = 0.25
 _TOUCHES_PER_LEASE = 6
 _TOUCH_EVERY_S_MAX = 2.0
@@ -60,9 +60,13 @@ class Crew:
         """Serves one suspect to the end of its task; false if there is none. Raises FloError."""
         # A take that may wait writes nothing to the log if it finds nothing.
         found = await self._ask(1, Suspects.ONLY, 1)
-        if found:
-            await asyncio.wait([self._begin(found[0])])
-        return bool(found)
+        if not found:
+            return False
+        turn = self._begin(found[0])
+        # A report that waits for a majority shall not hold up the suspects of other partitions.
+        while turn in self.held and not turn.is_reporting:
+            await asyncio.wait([self.held[turn]], timeout=_REPORT_S)
+        return True
 
     def interrupt(self) -> list[asyncio.Task[None]]:
         """Cancels its asyncio tasks, and returns them."""
@@ -71,7 +75,7 @@ class Crew:
             task.cancel()
         return tasks
 
-    async def release(self, turns: Iterable[Turn]) -> None:
+    async def release(self, turns: list[Turn]) -> None:
         """Makes their runs ready again without counting an attempt."""
         with suppress(FloError):  # Then their leases end.
             await self._touch(turns, release=True)
@@ -81,7 +85,7 @@ class Crew:
         found: EngineTasks = await self._gateway.ask(body, self._partition, wait_ms)
         return found.tasks
 
-    def _begin(self, taken: EngineTask) -> asyncio.Task[None]:
+    def _begin(self, taken: EngineTask) -> Turn:
         work = Work(self._gateway_of(taken.namespace), taken.task, self._worker)
         turn = Turn(work, self._loop.time())
         size = turn.size
@@ -90,7 +94,7 @@ class Crew:
         task.add_done_callback(partial(self._forget, turn, size))
         if self._renewing is None or self._renewing.done():
             self._renewing = self._loop.create_task(self._renew(), name="flo engine leases")
-        return task
+        return turn
 
     def _forget(self, turn: Turn, size: int, _task: object) -> None:
         del self.held[turn]
@@ -120,20 +124,14 @@ class Crew:
             >= min(turn.work.task.lease_ms / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
         ]
 
-    async def _touch(self, turns: Iterable[Turn], *, release: bool = False) -> list[Turn]:
+    async def _touch(self, turns: list[Turn], *, release: bool = False) -> list[Turn]:
         """Returns those whose tasks are over."""
-        by_namespace: dict[bytes, list[Turn]] = {}
+        if not turns:
+            return []
+        leases = tuple(Lease(each.work.task.run, each.work.task.task) for each in turns)
+        body = RunTouch(ENGINE, self._partition, self._worker, leases, 0, release)
+        sent_at = self._loop.time()
+        touched = await self._gateway.write(body, self._partition)
         for turn in turns:
-            by_namespace.setdefault(turn.work.gateway.namespace, []).append(turn)
-        lost: list[Turn] = []
-        for namespace, some in by_namespace.items():
-            leases = tuple(Lease(each.work.task.run, each.work.task.task) for each in some)
-            body = RunTouch(namespace, self._partition, self._worker, leases, 0, release)
-            sent_at = self._loop.time()
-            touched = await self._gateway.write(body, self._partition)
-            for turn, reason in zip(some, touched.reasons, strict=True):
-                if reason:
-                    lost.append(turn)
-                else:
-                    turn.renewed_at = sent_at
-        return lost
+            turn.renewed_at = sent_at
+        return [turn for turn, reason in zip(turns, touched.reasons, strict=True) if reason]

@@ -88,10 +88,10 @@ class Engine:
                 await self._crews[partition].take()
                 failures = 0
             except FloError as error:
-                if not error.retryable:
-                    raise
                 failures += 1
-                _logger.debug("partition %d gives no runs: %s", partition, error)
+                # The node's own log tells of an outage.
+                level = logging.DEBUG if error.retryable or failures > 1 else logging.WARNING
+                _logger.log(level, "partition %d gives no runs: %s", partition, error)
                 await asyncio.sleep(PAUSES.pause_s(failures))
 
     async def _serve_suspects(self) -> None:

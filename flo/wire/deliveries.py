@@ -8,6 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias
 
 from flo.wire.action_messages import ActionAwait, Awaited
+from flo.wire.engine_messages import EngineTake, EngineTasks
+from flo.wire.engine_terms import ENGINE
 from flo.wire.group_messages import (
     Claimed,
     GroupClaim,
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
     from flo.wire.messages import Body, Result
     from flo.wire.outcomes import Outcome
 
-TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait))
+TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait, EngineTake))
 """Requests that lease messages, records or runs."""
 
 Settle: TypeAlias = QueueSettle | GroupSettle | RunTouch
@@ -36,7 +38,7 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     None if it delivers nothing, or without tokens, as a partition below level 5 does: then only the
     end of the lease brings the messages back. Runs are released, whatever the outcome.
     """
-    if isinstance(request, RunTake | ActionAwait):
+    if isinstance(request, RunTake | ActionAwait | EngineTake):
         return _release(request, answer)
     if isinstance(request, QueueDequeue):
         if not isinstance(answer, QueueMessages):
@@ -58,17 +60,20 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     return GroupSettle(namespace, stream, group, consumer, records)
 
 
-def _release(request: RunTake | ActionAwait, answer: object) -> RunTouch | None:
+def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> RunTouch | None:
     leases: tuple[Lease, ...] = ()
     if isinstance(answer, Tasks):
         leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
+    elif isinstance(answer, EngineTasks):
+        leases = tuple(Lease(each.task.run, each.task.task) for each in answer.tasks)
     elif isinstance(answer, Awaited) and answer.assignment is not None:
         run = parse_id(answer.assignment.run.decode(errors="replace"))
         leases = () if run is None else (Lease(run, answer.assignment.task),)
     if not leases:
         return None
     slot = slot_of_id(leases[0].run)
-    return RunTouch(request.namespace, slot, request.worker, leases, release=True)
+    namespace = ENGINE if isinstance(request, EngineTake) else request.namespace
+    return RunTouch(namespace, slot, request.worker, leases, release=True)
 
 
 def without_deliveries(answer: object) -> Result:
@@ -79,6 +84,8 @@ def without_deliveries(answer: object) -> Result:
         return Claimed((), None)
     if isinstance(answer, Tasks):
         return Tasks(())
+    if isinstance(answer, EngineTasks):
+        return EngineTasks(())
     if isinstance(answer, Awaited):
         return Awaited()
     return Records(())

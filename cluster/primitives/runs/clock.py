@@ -89,7 +89,7 @@ def _take_back(context: Context, run: Run) -> None:
     error = _TASK_OVER if run.late == LATE_WORK else silent % (shown(run.holder), run.lease_ms)
     left = count_failure(context, run, b"lost", error)
     if left:
-        run.suspect = run.late == LATE_LEASE and (left == 1 or run.failures > 1)
+        run.suspect = run.late == LATE_LEASE and (run.by_engine or left == 1 or run.failures > 1)
         move(context, run, READY)
     else:
         finish(context, run, TIMED_OUT, error)

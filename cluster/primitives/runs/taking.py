@@ -17,10 +17,11 @@ from cluster.primitives.runs.functions import (
 )
 from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
-from cluster.primitives.runs.record import HELD, LATE_WORK, READY, Run, find_run, read_run
+from cluster.primitives.runs.record import HELD, LATE_WORK, READY, Run, read_run
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
+from flo.wire.engine_terms import ENGINE
 from flo.wire.run_terms import Suspects
 from flo.wire.status import Reason
 
@@ -164,11 +165,14 @@ def release(context: Context, run: Run) -> None:
 
 
 def touch(context: Context, command: Fields) -> Result:
-    """Renews leases, or gives their runs back."""
+    """Renews leases, or gives their runs back. The namespace `ENGINE` stands for those of all runs
+    of the engine, as one take has several."""
     namespace, worker, leases, lease_ms, releases = command[4:]
     reasons: list[int] = []
     for run_id, task in leases:
-        run = find_run(context.txn, namespace, run_id)
+        run = read_run(context.txn, run_id)
+        if run is not None and run.namespace != namespace:
+            run = run if run.by_engine and namespace == ENGINE else None
         if run is None or run.state != HELD or not is_of_task(run, task, worker):
             reasons.append(int(Reason.NOT_FOUND if run is None else Reason.STALE_REPORT))
             continue

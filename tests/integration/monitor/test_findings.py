@@ -14,8 +14,11 @@ from pathlib import Path
 
 import pytest
 
+from cluster.engine.inline import InlineEngine
 from cluster.findings import TABLE
 from flo import FloError
+from flo.wire.run_ids import format_id
+from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import ACTING, Watched, repeating, until
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
@@ -235,6 +238,29 @@ async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Pat
         fault.undo()
         await one.stop(1)
         await one.start(1)
+
+
+async def test_engine_failing(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def end_the_engine(_work: object) -> None:
+        one.running[1].engine.running.kill()
+        await asyncio.Event().wait()
+
+    inject(monkeypatch, end_the_engine)
+    monkeypatch.setattr("flo.engine.engine.FINISH_S", 0.1)
+    monkeypatch.setattr("cluster.engine.supervisor.PAUSE_MAX_S", 0.1)
+    await one.start(1, engine=InlineEngine)
+    async with one.client() as client:
+        run = format_id(await Runs(client).start(attempts=100, lease_ms=1000))
+
+    async def is_listed() -> bool:
+        return run in (await one.flo("run", "ls", "--state", "running")).stdout
+
+    async with one.finding("engine_failing", "times in a row; the last one was cancelled"):
+        assert (await one.scrape()).sum("flo_engine_restarts_total") >= 2
+        await eventually("the run is listed", is_listed)
+        assert (await one.flo("run", "cancel", run)).exit_code == 0
+        monkeypatch.setattr("cluster.engine.supervisor.STEADY_S", 0.5)
+    assert (await one.scrape()).sum("flo_engine_down") == 0
 
 
 async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -> None:

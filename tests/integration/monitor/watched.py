@@ -77,7 +77,9 @@ class Watched:
     def client(self, timeout_ms: int = 30_000) -> FloClient:
         return FloClient(self.endpoints, timeout_ms=timeout_ms)
 
-    async def start(self, *nodes: int, repair: bool = False, limits: Limits = LIMITS) -> None:
+    async def start(
+        self, *nodes: int, repair: bool = False, limits: Limits = LIMITS, engine=None
+    ) -> None:
         for node in nodes:
             config = NodeConfig(
                 self.data_dir(node),
@@ -89,7 +91,9 @@ class Watched:
                 limits=limits,
                 wal=WAL,
             )
-            core = NodeCore(config, clock=self.clocks[node], on_failure=self._failures.append)
+            core = NodeCore(
+                config, clock=self.clocks[node], on_failure=self._failures.append, engine=engine
+            )
             token = ACTING.set(node)
             try:
                 await core.start()

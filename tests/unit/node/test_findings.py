@@ -146,6 +146,11 @@ CASES = [
         "7 % of the syncs of node 3 take more than 100 ms, on sda1 with /data",
     ),
     (_nodes(vitals=Vitals(lacked_boot_id=True)), "no_boot_id", "node 3 rebuilt its state"),
+    (
+        _nodes(vitals=Vitals(engine_failures=3, engine_ending="was killed by SIGSEGV")),
+        "engine_failing",
+        "the engine of node 3 has failed 3 times in a row; the last one was killed by SIGSEGV",
+    ),
 ]
 
 

@@ -1,0 +1,87 @@
+"""Which node's engine serves a partition."""
+
+import asyncio
+
+import pytest
+
+from cluster.engine.inline import InlineEngine
+from flo.engine import handlers
+from flo.wire.run_terms import Next, RunState
+from tests.integration.engine.loop_kit import Runs, inject, loader_of, until
+from tests.integration.monitor.watched import ACTING, Watched
+from tests.integration.nodes_here import PARTITIONS
+
+
+@pytest.fixture
+def following(monkeypatch):
+    """Pairs of a node and a partition whose followers it runs."""
+    found = set()
+
+    async def follow(_gateway_of, partition):
+        place = ACTING.get(), partition
+        found.add(place)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            found.discard(place)
+
+    monkeypatch.setattr(handlers, "load_follow", loader_of(follow))
+    return found
+
+
+async def test_another_engine_stands_in_for_one_that_is_down(tmp_path, monkeypatch, following):
+    broken = set()
+
+    def launch(site):
+        engine = InlineEngine(site)
+        if site.config.node_id in broken:
+            engine.kill()
+        return engine
+
+    async def complete(work):
+        return work.report(Next.COMPLETE)
+
+    def led():
+        return {(node, number) for node in nodes.running for number in nodes.leads(node)}
+
+    inject(monkeypatch, complete)
+    monkeypatch.setattr("cluster.engine.supervisor.PAUSE_MAX_S", 0.2)
+    async with Watched(tmp_path, 3) as nodes:
+        await nodes.start(1, 2, 3, engine=launch)
+        async with nodes.client() as client:
+            runs = Runs(client)
+            await runs.ended(await runs.start())
+            await until(lambda: following == led() and len(following) == PARTITIONS)
+            node, number = min(following)
+            broken.add(node)
+            nodes.running[node].engine.running.kill()
+            await until(
+                lambda: sorted(at for who, at in following if who != node) == [*range(PARTITIONS)]
+            )
+            summary = (await runs.ended(await runs.start(slot=number))).summary
+            assert summary.state == RunState.COMPLETED
+            assert summary.worker != b"engine-%d" % node
+            broken.clear()
+            await until(lambda: following == led() and len(following) == PARTITIONS)
+
+
+async def test_a_stop_gives_runs_back_without_counting(tmp_path, monkeypatch):
+    begun = []
+
+    async def hang_once(work):
+        begun.append(work.task)
+        if len(begun) == 1:
+            await asyncio.Event().wait()
+        return work.report(Next.COMPLETE)
+
+    inject(monkeypatch, hang_once)
+    async with Watched(tmp_path, 1) as nodes:
+        await nodes.start(1, engine=InlineEngine)
+        async with nodes.client() as client:
+            runs = Runs(client)
+            run = await runs.start(attempts=1, lease_ms=1_000_000)
+            await until(lambda: begun)
+            await nodes.stop(1)
+            await nodes.start(1, engine=InlineEngine)
+            summary = (await runs.ended(run)).summary
+    assert (summary.state, summary.attempt) == (RunState.COMPLETED, 1)

@@ -1,0 +1,128 @@
+"""When a node starts, gives up and replaces its engine."""
+
+import json
+import sys
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.config import NodeConfig
+from cluster.engine import child
+from cluster.engine.duties import Duty
+from cluster.engine.supervisor import EngineState, Supervisor
+from flo.wire import engine_messages as engine
+from flo.wire.deliveries import report
+from flo.wire.engine_terms import ENGINE
+from flo.wire.outcomes import Outcome
+from flo.wire.run_messages import Lease, RunTouch
+from flo.wire.run_terms import RunState, Suspects
+from flo.wire.status import Reason
+
+
+class Life:
+    def __init__(self, began):
+        self.began, self.duties, self.beats, self.end = began, [], True, None
+        self.assign = self.duties.append
+
+    def was_heard(self):
+        return self.beats
+
+    def ending(self):
+        return self.end
+
+    def kill(self):
+        self.end = "was killed by SIGKILL"
+
+
+class Watch:
+    def __init__(self):
+        self.now, self.duty, self.lives, self.told = 100.0, Duty((1,)), [], []
+        self.supervisor = Supervisor(lambda: self.duty, self.launch, self, self.told.append)
+
+    def monotonic(self):
+        return self.now
+
+    def launch(self):
+        self.lives.append(Life(self.now))
+        return self.lives[-1]
+
+    def run(self, seconds, step=1 / 16):
+        for _ in range(round(seconds / step)):
+            self.now += step
+            self.supervisor.tick()
+        return self.supervisor.state
+
+
+def test_it_starts_when_needed_and_hears_each_duty_once():
+    watch = Watch()
+    watch.duty = None
+    assert (watch.run(5), watch.lives) == (EngineState(), [])
+    for watch.duty in (Duty((1,)), Duty((1, 2), (2,))):
+        watch.run(1)
+    assert [each.duties for each in watch.lives] == [[Duty((1,)), Duty((1, 2), (2,))]]
+    assert watch.told == [EngineState("starting"), EngineState("up")]
+
+
+def test_pauses_grow_until_an_engine_has_worked_for_a_minute():
+    watch, pauses = Watch(), []
+    watch.run(1)
+    for _ in range(9):
+        ended, watch.lives[-1].end = watch.now, "ended with exit code 1"
+        watch.run(11)
+        pauses.append(watch.lives[-1].began - ended)
+    assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=0.13)
+    assert watch.run(50) == EngineState("up", 9, 9, "ended with exit code 1")
+    assert watch.run(10) == EngineState("up", 9)
+    assert watch.lives[-1].duties == [watch.duty]
+
+
+def test_a_silent_engine_is_down_and_later_killed_but_not_for_a_stall_of_its_node():
+    watch = Watch()
+    watch.run(1)
+    watch.lives[0].beats = False
+    assert watch.run(600, step=600).state == "up"
+    assert watch.run(3).state == "down"
+    watch.lives[0].beats = True
+    assert watch.run(1) == EngineState("up")
+    watch.lives[0].beats = False
+    assert watch.run(29) == EngineState("down")
+    assert watch.run(2) == EngineState("up", 1, 1, "was killed, as it had not answered for 30 s")
+
+
+@pytest.mark.parametrize(
+    ("listen", "endpoint"),
+    [("0.0.0.0:9000", "127.0.0.1:7"), ("[::]:9000", "[::1]:7"), ("localhost:0", "localhost:7")],
+)
+def test_a_child_gets_the_address_and_the_path_of_its_node(listen, endpoint):
+    config = NodeConfig("data", listen=listen, peer_listen="127.0.0.1:9500")
+    command = child._command(SimpleNamespace(config=config, client_port=7, worker="w"))
+    assert (json.loads(command[4])["endpoint"], command[5:]) == (endpoint, sys.path)
+
+
+async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "gone"))
+    life = child.ChildEngine(SimpleNamespace(config=NodeConfig("data"), client_port=7, worker="w"))
+    life.assign(Duty((1,)))
+    await life.stop()
+    assert life.ending().startswith("could not be started: [Errno 2]")
+
+
+def test_what_a_take_brought_for_an_engine_that_is_gone_goes_back(runs):
+    runs.rule(b"w", engine=True)
+    run, job = runs.start(b"w"), runs.held()
+    take = engine.EngineTake(ENGINE, 1, b"w")
+    assert runs.ask(report(take, runs.ask(take), Outcome.UNSEEN)).reasons == (0,)
+    assert (runs.state(run), runs.get(run).summary.attempt) == (RunState.READY, 0)
+    touch = RunTouch(ENGINE, 1, b"w", (Lease(job.run, job.task),))
+    assert runs.ask(touch).reasons == (Reason.NOT_FOUND,)
+
+
+def test_a_run_of_the_engine_is_a_suspect_after_one_lost_lease(runs):
+    runs.rule(b"w", engine=True)
+    runs.start(b"w")
+    take = engine.EngineTake(ENGINE, 1, b"w", suspects=int(Suspects.NONE))
+    assert runs.ask(take).tasks
+    for _ in range(2):
+        runs.advance(30)
+    assert not runs.ask(take).tasks
+    assert runs.ask(take._replace(suspects=int(Suspects.ONLY))).tasks
