@@ -112,7 +112,7 @@ from flo.functions.app import App, Function
 from flo.functions.context import Context
 from flo.functions.outbox import Outbox
 from flo.functions.run import Run
-from flo.functions.run_types import FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
+from flo.functions.run_types import Emitted, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.functions.runs import RunOperations
 from flo.functions.schedule_types import ScheduleInfo
 from flo.functions.schedules import ScheduleOperations
@@ -210,6 +210,28 @@ from flo.worker_types import (
     StreamRecordHandler,
     StreamWorkerOptions,
 )
+from flo.workflow_types import (
+    WorkflowCancelOptions,
+    WorkflowCreateOptions,
+    WorkflowDisableOptions,
+    WorkflowEnableOptions,
+    WorkflowEvent,
+    WorkflowGetDefinitionOptions,
+    WorkflowHistoryOptions,
+    WorkflowHistoryResult,
+    WorkflowInfo,
+    WorkflowListDefinitionsOptions,
+    WorkflowListDefinitionsResult,
+    WorkflowListRunsOptions,
+    WorkflowListRunsResult,
+    WorkflowRunInfo,
+    WorkflowSignalOptions,
+    WorkflowStartOptions,
+    WorkflowStatusOptions,
+    WorkflowSyncOptions,
+    WorkflowSyncResult,
+)
+from flo.workflows import WorkflowOperations
 
 __all__ = [
     "DEFAULT_RETRY_POLICY",
@@ -256,6 +278,7 @@ __all__ = [
     "DlqRequeueOptions",
     "Duration",
     "Election",
+    "Emitted",
     "EnqueueOptions",
     "FloClient",
     "FloError",
@@ -403,6 +426,26 @@ __all__ = [
     "WorkerStatus",
     "WorkerTouchOptions",
     "WorkerType",
+    "WorkflowCancelOptions",
+    "WorkflowCreateOptions",
+    "WorkflowDisableOptions",
+    "WorkflowEnableOptions",
+    "WorkflowEvent",
+    "WorkflowGetDefinitionOptions",
+    "WorkflowHistoryOptions",
+    "WorkflowHistoryResult",
+    "WorkflowInfo",
+    "WorkflowListDefinitionsOptions",
+    "WorkflowListDefinitionsResult",
+    "WorkflowListRunsOptions",
+    "WorkflowListRunsResult",
+    "WorkflowOperations",
+    "WorkflowRunInfo",
+    "WorkflowSignalOptions",
+    "WorkflowStartOptions",
+    "WorkflowStatusOptions",
+    "WorkflowSyncOptions",
+    "WorkflowSyncResult",
     "WrongLoopError",
     "__version__",
     "is_connection_error",

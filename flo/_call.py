@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 # The server should time out a little earlier than the client, as its refusal explains more.
 _ANSWER_MARGIN_MAX_MS = 200
 _KEY_SHOWN_MAX: Final = 80
-_NAMES: Final = ("key", "queue", "stream", "action", "prefix")
+_NAMES: Final = ("key", "queue", "stream", "action", "workflow", "prefix")
 """Fields of requests that name their subject."""
 
 _DETAILED: Final = frozenset(
@@ -174,7 +174,7 @@ class Call:
             about = f" of {len(self.body.keys)} keys"
         else:
             name = next((each for each in _NAMES if hasattr(self.body, each)), None)
-            if name is not None:
+            if name is not None and (name != "workflow" or getattr(self.body, name)):
                 about = f" of {_shown(getattr(self.body, name))}"
             group: bytes | None = getattr(self.body, "group", None)
             if group is not None:

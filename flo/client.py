@@ -34,6 +34,7 @@ from flo.queue import QueueOperations
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.streams import StreamOperations
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest, Ping
+from flo.workflows import WorkflowOperations
 
 IN_FLIGHT_MAX_DEFAULT = 10_000
 
@@ -345,6 +346,7 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.schedules: ScheduleOperations = ScheduleOperations(self._open_caller, namespace)
         self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
         self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
+        self.workflow: WorkflowOperations = WorkflowOperations(self._open_caller, namespace)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)
 
 

@@ -103,6 +103,19 @@ from flo.wire.limits import (
 )
 from flo.wire.status import Ran as Ran
 from flo.wire.status import Reason as Reason
+from flo.workflow_types import WorkflowCancelOptions as WorkflowCancelOptions
+from flo.workflow_types import WorkflowCreateOptions as WorkflowCreateOptions
+from flo.workflow_types import WorkflowDisableOptions as WorkflowDisableOptions
+from flo.workflow_types import WorkflowEnableOptions as WorkflowEnableOptions
+from flo.workflow_types import WorkflowGetDefinitionOptions as WorkflowGetDefinitionOptions
+from flo.workflow_types import WorkflowHistoryOptions as WorkflowHistoryOptions
+from flo.workflow_types import WorkflowListDefinitionsOptions as WorkflowListDefinitionsOptions
+from flo.workflow_types import WorkflowListRunsOptions as WorkflowListRunsOptions
+from flo.workflow_types import WorkflowSignalOptions as WorkflowSignalOptions
+from flo.workflow_types import WorkflowStartOptions as WorkflowStartOptions
+from flo.workflow_types import WorkflowStatusOptions as WorkflowStatusOptions
+from flo.workflow_types import WorkflowSyncOptions as WorkflowSyncOptions
+from flo.workflow_types import WorkflowSyncResult as WorkflowSyncResult
 
 T = TypeVar("T")
 

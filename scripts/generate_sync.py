@@ -35,6 +35,7 @@ CLASSES = (
     Row("flo.namespaces", "NamespaceOperations", "flo.sync._namespaces"),
     Row("flo.actions", "ActionOperations", "flo.sync._actions"),
     Row("flo._action_tasks", "WorkerOperations", "flo.sync._action_tasks"),
+    Row("flo.workflows", "WorkflowOperations", "flo.sync._workflows"),
     Row("flo.queue", "QueueOperations", "flo.sync._queue"),
     Row("flo.streams", "StreamOperations", "flo.sync._streams"),
     Row("flo.functions.run", "Run", "flo.sync._run"),

@@ -23,7 +23,15 @@ from flo.wire.action_messages import (
     ActionTouch,
     Invoked,
 )
-from flo.wire.action_runs import define_of, entry_of, excess_of, id_of, run_of, start_of
+from flo.wire.action_runs import (
+    check_action,
+    define_of,
+    entry_of,
+    excess_of,
+    id_of,
+    run_of,
+    start_of,
+)
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import cut_text
 from flo.wire.messages import Done
@@ -97,6 +105,7 @@ class ActionCalls:
         return _Plan(shapes.DEFINE, define_of(body, slot), _done)
 
     def _delete(self, body: ActionDelete) -> _Plan:
+        check_action(body.action)
         slot = self._relay.slot_of(body.namespace, body.action)
         define = FunctionDefine(body.namespace, slot, body.action, int(Define.DELETE))
         return _Plan(shapes.DEFINE, define, _done)
@@ -204,7 +213,8 @@ def _merged(answers: list[Answer], limit: int) -> Answer:
     pages = [cast(Functions, answer) for answer in answers]
     # What a partition has left out may come right after its last name.
     end = min([page.functions[-1].name for page in pages if page.more], default=None)
-    found = {each.name: each for page in pages for each in page.functions if not each.deleted}
+    functions = [each for page in pages for each in page.functions]
+    found = {each.name: each for each in functions if not (each.deleted or each.rules.engine)}
     names = sorted([name for name in found if end is None or name <= end])
     entries = tuple([entry_of(found[name]) for name in names[:limit]])
     return ActionPage(entries, names[limit - 1] if len(names) > limit else end)

@@ -63,7 +63,7 @@ class Dispatcher(CallOwner):
         self.clock = clock
         self._peer_calls_max = limits.peer_calls_max
         self._admission = admission
-        self._timeout_s = request_timeout_ms / 1000
+        self.timeout_s = request_timeout_ms / 1000
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: list[NodeId] = [0] * len(replicas)
@@ -201,7 +201,7 @@ class Dispatcher(CallOwner):
         return self.clock.monotonic()
 
     def hurry(self, call: Call) -> None:
-        self._set_deadline(call, min(call.deadline, self.clock.monotonic() + self._timeout_s))
+        self._set_deadline(call, min(call.deadline, self.clock.monotonic() + self.timeout_s))
 
     def stop_elsewhere(self, call: Call) -> None:
         self._forwarding.stop(call)
@@ -273,10 +273,10 @@ class Dispatcher(CallOwner):
         call = Call(self, partition, code, args, done)
         call.size = size
         now = self.clock.monotonic()
-        timeout_s = self._timeout_s + wait_s
+        timeout_s = self.timeout_s + wait_s
         if context is not None and context.deadline_ms is not None:
             # The client's deadline covers the whole call, including the time it blocks.
-            timeout_s = min(context.deadline_ms / 1000, 10 * self._timeout_s + wait_s)
+            timeout_s = min(context.deadline_ms / 1000, 10 * self.timeout_s + wait_s)
             # Clients that send deadlines try again, at another node.
             call.alone_until = now + _ALONE_MAX_S
         self._set_deadline(call, now + timeout_s)

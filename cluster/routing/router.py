@@ -24,6 +24,7 @@ from cluster.routing.relay import Blocked, Relay, ignore
 from cluster.routing.scans import Scans
 from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
+from cluster.routing.workflow_calls import WorkflowCalls
 from flo.wire import messages as wire
 from flo.wire.export import pack_place, unpack_place
 from flo.wire.export_messages import (
@@ -153,6 +154,7 @@ class Router:
             WorkerDrain: workers.drain,
             WorkerList: workers.page,
             **ActionCalls(relay, workers, rng).handlers(),
+            **WorkflowCalls(relay, dispatcher.timeout_s, rng).handlers(),
             wire.KvMget: self._mget,
             wire.KvScan: Scans(
                 dispatcher, partition_count, cursors, limits, admission.gathered

@@ -67,6 +67,12 @@ def _doctor() -> click.Command:
     return doctor_command
 
 
+def _event() -> click.Command:
+    from flo.cli.event import event_group
+
+    return event_group
+
+
 def _export() -> click.Command:
     from flo.cli.export import export_command
 
@@ -134,11 +140,18 @@ def _worker() -> click.Command:
     return worker_group
 
 
+def _workflow() -> click.Command:
+    from flo.cli.workflow import workflow_group
+
+    return workflow_group
+
+
 main.loaders = {
     "action": _action,
     "cluster": _cluster,
     "completion": _completion,
     "doctor": _doctor,
+    "event": _event,
     "export": _export,
     "import": _import,
     "kv": _kv,
@@ -150,4 +163,5 @@ main.loaders = {
     "stream": _stream,
     "up": _up,
     "worker": _worker,
+    "workflow": _workflow,
 }

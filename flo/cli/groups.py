@@ -24,6 +24,7 @@ READING = frozenset(
     {
         *("completion", "exists", "export", "get", "groups", "history", "info", "jget", "list"),
         *("ls", "mget", "peek", "pending", "read", "runs", "show", "status", "ttl", "watch"),
+        *("check", "definition", "list-definitions", "list-runs"),
     }
 )
 """The commands that may be suggested: whoever repeats a suggestion without a look must lose

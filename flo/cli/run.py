@@ -14,6 +14,7 @@ from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import file_option, number_option
 from flo.cli.run_inputs import StartOptions, input_of, raw_option, start_options
 from flo.cli.run_reports import (
+    find_run,
     follow_option,
     list_runs,
     print_end,
@@ -141,7 +142,7 @@ def send(
     data = input_of(value, file, raw=raw, name="VALUE")
 
     async def work(client: FloClient) -> int:
-        await client.runs.get(run_id).send(name, data)
+        await (await find_run(client, run_id)).send(name, data)
         text = f"sent {escaped(name)}"
         output.print_result({"id": run_id, "sent": name}, text, settings.output_format)
         return EXIT_OK
@@ -229,7 +230,7 @@ def _order(
     why_not: str,
 ) -> None:
     async def work(client: FloClient) -> int:
-        changed = await give(client.runs.get(run_id))
+        changed = await give(await find_run(client, run_id))
         if changed or settings.output_format == "json":
             output.print_result({"id": run_id, "changed": changed}, done, settings.output_format)
         else:

@@ -68,31 +68,37 @@ def start_options(command: _C) -> _C:
     return command
 
 
-def input_of(value: str | None, file: Path | None, *, raw: bool, name: str = "INPUT") -> bytes:
-    """JSON as UTF-8, from the argument, stdin or the file; empty without any. Raises UsageError."""
+def input_of(
+    value: str | None, file: Path | None, *, raw: bool | None, name: str = "INPUT"
+) -> bytes:
+    """JSON as UTF-8, from the argument, stdin or the file; empty without any. Raises UsageError.
+
+    `raw` is None for a command without that option.
+    """
     if value is None and file is None:
         return b""
     data = value_of(value, file, name)
     if raw:
         return data
     source = name if file is None else click.format_filename(file)
+    or_raw = "" if raw is None else f", {_OR_RAW}"
     encoding = json.detect_encoding(data)
     try:
         text = data.decode(encoding)
         if not text.strip():
-            raise click.UsageError(f"{source} is empty: write JSON, {_OR_RAW}")
+            raise click.UsageError(f"{source} is empty: write JSON{or_raw}")
         _parse(text)
     except UnicodeDecodeError as error:
         raise click.UsageError(
             f"{source} is not valid {error.encoding.upper()} at byte {error.start}: save it as"
-            f" UTF-8, {_OR_RAW}"
+            f" UTF-8{or_raw}"
         ) from None
     except RecursionError:
-        raise click.UsageError(f"{source} is nested too deeply: flatten it, {_OR_RAW}") from None
+        raise click.UsageError(f"{source} is nested too deeply: flatten it{or_raw}") from None
     except ValueError as error:
         raise click.UsageError(
             f"{source} is not JSON: {error}. Write one value, with text in double quotes as in"
-            f" '\"Ada\"', {_OR_RAW}"
+            f" '\"Ada\"'{or_raw}"
         ) from None
     # Not encoded again, which would round numbers.
     return text.strip().replace("\r\n", "\n").encode()

@@ -49,26 +49,26 @@ def _step_fields(step: RunStep) -> dict[str, object]:
 
 def print_run(run: RunDetails, why: Sequence[str]) -> None:
     status = run.status
-    _print_fact("run", status.id)
-    _print_fact("function", status.function + f", version {status.version}" * bool(status.version))
+    print_fact("run", status.id)
+    print_fact("function", status.function + f", version {status.version}" * bool(status.version))
     _print_state(run, why)
-    _print_fact("input", _brief(run.input, _VALUE_CHARACTERS))
-    _print_fact("labels", ", ".join(run.labels))
-    _print_fact("priority", status.priority)
-    _print_fact("parent", run.parent)
-    _print_fact("worker", status.worker)
-    _print_fact("failures", status.failures or None)
-    _print_fact("messages", f"{status.messages:,} not yet received" if status.messages else None)
+    print_fact("input", brief(run.input, _VALUE_CHARACTERS))
+    print_fact("labels", ", ".join(run.labels))
+    print_fact("priority", status.priority)
+    print_fact("parent", run.parent)
+    print_fact("worker", status.worker)
+    print_fact("failures", status.failures or None)
+    print_fact("messages", f"{status.messages:,} not yet received" if status.messages else None)
     times = {"created": status.created_ms, "taken": status.taken_ms, "ended": status.ended_ms}
     for name, at_ms in times.items():
-        _print_fact(name, at_ms and moment(at_ms))
+        print_fact(name, at_ms and moment(at_ms))
     if run.steps:
         click.echo()
         output.print_rows(_STEP_HEADER, (_step_row(status, step) for step in run.steps), COLOURS)
     if run.notes:
         click.echo()
         rows = (
-            (moment(note.at_ms), note.kind, _brief(note.detail, _VALUE_CHARACTERS))
+            (moment(note.at_ms), note.kind, brief(note.detail, _VALUE_CHARACTERS))
             for note in run.notes
         )
         output.print_rows(("WHEN", "EVENT", "DETAIL"), rows, COLOURS)
@@ -79,26 +79,26 @@ def print_changes(before: RunDetails, run: RunDetails, why: Sequence[str]) -> No
     known = {*before.steps, *before.notes}
     for step in run.steps:
         if step not in known:
-            _print_fact("step", "  ".join(_step_row(run.status, step)).rstrip())
+            print_fact("step", "  ".join(_step_row(run.status, step)).rstrip())
     for note in run.notes:
         if note not in known:
-            _print_fact("event", f"{note.kind}  {_brief(note.detail, _VALUE_CHARACTERS)}".rstrip())
+            print_fact("event", f"{note.kind}  {brief(note.detail, _VALUE_CHARACTERS)}".rstrip())
     _print_state(run, why)
 
 
 def _print_state(run: RunDetails, why: Sequence[str]) -> None:
-    _print_fact("state", state_of(run.status), COLOURS.get(run.status.state))
+    print_fact("state", state_of(run.status), COLOURS.get(run.status.state))
     for reason in why:
-        _print_fact("why", reason)
+        print_fact("why", reason)
     if run.output is None:
         for line in (run.error or "").splitlines():
-            _print_fact("error", line, "red")
+            print_fact("error", line, "red")
     else:
-        _print_fact("result", _brief(run.output, _VALUE_CHARACTERS))
-        _print_fact("outcome", run.outcome)
+        print_fact("result", brief(run.output, _VALUE_CHARACTERS))
+        print_fact("outcome", run.outcome)
 
 
-def _print_fact(name: str, value: object, colour: str | None = None) -> None:
+def print_fact(name: str, value: object, colour: str | None = None) -> None:
     if value not in (None, ""):
         text = escaped(str(value))
         click.echo(f"{name:{_NAME_WIDTH}}{click.style(text, fg=colour) if colour else text}")
@@ -117,11 +117,11 @@ def _step_row(run: RunInfo, step: RunStep) -> tuple[str, ...]:
         status, took = "failed", f"pause {took}"
     began = f"+{span(step.began_ms - run.created_ms)}"
     is_error = status == "failed"
-    result = _brief(step.output, _VALUE_CHARACTERS if is_error else _CELL_CHARACTERS)
+    result = brief(step.output, _VALUE_CHARACTERS if is_error else _CELL_CHARACTERS)
     said = " ".join(filter(None, (step.child, step.detail, result)))
     return str(step.number), step.kind, step.name or "-", status, began, took, said
 
 
-def _brief(value: bytes | str, most: int) -> str:
+def brief(value: bytes | str, most: int) -> str:
     text = value if isinstance(value, str) else value.decode(errors="backslashreplace")
     return text if len(text) <= most else f"{text[:most]}... (all with --format json)"

@@ -12,8 +12,9 @@ from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import number_option
 from flo.cli.settings import Settings
 from flo.client import FloClient
-from flo.exceptions import RequestTimeoutError, RunFailedError
+from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
 from flo.functions._reasons import read_reasons
+from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunInfo
 from flo.functions.runs import LIST_MAX
 
@@ -54,9 +55,16 @@ def _row(run: RunInfo) -> tuple[object, ...]:
     return run.id, run.function, state, relative(run.created_ms), took, run.step_count
 
 
+async def find_run(client: FloClient, run_id: str) -> Run[object]:
+    """The run with this id, or the run of a workflow with this name."""
+    with suppress(NotFoundError):
+        run_id = await client.workflow.id_of(run_id)
+    return client.runs.get(run_id)
+
+
 async def show_run(client: FloClient, settings: Settings, run_id: str, *, follow: bool) -> int:
     before: RunDetails | None = None
-    async with aclosing(client.runs.get(run_id).follow()) as changes:
+    async with aclosing((await find_run(client, run_id)).follow()) as changes:
         async for run in changes:
             why = await read_reasons(client, run)
             if settings.output_format == "json":

@@ -8,6 +8,7 @@ from flo.action_types import WorkerInfo, WorkerListOptions, WorkerStatus, Worker
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
+from flo.wire.action_runs import is_of_engine
 from flo.wire.labels import offered_labels
 
 _WORKERS_MAX = 10_000
@@ -34,6 +35,8 @@ def labels_of(worker: WorkerInfo) -> list[str]:
 async def read_reasons(client: FloClient, run: RunDetails) -> list[str]:
     if run.status.state != "ready" or run.status.paused:
         return reasons(run)
+    if is_of_engine(run.status.function.encode(errors="replace")):
+        return ["It waits for the engine of a node: flo cluster status tells if none runs."]
     try:
         return [why_not_taken(run, await read_workers(client, _WORKERS_MAX))]
     except FloError as error:
@@ -52,6 +55,8 @@ def reasons(run: RunDetails) -> list[str]:
     if status.state == "delayed" and status.due_ms:
         what = "An attempt has failed; the next" if status.failures else "It is delayed, and"
         found.append(f"{what} is due {relative(status.due_ms)}.")
+    elif status.state == "delayed":
+        found.append("It waits for a run of its function to end: that has a limit of concurrency.")
     waits = [step for step in run.steps if step.status == "open"]
     found += [_wait(status, step) for step in waits[:_WAITS_SHOWN]]
     if len(waits) > _WAITS_SHOWN:
@@ -67,6 +72,10 @@ def _wait(run: RunInfo, step: RunStep) -> str:
     if step.kind == "receive":
         command = f"flo run send {run.id} {shlex.quote(step.name)} VALUE"
         return f"It waits for the message {step.name!r}{limit}: {command}"
+    if step.kind == "event":
+        match = f" with {step.output.decode(errors='replace')}" if step.output else ""
+        command = f"flo event emit {shlex.quote(step.name)} DATA"
+        return f"It waits for the event {step.name!r}{match}{limit}: {command}"
     if step.kind == "call":
         return f"It waits for a run of {step.name!r}{limit}: flo run show {step.child}"
     if step.kind == "try":

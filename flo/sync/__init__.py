@@ -27,6 +27,7 @@ from flo.sync._runs import RunOperations
 from flo.sync._schedules import ScheduleOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
+from flo.sync._workflows import WorkflowOperations
 
 __all__ = [
     "ActionOperations",
@@ -45,4 +46,5 @@ __all__ = [
     "StreamOperations",
     "Transaction",
     "WorkerOperations",
+    "WorkflowOperations",
 ]

@@ -16,6 +16,7 @@ from flo.client import IN_FLIGHT_MAX_DEFAULT
 from flo.client import FloClient as AsyncFloClient
 from flo.export_types import ImportResult
 from flo.functions.app import App, Function, In, Out
+from flo.functions.run_types import Emitted
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.sync._action_tasks import WorkerOperations
 from flo.sync._actions import ActionOperations
@@ -30,6 +31,7 @@ from flo.sync._runs import RunOperations
 from flo.sync._schedules import ScheduleOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
+from flo.sync._workflows import WorkflowOperations
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 
@@ -399,6 +401,20 @@ class FloClient:
             )
         )
 
+    def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
+        """Stores an event. It starts the functions with `on=`, ends waits, and cancels runs.
+
+        data: anything that can be an input, up to 512 KiB as JSON.
+        key: for 24 hours, the same name and key are the same event, whatever the data.
+
+        Raises ValidationError.
+
+        Example:
+            emitted = client.emit("order.placed", {"id": 7}, key="order-7")
+            print(emitted.id, emitted.runs)
+        """
+        return self._runner.run(self._wrapped.emit(name, data, key=key))
+
     def new_worker(
         self,
         app: App,
@@ -443,6 +459,7 @@ class FloClient:
         self.schedules: ScheduleOperations = ScheduleOperations(self._wrapped.schedules, runner)
         self.action: ActionOperations = ActionOperations(self._wrapped.action, runner)
         self.worker: WorkerOperations = WorkerOperations(self._wrapped.worker, runner)
+        self.workflow: WorkflowOperations = WorkflowOperations(self._wrapped.workflow, runner)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._wrapped.namespaces, runner)
 
     def _view(self, wrapped: AsyncFloClient) -> "FloClient":

@@ -13,6 +13,7 @@ from flo.wire.action_messages import (
     ActionRun,
     Assignment,
 )
+from flo.wire.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 from flo.wire.errors import refused
 from flo.wire.labels import json_object, wanted_labels
 from flo.wire.limits import DESCRIPTION_BYTES_MAX, cut_text
@@ -34,7 +35,20 @@ def id_of(text: bytes) -> bytes:
     return run
 
 
+def is_of_engine(function: bytes) -> bool:
+    return function == DEPLOY or function.startswith((WORKFLOW, SCHEDULE))
+
+
+def check_action(name: bytes) -> None:
+    """Raises `ProtocolError` for the name of a function that the engine serves."""
+    if is_of_engine(name):
+        shown = name.decode(errors="replace")
+        remedy = "use `flo workflow` or `flo schedule`, or choose another name"
+        raise refused(Reason.MALFORMED, f"{shown!r} is no name for an action: {remedy}")
+
+
 def define_of(request: ActionRegister, slot: int) -> FunctionDefine:
+    check_action(request.action)
     settings = Settings(max(1, request.attempts), request.timeout_ms)
     description = request.description.decode(errors="replace")
     about = json.dumps({"description": description}).encode() if description else b""
@@ -53,6 +67,7 @@ def entry_of(function: FunctionInfo) -> ActionEntry:
 def start_of(request: ActionInvoke, slot: int, now_ms: int, chance: int) -> RunStart:
     """`chance` are 64 random bits. Raises `ProtocolError`."""
     namespace, action, key = request.namespace, request.action, request.idempotency_key
+    check_action(action)
     run = derived_id(slot, namespace, action, key) if key else new_id(slot, now_ms, chance)
     labels = wanted_labels(request.labels)
     return RunStart(
@@ -85,7 +100,7 @@ def assignment_of(task: Task) -> Assignment:
         task.attempt,
         task.input,
         format_id(task.parent).encode() if task.parent else b"",
-        task.parent_function,
+        task.parent_function.removeprefix(WORKFLOW),
         task.task,
     )
 

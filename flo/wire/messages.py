@@ -40,6 +40,7 @@ from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
 from flo.wire.run_messages import RunBody, RunResult
 from flo.wire.stream_messages import StreamBody, StreamResult
 from flo.wire.worker_messages import WorkerBody, WorkerPage, WorkerState
+from flo.wire.workflow_messages import WorkflowAnswer, WorkflowBody
 
 
 class CallContext(NamedTuple):
@@ -316,6 +317,7 @@ Body: TypeAlias = (
     | RedisWrite
     | ActionBody
     | WorkerBody
+    | WorkflowBody
     | PartitionTableRequest
     | OpenSession
     | CancelWait
@@ -350,6 +352,7 @@ Result: TypeAlias = (
     | ActionAnswer
     | WorkerState
     | WorkerPage
+    | WorkflowAnswer
     | PartitionTable
     | SessionOpened
     | ClusterStatus

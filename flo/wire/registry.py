@@ -1,6 +1,6 @@
 """The registry of all served operations, with everything specific to each of them in one row.
 
-The rows of queues, streams, runs and actions are in separate modules.
+The rows of queues, streams, runs, actions and workflows are in separate modules.
 
 Codes below 0xF000 belong to the protocol, the others are ours. A code is never reused.
 """
@@ -22,6 +22,7 @@ from flo.wire import (
     run_ops,
     stream_ops,
     txn,
+    workflow_ops,
 )
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
 from flo.wire.kv_messages import (
@@ -152,6 +153,7 @@ _ROWS = (
     *queue_ops.ROWS,
     *run_ops.ROWS,
     *action_ops.ROWS,
+    *workflow_ops.ROWS,
     *redis_ops.ROWS,
     row(
         0xF000,

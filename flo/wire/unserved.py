@@ -10,7 +10,6 @@ _RANGES = (
     (range(0x010, 0x020), "operations on namespaces are"),
     (range(0x030, 0x040), "administration of the cluster by clients is"),
     (range(0x1A0, 0x1C0), "time series are"),
-    (range(0x340, 0x360), "workflows are"),
     (range(0x360, 0x380), "processing jobs are"),
 )
 

@@ -19,6 +19,7 @@ from cluster.primitives.runs import (
     starting,
     system,
     taking,
+    workflow_scan,
 )
 from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
@@ -30,6 +31,7 @@ from flo.wire import engine_messages as engine
 from flo.wire import run_messages as wire
 from flo.wire import run_ops as ops
 from flo.wire import run_shapes as shapes
+from flo.wire import workflow_ops
 from flo.wire.engine_terms import WORKFLOW
 from flo.wire.errors import ProtocolError
 from flo.wire.registry import OPS
@@ -250,6 +252,9 @@ _OF_ENGINE = (
     _operation(ops.EVENT_PATHS, shapes.EVENT_PATHS, shapes.PATHS, listens.read_paths),
     _operation(
         ops.EVENT_LISTENERS, shapes.EVENT_LISTENERS, shapes.LISTENERS, listens.read_listeners
+    ),
+    _operation(
+        workflow_ops.SCAN, workflow_ops.SCAN_SHAPE, workflow_ops.SCANNED_SHAPE, workflow_scan.scan
     ),
 )
 ENGINE_OPERATIONS = tuple([each._replace(level=ENGINE) for each in _OF_ENGINE])

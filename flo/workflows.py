@@ -1,0 +1,336 @@
+"""Workflows, reached as `client.workflow`: steps in YAML or JSON, which the cluster runs."""
+
+import asyncio
+import secrets
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, cast
+
+from flo._caller import Caller
+from flo._checks import number_of, options_of
+from flo._names import encode_text
+from flo._payloads import payload_of
+from flo._workflow_requests import Requests, status_fields, text
+from flo._workflow_texts import check_size, files_in, heading_of, read_source
+from flo.argument_types import Duration, Payload
+from flo.exceptions import NotFoundError, RequestTimeoutError, ValidationError
+from flo.wire import workflow as codecs
+from flo.wire import workflow_messages as wire
+from flo.wire.run_ids import format_id
+from flo.wire.run_messages import RunAwait, RunEnd
+from flo.workflow_types import (
+    WorkflowCancelOptions,
+    WorkflowCreateOptions,
+    WorkflowDisableOptions,
+    WorkflowEnableOptions,
+    WorkflowEvent,
+    WorkflowGetDefinitionOptions,
+    WorkflowHistoryOptions,
+    WorkflowHistoryResult,
+    WorkflowInfo,
+    WorkflowListDefinitionsOptions,
+    WorkflowListDefinitionsResult,
+    WorkflowListRunsOptions,
+    WorkflowListRunsResult,
+    WorkflowRunInfo,
+    WorkflowSignalOptions,
+    WorkflowStartOptions,
+    WorkflowStatusOptions,
+    WorkflowSyncOptions,
+    WorkflowSyncResult,
+)
+
+DEPLOY_TIMEOUT_MS = 60_000
+"""The first change of a workflow also waits for the start of the engine."""
+_WAIT_MS = 30_000
+
+
+class WorkflowOperations:
+    """The operations on workflows and their runs. A `run_id` is an id, or the name of a run.
+
+    Example:
+        for workflow in (await client.workflow.definitions()).definitions:
+            print(workflow.name, workflow.version)
+    """
+
+    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+        self._requests = Requests(caller, namespace)
+
+    async def create(
+        self,
+        name: str,
+        yaml: str | bytes,
+        options: WorkflowCreateOptions | None = None,
+        *,
+        timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
+    ) -> None:
+        """Makes a definition the newest of its workflow. Runs keep the one they began with.
+
+        Raises BadRequestError with the first mistake.
+        """
+        namespace = self._namespace(options, WorkflowCreateOptions)
+        source = check_size(payload_of(yaml, "definition"))
+        request = wire.WorkflowCreate(namespace, encode_text(name, "workflow name"), source)
+        await self._requests.send(request, timeout_ms)
+
+    async def get_definition(
+        self,
+        name: str,
+        options: WorkflowGetDefinitionOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> str | None:
+        """Returns a definition as it was created; None if there is no such workflow or version."""
+        given = options_of(options, WorkflowGetDefinitionOptions)
+        request = wire.WorkflowGetDefinition(
+            self._requests.namespace(given.namespace),
+            encode_text(name, "workflow name"),
+            encode_text(given.version or "", "version"),
+        )
+        with suppress(NotFoundError):
+            found = await self._requests.send(request, timeout_ms)
+            return text(cast(wire.WorkflowText, found).text)
+        return None
+
+    async def sync(
+        self, yaml: str, options: WorkflowSyncOptions | None = None
+    ) -> WorkflowSyncResult:
+        """Creates a definition unless the newest one has the same `version`."""
+        return await self.sync_bytes(payload_of(yaml, "definition"), options)
+
+    async def sync_bytes(
+        self, yaml: bytes, options: WorkflowSyncOptions | None = None
+    ) -> WorkflowSyncResult:
+        """As `sync`, for the content of a file."""
+        namespace = options_of(options, WorkflowSyncOptions).namespace
+        source = payload_of(yaml, "definition")
+        heading = heading_of(source)
+        known = await self.get_definition(heading.name, WorkflowGetDefinitionOptions(namespace))
+        if known is not None and heading_of(known.encode()).version == heading.version:
+            return WorkflowSyncResult(*heading, "unchanged")
+        await self.create(heading.name, source, WorkflowCreateOptions(namespace))
+        return WorkflowSyncResult(*heading, "created" if known is None else "updated")
+
+    async def sync_dir(
+        self, dir_path: str | Path, options: WorkflowSyncOptions | None = None
+    ) -> list[WorkflowSyncResult]:
+        """Syncs the `.yaml` and `.yml` files of a directory in the order of their names."""
+        return [await self.sync_bytes(read_source(file), options) for file in files_in(dir_path)]
+
+    async def disable(
+        self,
+        name: str,
+        options: WorkflowDisableOptions | None = None,
+        *,
+        timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
+    ) -> None:
+        """Refuses new runs, and pauses schedule and trigger; runs go on. Raises NotFoundError."""
+        namespace = self._namespace(options, WorkflowDisableOptions)
+        request = wire.WorkflowDisable(namespace, encode_text(name, "workflow name"))
+        await self._requests.send(request, timeout_ms)
+
+    async def enable(
+        self,
+        name: str,
+        options: WorkflowEnableOptions | None = None,
+        *,
+        timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
+    ) -> None:
+        """Undoes `disable`. Raises NotFoundError."""
+        namespace = self._namespace(options, WorkflowEnableOptions)
+        request = wire.WorkflowEnable(namespace, encode_text(name, "workflow name"))
+        await self._requests.send(request, timeout_ms)
+
+    async def start(
+        self,
+        name: str,
+        input_data: Payload | None = None,
+        options: WorkflowStartOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> str:
+        """Starts a run with JSON as its input, by default `{}`, and returns its id or name.
+
+        Raises NotFoundError, ConflictError if the `run_id` is in use, and BadRequestError if the
+        workflow is disabled or requires an idempotency key.
+        """
+        given = options_of(options, WorkflowStartOptions)
+        key = encode_text(given.idempotency_key or "", "idempotency_key")
+        if key.startswith(wire.OWN_KEY):
+            raise ValidationError("idempotency_key begins with a NUL byte")
+        request = wire.WorkflowStart(
+            self._requests.namespace(given.namespace),
+            encode_text(name, "workflow name"),
+            b"" if input_data is None else payload_of(input_data, "input"),
+            encode_text(given.version or "", "version"),
+            # So a retry at another node means the same run.
+            key or wire.OWN_KEY + secrets.token_bytes(16),
+            encode_text(given.run_id or "", "run_id") or None,
+        )
+        return text(cast(wire.WorkflowText, await self._requests.send(request, timeout_ms)).text)
+
+    async def status(
+        self,
+        run_id: str,
+        options: WorkflowStatusOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> dict[str, Any]:
+        """Returns a run. Raises NotFoundError.
+
+        It has `run_id`, `workflow`, `version`, `status`, `current_step`, `input`, `created_at` and
+        `started_at`; and where they apply `completed_at`, `wait_signal`, `output`, `error` and
+        `search_attributes`. Input and output are bytes.
+        """
+        namespace = self._namespace(options, WorkflowStatusOptions)
+        request = wire.WorkflowStatus(namespace, encode_text(run_id, "run id"))
+        return status_fields(cast(wire.WorkflowRun, await self._requests.send(request, timeout_ms)))
+
+    async def wait(
+        self,
+        run_id: str,
+        options: WorkflowStatusOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> dict[str, Any]:
+        """Waits for the end of a run, by default for ever, and returns its `status`.
+
+        Raises NotFoundError, and RequestTimeoutError if the run has not ended in time.
+        """
+        requests, loop = self._requests, asyncio.get_running_loop()
+        namespace = self._namespace(options, WorkflowStatusOptions)
+        most_ms = float("inf") if timeout_ms is None else number_of("timeout_ms", timeout_ms)
+        began = loop.time()
+        run = await requests.find(namespace, run_id, None)
+        while True:
+            left_ms = most_ms - (loop.time() - began) * 1000
+            wait_ms = int(max(0, min(left_ms, _WAIT_MS)))
+            request, partition = RunAwait(namespace, run, wait_ms), requests.partition(run)
+            end = await requests.caller().call(request, partition=partition, wait_ms=wait_ms)
+            if cast(RunEnd, end).state is not None:
+                return await self.status(format_id(run), options)
+            if not wait_ms:
+                raise RequestTimeoutError(f"the run {run_id!r} has not ended in time, and goes on")
+
+    async def id_of(self, run_id: str, options: WorkflowStatusOptions | None = None) -> str:
+        """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError."""
+        namespace = self._namespace(options, WorkflowStatusOptions)
+        return format_id(await self._requests.find(namespace, run_id, None))
+
+    async def signal(
+        self,
+        run_id: str,
+        signal_name: str,
+        data: Payload | None = None,
+        options: WorkflowSignalOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Sends a run a signal, which it keeps until a step waits for one of this type.
+
+        Raises NotFoundError, and BadRequestError if the run has ended.
+        """
+        namespace = self._namespace(options, WorkflowSignalOptions)
+        signal = encode_text(signal_name, "signal type")
+        payload = b"" if data is None else payload_of(data)
+        # With the id, the request is in a session of the run's partition, and takes effect once.
+        run = format_id(await self._requests.find(namespace, run_id, timeout_ms)).encode()
+        await self._requests.send(wire.WorkflowSignal(namespace, run, signal, payload), timeout_ms)
+
+    async def cancel(
+        self,
+        run_id: str,
+        reason: str | None = None,
+        options: WorkflowCancelOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> None:
+        """Cancels a run and what it waits for; an ended one stays. Raises NotFoundError."""
+        request = wire.WorkflowCancel(
+            self._namespace(options, WorkflowCancelOptions),
+            encode_text(run_id, "run id"),
+            encode_text(reason or "", "reason"),
+        )
+        await self._requests.send(request, timeout_ms)
+
+    async def events(
+        self,
+        run_id: str,
+        options: WorkflowHistoryOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> WorkflowHistoryResult:
+        """Returns one page of a run's history, oldest first. Raises NotFoundError."""
+        page = await self._requests.history(run_id, options, timeout_ms)
+        events = [WorkflowEvent(text(kind), text(what), at) for kind, what, at in page.events]
+        return WorkflowHistoryResult(events, page.cursor)
+
+    async def runs(
+        self,
+        options: WorkflowListRunsOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> WorkflowListRunsResult:
+        """Returns one page of runs, newest first. With a filter it may be short or empty although
+        more follow.
+
+        Example:
+            failed = WorkflowListRunsOptions(status_filter="failed")
+            print((await client.workflow.runs(failed)).runs)
+        """
+        page = await self._requests.runs(options, timeout_ms)
+        runs = [
+            WorkflowRunInfo(text(run), text(workflow), text(status), created_ms)
+            for run, workflow, status, created_ms in page.runs
+        ]
+        return WorkflowListRunsResult(runs, page.cursor)
+
+    async def definitions(
+        self,
+        options: WorkflowListDefinitionsOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> WorkflowListDefinitionsResult:
+        """Returns one page of the workflows by name."""
+        page = await self._requests.definitions(options, timeout_ms)
+        found = [
+            WorkflowInfo(text(name), text(version), created_ms, disabled)
+            for name, version, created_ms, disabled in page.definitions
+        ]
+        return WorkflowListDefinitionsResult(found, page.cursor)
+
+    async def history(
+        self,
+        run_id: str,
+        options: WorkflowHistoryOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> bytes:
+        """As `events`, but encoded as the official SDK returns it; empty for an unknown run."""
+        with suppress(NotFoundError):
+            page = await self._requests.history(run_id, options, timeout_ms)
+            return codecs.HISTORY.encode_result(page)
+        return b""
+
+    async def list_runs(
+        self,
+        options: WorkflowListRunsOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> bytes:
+        """As `runs`, but encoded as the official SDK returns it."""
+        return codecs.LIST_RUNS.encode_result(await self._requests.runs(options, timeout_ms))
+
+    async def list_definitions(
+        self,
+        options: WorkflowListDefinitionsOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> bytes:
+        """As `definitions`, but encoded as the official SDK returns it."""
+        page = await self._requests.definitions(options, timeout_ms)
+        return codecs.LIST_DEFINITIONS.encode_result(page)
+
+    def _namespace(self, options: object, kind: type[Any]) -> bytes:
+        return self._requests.namespace(options_of(options, kind).namespace)
