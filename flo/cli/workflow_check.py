@@ -1,0 +1,62 @@
+"""`flo workflow check`: the mistakes in files of workflows, without a server."""
+
+import sys
+from pathlib import Path
+
+import click
+
+from flo._display import escaped
+from flo.cli import output
+from flo.cli.settings import Settings, global_options, pass_settings
+from flo.wire.workflow_terms import SOURCE_BYTES_MAX
+
+
+@click.command("check")
+@click.argument(
+    "files", nargs=-1, required=True, type=click.Path(allow_dash=True), metavar="FILE..."
+)
+@global_options
+@pass_settings
+def check(settings: Settings, files: tuple[str, ...]) -> None:
+    """Tell every mistake in files of workflows. It needs no server.
+
+    Each mistake is a line FILE:LINE:COLUMN: MESSAGE. The file - is standard input.
+    docs/workflow-definitions.md describes the format.
+
+    The exit code is 0 without a mistake, 1 with one, and 2 if a file cannot be read.
+
+    \b
+    JSON, for each file: {"file", "mistakes": [{"line", "column", "message"}]}
+
+    \b
+    Example: flo workflow check order.yaml
+    """
+    # It loads the YAML parser, which the other commands do not need.
+    from flo.engine.workflows import definition
+
+    code = output.EXIT_OK
+    for name in files:
+        try:
+            mistakes = definition.check(_read(name))
+        except OSError as error:
+            click.echo(escaped(f"flo: cannot read {name}: {error.strerror}"), err=True)
+            code = output.EXIT_USAGE
+            continue
+        code = max(code, output.EXIT_NO if mistakes else output.EXIT_OK)
+        if settings.output_format == "json":
+            output.print_json({"file": name, "mistakes": [each._asdict() for each in mistakes]})
+            continue
+        for line, column, message in mistakes:
+            place = click.style(escaped(f"{name}:{line}:{column}:"), fg="red")
+            click.echo(f"{place} {escaped(message)}")
+        if not mistakes and output.is_terminal("stdout"):
+            click.echo(f"{escaped(name)}: {click.style('no mistakes', fg='green')}")
+    raise SystemExit(code)
+
+
+def _read(name: str) -> bytes:
+    """One byte more than is allowed shows that a file is too large."""
+    if name == "-":
+        return sys.stdin.buffer.read(SOURCE_BYTES_MAX + 1)
+    with Path(name).open("rb") as file:
+        return file.read(SOURCE_BYTES_MAX + 1)

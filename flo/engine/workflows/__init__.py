@@ -1,0 +1,1 @@
+"""Workflows in YAML: their definitions, their deployment, and the interpreter of their runs."""

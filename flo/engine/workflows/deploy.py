@@ -1,0 +1,176 @@
+"""Serves the runs of `@deploy`, which create, disable and enable workflows.
+
+Each change is one commit in the workflow's home. The schedule and the trigger then follow what is
+stored, so a task that is repeated, or overtaken by another, leaves the same behind.
+"""
+
+import asyncio
+import json
+from contextlib import suppress
+from hashlib import blake2b
+from typing import NamedTuple
+
+import msgpack
+
+from flo.engine.work import Work
+from flo.engine.workflows.definition import parse
+from flo.engine.workflows.program import Program, program_key, unpack_program
+from flo.exceptions import ConflictError
+from flo.functions import _system as system
+from flo.functions._gateway import Gateway
+from flo.functions._schedules import Schedule, set_schedule
+from flo.functions._triggers import StreamTrigger, set_stream_trigger
+from flo.wire import workflow_terms as terms
+from flo.wire.engine_messages import FunctionRule, SystemChange
+from flo.wire.engine_terms import system_key
+from flo.wire.run_messages import FunctionList, Functions, RunReport
+from flo.wire.run_rules import Rules, Settings
+from flo.wire.run_terms import Define, Next
+from flo.wire.workflow_terms import Deployment, Verb, Version
+
+SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
+"""Those of every workflow. They concern the engine's tasks, not the actions."""
+
+
+class _Head(NamedTuple):
+    """The newest text of a workflow. Every change writes this key, and is guarded by it."""
+
+    newest: Version
+    digest: bytes
+    disabled: bool
+
+
+async def serve(work: Work) -> RunReport:
+    deployment = _deployment(work.task.input)
+    if deployment is None:
+        message = b"the input is no deployment: use `flo workflow create`"
+        return work.report(Next.COMPLETE, output=message, outcome=terms.REFUSED)
+    workflow = _Workflow(work.gateway, deployment.name)
+    shown = deployment.name.decode(errors="surrogateescape")
+    if deployment.verb == Verb.CREATE:
+        # The loop, which may be a node's, goes on while a large text is read.
+        program, stored, mistakes = await asyncio.to_thread(parse, deployment.source, shown)
+        if program is None:
+            line, column, text = mistakes[0]
+            text = f"line {line}, column {column}: {text}"
+            if len(mistakes) > 1:
+                text += f" (`flo workflow check` tells all {len(mistakes)} mistakes)"
+            output = text.encode(errors="backslashreplace")
+            return work.report(Next.COMPLETE, output=output, outcome=terms.REFUSED)
+        await workflow.create(deployment.source, program, stored)
+    elif not await workflow.switch(disabled=deployment.verb == Verb.DISABLE):
+        output = f"there is no workflow {shown!r}: see `flo workflow list-definitions`".encode()
+        return work.report(Next.COMPLETE, output=output, outcome=terms.UNKNOWN)
+    await workflow.set_starters()
+    return work.report(Next.COMPLETE, output=deployment.name)
+
+
+def _deployment(data: bytes) -> Deployment | None:
+    """Any client can start a run of this function, with any input."""
+    try:
+        verb, name, source = Deployment(*msgpack.unpackb(data))
+        if isinstance(name, bytes) and isinstance(source, bytes):
+            is_name = 0 < len(name) <= terms.WORKFLOW_NAME_BYTES_MAX and 0 not in name
+            return Deployment(Verb(verb), name, source) if is_name else None
+    except (ValueError, TypeError):
+        pass
+    return None
+
+
+class _Workflow:
+    def __init__(self, gateway: Gateway, name: bytes) -> None:
+        self._gateway = gateway
+        self._name = name
+        self._function = terms.function_name(name)
+        self._slot = gateway.home(self._function)
+        self._key = system_key(self._function, b"head")
+
+    async def create(self, source: bytes, program: Program, stored: bytes) -> None:
+        name, digest = self._name, blake2b(source, digest_size=16).digest()
+        while True:
+            old, guard = await self._head()
+            writes: tuple[SystemChange, ...] = ()
+            if old is not None and old.digest == digest:
+                if await self._is_defined():
+                    return
+                head = old
+            else:
+                serial = 1 if old is None else old.newest.serial + 1
+                now_ms = self._gateway.now_ms()
+                newest = Version(serial, program["version"], program["idempotency"], now_ms)
+                head, row = _Head(newest, digest, bool(old and old.disabled)), msgpack.packb(newest)
+                writes = (
+                    SystemChange(terms.source_key(name, serial), source),
+                    SystemChange(program_key(name, serial), stored),
+                    SystemChange(terms.serial_key(name, serial), row),
+                    SystemChange(terms.version_key(name, newest.version.encode()), row),
+                )
+            with suppress(ConflictError):
+                return await self._commit(head, guard, writes)
+
+    async def switch(self, *, disabled: bool) -> bool:
+        """Returns false if there is no such workflow."""
+        while True:
+            old, guard = await self._head()
+            if old is None or old.disabled == disabled:
+                return old is not None
+            with suppress(ConflictError):
+                await self._commit(old._replace(disabled=disabled), guard, ())
+                return True
+
+    async def set_starters(self) -> None:
+        """Sets the schedule and the trigger, again if the workflow has changed meanwhile."""
+        gateway, followed = self._gateway, 0
+        while True:
+            head, guard = await self._head()
+            if head is None or guard == followed:
+                return
+            row = await system.get(gateway, self._slot, program_key(self._name, head.newest.serial))
+            if row is None:
+                return
+            program = (await asyncio.to_thread(unpack_program, row.value))[0]
+            await set_schedule(gateway, self._function, _schedule(program, head))
+            await set_stream_trigger(gateway, self._function, _trigger(program, head))
+            followed = guard
+
+    async def _head(self) -> tuple[_Head | None, int]:
+        row = await system.get(self._gateway, self._slot, self._key)
+        if row is None:
+            return None, 0
+        newest, digest, disabled = msgpack.unpackb(row.value)
+        return _Head(Version(*newest), digest, disabled), row.version
+
+    async def _is_defined(self) -> bool:
+        """The function can be deleted like any other, and its keys stay."""
+        body = FunctionList(self._gateway.namespace, self._slot, self._function, limit=1)
+        page: Functions = await self._gateway.ask(body, self._slot)
+        return any(each.name == self._function and not each.deleted for each in page.functions)
+
+    async def _commit(self, head: _Head, guard: int, writes: tuple[SystemChange, ...]) -> None:
+        rule = FunctionRule(
+            self._gateway.namespace,
+            self._slot,
+            self._function,
+            Define.REPLACE.value,
+            SETTINGS,
+            json.dumps(head.newest._asdict()).encode(),
+            Rules(engine=True, version=head.newest.serial, disabled=head.disabled),
+        )
+        writes = (*writes, SystemChange(self._key, msgpack.packb(head)))
+        await system.commit(self._gateway, self._slot, {self._key: guard}, writes, (rule,))
+
+
+def _schedule(program: Program, head: _Head) -> Schedule | None:
+    fields = program["schedule"]
+    if fields is None:
+        return None
+    is_paused = fields["paused"] or head.disabled
+    return Schedule(**{**fields, "input": fields["input"].encode(), "paused": is_paused})
+
+
+def _trigger(program: Program, head: _Head) -> StreamTrigger | None:
+    fields = program["trigger"]
+    if fields is None:
+        return None
+    names = {name: fields[name].encode() for name in ("stream", "namespace", "group")}
+    return StreamTrigger(**{**fields, **names}, paused=head.disabled)
