@@ -302,6 +302,8 @@ class ClockedNode:
         self._node: Node | None = None
         self._stack = AsyncExitStack()
         self._working: list[asyncio.Task[None]] = []
+        self._announcing: list[asyncio.Task[None]] = []
+        """The clock does not move before the triggers and schedules of `serve` are set."""
 
     @property
     def endpoint(self) -> str:
@@ -316,6 +318,9 @@ class ClockedNode:
         """Starts a worker in the default namespace, which ends with the node."""
         worker = self.client().new_worker(app, concurrency=concurrency)
         self._working.append(asyncio.create_task(worker.start()))
+        if any(each._on or each._schedule for each in app.functions.values()):
+            self._announcing.append(asyncio.create_task(worker.announce()))
+            self._working.append(self._announcing[-1])
         return worker
 
     async def __aenter__(self) -> "ClockedNode":
@@ -353,6 +358,7 @@ class ClockedNode:
         """Brings the present time into each log. Returns the unfinished runs, and whether timers,
         posts or followers have work left."""
         await asyncio.sleep(_LOOK_S)
+        await asyncio.gather(*self._announcing)
         gateway, partitions = self.client().runs._gateway, self._running._core.partitions
         now_ms = self.clock.wall_ms()
         await asyncio.gather(

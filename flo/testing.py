@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from flo.exceptions import RunFailedError, ValidationError
+from flo.functions._event_records import new_event
 from flo.functions._rehearsal import Rehearsal
 from flo.functions._values import text_of
 from flo.functions.app import Function, In
@@ -21,6 +22,7 @@ def run(
     *,
     steps: Mapping[Any, object] | None = None,
     messages: Mapping[str, object] | Iterable[tuple[str, object]] = (),
+    events: Mapping[str, object] | Iterable[tuple[str, object]] = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
 ) -> Any:
@@ -29,7 +31,8 @@ def run(
     steps: what replaces steps and called functions, by their code or name: a result, an exception
         to raise, or a function. The others really run.
     messages: what was sent to the run, by name; pairs may repeat a name.
-    outbox: a list that gets the requests of `ctx.outbox`, `ctx.start` and `ctx.send`.
+    events: the data of events, in the same forms. Each comes once, when a `wait_for` matches it.
+    outbox: a list that gets the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and `ctx.emit`.
     version: `ctx.version`, for a run that an earlier version began.
 
     Raises RunFailedError, and ValidationError if the run would wait for ever.
@@ -52,6 +55,8 @@ def run(
     for name, data in messages.items() if isinstance(messages, Mapping) else messages:
         message = message_of(rehearsal, start.run, name, data)
         main.messages[message.name].append(message.data)
+    for name, data in events.items() if isinstance(events, Mapping) else events:
+        rehearsal.coming.append(new_event(name, data, rehearsal.now_ms()))
 
     async def play() -> object:
         await rehearsal.play(main)

@@ -45,21 +45,6 @@ async def follow(gateway_of: GatewayOf, partition: int) -> None:
         await _repeat(f"the registry of partition {partition}", watch)
 
 
-async def catch_up(gateway_of: GatewayOf, partition: int) -> bool:
-    """Works off all records that are there, beside any other follower; for a clock that a test
-    moves. Returns whether that may have changed a run."""
-    was_behind = False
-    for followed, _ in await _entries(gateway_of, partition):
-        follower = _follower(gateway_of, partition, followed)
-        try:
-            while await follower.round():
-                continue
-        except ConflictError:
-            was_behind = True
-        was_behind = was_behind or follower.commits > 0
-    return was_behind
-
-
 async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[Followed, int]]:
     """What the partition follows, each with the version of its entry."""
     entries: set[tuple[Followed, int]] = set()

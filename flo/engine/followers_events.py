@@ -62,7 +62,6 @@ class EventFollower:
         self._cursor = b""
         self._pending: list[_Record] = []
         """Read, and not yet worked off."""
-        self.commits = 0
 
     async def round(self, wait_ms: int = 0) -> bool:
         """Works off the next records, for which it waits so long; returns whether there were any.
@@ -205,7 +204,6 @@ class EventFollower:
             self._gateway, self._partition, {CURSOR: stored.version}, (write,), tuple(posts)
         )
         self._stored = wire.SystemRow(CURSOR, self._cursor, version)
-        self.commits += 1
 
 
 def _matches(

@@ -37,7 +37,6 @@ class StreamFollower:
         self._read_to = b""
         self._pending: list[tuple[bytes, bytes, int]] = []
         """Position, part of an input, and the time at which its batch is due."""
-        self.commits = 0
 
     async def round(self, wait_ms: int = 0) -> bool:
         """Starts the next runs, or waits so long for records; returns whether it got further.
@@ -68,7 +67,6 @@ class StreamFollower:
                 self._gateway, self._slot, self._versions, (write,), tuple(posts.taken)
             )
             del self._pending[:done]
-            self.commits += 1
         return has_read or done > 0
 
     async def _load(self, wait_ms: int) -> StreamTrigger | None:
@@ -76,7 +74,8 @@ class StreamFollower:
         gateway, slot = self._gateway, self._slot
         body = SystemRead(gateway.namespace, slot, trigger_key(self._function))
         page: SystemRows = await gateway.ask(body, slot)
-        trigger = decode_trigger(page.rows[0].value) if page.rows else None
+        is_set = bool(page.rows) and page.rows[0].key == body.prefix
+        trigger = decode_trigger(page.rows[0].value) if is_set else None
         cursor = await system.get(gateway, slot, cursor_key(self._function))
         if trigger is None or trigger.paused or cursor is None:
             if wait_ms:
@@ -109,7 +108,11 @@ class StreamFollower:
             size += len(part) + 1
             if count and size > DATA_BYTES_MAX:
                 return count
-        is_due = is_at_end and bool(batch) and batch[0][2] <= self._gateway.now_ms()
+        if not batch:
+            return 0
+        # In a backlog every batch is overdue, and yet the next page may belong to it.
+        is_closed = is_at_end or batch[-1][2] - batch[0][2] >= trigger.batch_timeout_ms
+        is_due = is_closed and batch[0][2] <= self._gateway.now_ms()
         return len(batch) if is_due or len(batch) == trigger.batch_size else 0
 
     def _start(self, trigger: StreamTrigger, batch: list[tuple[bytes, bytes, int]]) -> RunStart:

@@ -8,6 +8,7 @@ from flo._durations import rounded
 from flo._names import encode_text
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
+from flo.wire.engine_terms import MARK
 from flo.wire.errors import ProtocolError
 from flo.wire.labels import wanted_labels
 from flo.wire.limits import TTL_MS_MAX
@@ -63,8 +64,11 @@ def labels_of(labels: Mapping[str, object] | None, most: int) -> tuple[bytes, ..
         raise ValidationError(f"{len(labels)} labels: at most {most}")
     try:
         documents = [json.dumps({key: value}).encode() for key, value in labels.items()]
-        return tuple(sorted(label for each in documents for label in wanted_labels(each)))
+        found = tuple(sorted(label for each in documents for label in wanted_labels(each)))
     except ProtocolError as error:
         raise ValidationError(f"labels: {error.refusal.message}") from None
     except (TypeError, ValueError) as error:
         raise ValidationError(f"labels: {error}") from None
+    if any(each.startswith(MARK) for each in found):
+        raise ValidationError("labels that begin with @flo. are Flo's own: use another name")
+    return found

@@ -1,13 +1,15 @@
-"""The part of a client that starts runs and makes their workers."""
+"""The part of a client that starts runs, emits events, and makes workers."""
 
 from collections.abc import Mapping
 from typing import Any, overload
 
 from flo.argument_types import Duration
 from flo.functions._arguments import span_ms
+from flo.functions._event_records import new_event
 from flo.functions._gateway import result_codec
 from flo.functions.app import App, Function, In, Out
 from flo.functions.run import Run
+from flo.functions.run_types import Emitted
 from flo.functions.runs import RunOperations
 from flo.functions.worker import FunctionWorker
 from flo.wire.run_terms import DEFAULT_PRIORITY
@@ -118,6 +120,21 @@ class FunctionCalls:
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
         return await run.result(timeout)
+
+    async def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
+        """Stores an event. It starts the functions with `on=`, ends waits, and cancels runs.
+
+        data: anything that can be an input, up to 512 KiB as JSON.
+        key: for 24 hours, the same name and key are the same event, whatever the data.
+
+        Raises ValidationError.
+
+        Example:
+            emitted = await client.emit("order.placed", {"id": 7}, key="order-7")
+            print(emitted.id, emitted.runs)
+        """
+        gateway = self.runs._gateway
+        return await gateway.events.emit(new_event(name, data, gateway.now_ms(), key))
 
     def new_worker(
         self,

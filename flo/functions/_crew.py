@@ -11,13 +11,14 @@ from typing import Any
 from flo._crew import LEAVE_S
 from flo._persistence import EAGER_PAUSES, insist
 from flo.exceptions import FloError
+from flo.functions._announcing import announce, define
 from flo.functions._attempt import Attempt
 from flo.functions._gateway import BLOCK_MS
 from flo.functions._host import Host
 from flo.functions._presence import Presence
 from flo.functions.app import App
 from flo.wire.run_messages import Lease, RunTake, RunTouch, Served, Task
-from flo.wire.run_terms import ITEMS_MAX, TAKE_MAX, Define, Suspects
+from flo.wire.run_terms import ITEMS_MAX, TAKE_MAX, Suspects
 
 _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are seats. The rest goes back then."""
@@ -123,9 +124,9 @@ class Crew:
 
     async def _take(self, take: RunTake) -> None:
         # Each partition on its own, so that one without a majority holds up no other.
-        define = partial(self._gateway.define, mode=Define.REPLACE, slot=take.slot)
         functions = [self._functions[each.function] for each in take.functions]
-        await insist(lambda: asyncio.gather(*map(define, functions)))
+        await insist(partial(define, self._gateway, functions, take.slot))
+        self._spawn(self._keepers, insist(partial(announce, self._gateway, functions, take.slot)))
         take = take._replace(suspects=Suspects.NONE.value, wait_ms=BLOCK_MS)
         while True:
             body = take._replace(limit=await self._room())

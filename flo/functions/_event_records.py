@@ -19,6 +19,7 @@ EVENT_BYTES_MAX = 512 << 10
 MATCH_BYTES_MAX = 4096
 """A longer value, as JSON, matches nothing."""
 
+_DATA = b',"data":'
 _write = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
@@ -118,7 +119,13 @@ def encode_event(event: Event) -> bytes:
         fields["key"] = event.key
     if event.starts:
         fields["runs"] = list(map(_fields_of, event.starts))
-    return b'%b,"data":%b}' % (_write(fields)[:-1].encode(), event.data)
+    return b"".join((_write(fields)[:-1].encode(), _DATA, event.data, b"}"))
+
+
+def data_of(heard: bytes) -> bytes:
+    """The data in what `encode_event` has made. Anything else is data, which a patch has given."""
+    _, mark, rest = heard.partition(_DATA)
+    return rest[:-1] if mark and heard.startswith(b'{"id":"e') else heard
 
 
 def _fields_of(start: Start) -> dict[str, object]:

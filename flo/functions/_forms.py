@@ -3,6 +3,7 @@
 from flo.functions._values import UNKNOWN, text_of
 from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.wire import run_messages as wire
+from flo.wire.engine_terms import MARK, decode_listen
 from flo.wire.run_ids import format_id
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
@@ -35,12 +36,21 @@ def step_of(number: int, step: wire.Step) -> RunStep:
         name=text_of(step.name),
         kind=StepKind(step.kind).name.lower(),
         status=StepStatus(step.status).name.lower(),
-        output=step.output,
+        output=_match_of(step) if _is_listening(step) else step.output,
         child=format_id(step.child) if step.child else None,
         detail=text_of(step.detail),
         began_ms=step.began_ms,
         ended_ms=step.ended_ms or None,
     )
+
+
+def _is_listening(step: wire.Step) -> bool:
+    return step.kind == StepKind.EVENT and step.status == StepStatus.OPEN
+
+
+def _match_of(step: wire.Step) -> bytes:
+    _, path, value = decode_listen(step.output)
+    return path and path + b"=" + value
 
 
 def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
@@ -52,7 +62,7 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
         output=run.output if state == RunState.COMPLETED else None,
         outcome=text_of(run.outcome),
         error=text_of((state > RunState.COMPLETED and run.output) or run.error) or None,
-        labels=tuple(map(text_of, run.labels)),
+        labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
         steps=tuple(step_of(*each) for each in enumerate(steps)),
         notes=tuple(RunNote(text_of(kind), text_of(text), at) for kind, text, at in run.notes),

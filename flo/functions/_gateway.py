@@ -1,7 +1,7 @@
 """Sends the requests about the functions and runs of one namespace."""
 
 from collections.abc import Awaitable, Callable, Mapping
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from math import inf
 from os import urandom
 from typing import Any, TypeAlias, cast
@@ -13,13 +13,17 @@ from flo._persistence import persist
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, ValidationError
 from flo.functions._arguments import labels_of, name_of, span_ms
+from flo.functions._events import EventLog
 from flo.functions._values import UNKNOWN, Codec
 from flo.functions.app import Function, Out
 from flo.wire import run_messages as wire
+from flo.wire.engine_messages import FunctionRule
+from flo.wire.engine_terms import AFTER_MARK, mark
 from flo.wire.limits import U8_MAX
 from flo.wire.messages import Body
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
 from flo.wire.run_ids import derived_id, new_id, slot_of_id
+from flo.wire.run_rules import Rules
 from flo.wire.run_terms import DEFAULT_PRIORITY, ITEMS_MAX, LABELS_MAX, Define
 from flo.wire.status import Ran, Reason
 
@@ -42,6 +46,10 @@ class Gateway:
     @property
     def partition_count(self) -> int:
         return self._caller().partition_count
+
+    @cached_property
+    def events(self) -> EventLog:
+        return EventLog(self)
 
     def now_ms(self) -> int:
         return self._caller().wall_ms()
@@ -97,12 +105,14 @@ class Gateway:
             data,
             0 if delay == 0 else span_ms("delay", delay),
             within("priority", priority, 0, U8_MAX),
-            labels_of(labels, LABELS_MAX),
+            labels_of(labels, LABELS_MAX - _has_cancel_on(target)),
             version,
         )
 
     async def start(self, target: Target, body: wire.RunStart) -> wire.RunStarted:
         slot = slot_of_id(body.run)
+        if self.may_listen(target):
+            body = listening(body, await self.events.end())
         try:
             return cast(wire.RunStarted, await self.write(body, slot))
         except NotFoundError:
@@ -111,9 +121,18 @@ class Gateway:
         await self.define(target, Define.IF_ABSENT, slot)
         return cast(wire.RunStarted, await self.write(body, slot))
 
-    def define(self, function: Function[Any, Any], mode: Define, slot: int) -> Awaitable[Any]:
-        rest = (function._encoded_name, mode.value, function._settings, function._about)
-        return self.write(wire.FunctionDefine(self.namespace, slot, *rest), slot)
+    def may_listen(self, target: Target | None) -> bool:
+        """Whether a start should say where the events end. A name does not tell whether it has
+        `cancel_on`, so there only a client that emits pays for the request."""
+        return _has_cancel_on(target) if isinstance(target, Function) else self.events.has_emitted
+
+    async def define(self, function: Function[Any, Any], mode: Define, slot: int) -> wire.Functions:
+        name, rules = function._encoded_name, function._rules
+        fields = (self.namespace, slot, name, mode.value, function._settings, function._about)
+        if rules.cancel_on:
+            await self.events.follow(slot)
+        body = wire.FunctionDefine(*fields) if rules == Rules() else FunctionRule(*fields, rules)
+        return cast(wire.Functions, await self.write(body, slot))
 
     async def ensure(self, target: Target, start: wire.RunStart) -> None:
         """Makes sure that a posted start will find its function, since a post has no answer."""
@@ -155,6 +174,17 @@ class Gateway:
             reason=Reason.NOT_FOUND,
             ran=Ran.NO,
         )
+
+
+def listening(start: wire.RunStart, after: bytes) -> wire.RunStart:
+    """The start of a run that no event up to this position cancels."""
+    if len(start.labels) == LABELS_MAX:
+        return start
+    return start._replace(labels=(*start.labels, mark(AFTER_MARK, after.decode())))
+
+
+def _has_cancel_on(target: Target | None) -> bool:
+    return isinstance(target, Function) and bool(target._rules.cancel_on)
 
 
 def name_of_target(target: Target) -> bytes:

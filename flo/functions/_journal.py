@@ -7,14 +7,20 @@ from typing import NamedTuple
 
 from flo._persistence import insist
 from flo.exceptions import LeaseLostError, NotFoundError
+from flo.functions._events import Triggers
 from flo.functions._host import Host
-from flo.functions.outbox import ROOM_BYTES, Letter
+from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
 from flo.wire import run_messages as wire
+from flo.wire.engine_terms import decode_listen, encode_listen
 from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
 
-_STEP_BYTES = 64
-"""More than a step takes in a report beside its id, name and output."""
+_STEP_BYTES = 96
+"""More than a step takes in a report beside its id, name and output, a position included."""
+_ON_THE_WAY_MS = 3_600_000
+"""An event that an earlier task has posted before this time is taken to have arrived."""
+
+_EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
 
 
 class Ending(NamedTuple):
@@ -41,6 +47,11 @@ class Entry:
         self.turn = 0
 
 
+def _is_emit(step: wire.Step | wire.NewStep) -> bool:
+    """Its output begins with the id of the event; that of another post is a run's id, or empty."""
+    return step.kind == _POST and step.output.startswith(b"e")
+
+
 class Journal:
     """Only one report or read may be under way at a time."""
 
@@ -56,6 +67,8 @@ class Journal:
         """Reported entries without a turn, by rising number."""
         self.stored: dict[bytes, Entry] = {}
         """What earlier tasks have stored, and the code has not asked for yet."""
+        self._emitted = b""
+        """The output of the last emit, while its event may be on the way: id and position."""
 
     @property
     def count(self) -> int:
@@ -76,6 +89,8 @@ class Journal:
                 continue
             entry = self.stored[step.id] = Entry(step)
             entry.number = number
+            if _is_emit(step) and self._host.gateway.now_ms() - step.ended_ms < _ON_THE_WAY_MS:
+                self._emitted, self._host.gateway.events.has_emitted = step.output, True
             if 0 < step.order <= self._task.order:
                 entry.turn = step.order
             else:
@@ -109,19 +124,23 @@ class Journal:
     async def report(self, ending: Ending) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
         if a checkpoint has ended the task."""
+        gateway = self._host.gateway
         while self.has_news:
+            emits = any(entry.letter and entry.letter.event for _, entry in self._unsent)
+            triggers = await insist(gateway.events.triggers) if emits else None
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
-            steps, letters, room = self._next_batch()
+            steps, letters, room = self._next_batch(triggers)
             is_last = not self.has_news and len(ending.output) <= room
+            end = await self._place_among_events(steps, letters.values())
             posts: list[wire.Post] = []
             for at, letter in letters.items():
                 try:
-                    await insist(partial(letter.prepare, self._host.gateway))
+                    await insist(partial(letter.prepare, gateway))
                 except NotFoundError:
                     # The run fails at this start, and keeps what it has done before.
                     await self._send(GO_ON, steps[:at], abandoned, posts)
                     raise
-                posts.append(letter.post)
+                posts.append(letter.post_after(gateway, end))
             await self._send(ending if is_last else GO_ON, steps, abandoned, posts)
             if is_last:
                 return
@@ -156,22 +175,57 @@ class Journal:
         found: wire.RunDetails = await insist(partial(gateway.ask, body, slot_of_id(run), wait_ms))
         return found
 
-    def _next_batch(self) -> tuple[list[wire.NewStep], dict[int, Letter], int]:
+    async def _place_among_events(
+        self, steps: list[wire.NewStep], letters: Iterable[Letter]
+    ) -> bytes:
+        """Returns where the events end, if the report needs that, and writes it into the steps."""
+        gateway = self._host.gateway
+        placed = [at for at, step in enumerate(steps) if step.kind == _EVENT or _is_emit(step)]
+        listens = any(letter.may_listen(gateway) for letter in letters)
+        if not placed and not listens:
+            return b""
+        if listens and self._emitted:
+            # Else the event might arrive behind the position, and cancel a run that came after it.
+            await insist(partial(gateway.events.arrival, *self._emitted.split()))
+            self._emitted = b""
+        if any(steps[at].kind == _EVENT for at in placed):
+            await insist(partial(gateway.events.follow, slot_of_id(self._task.run)))
+        end = await insist(gateway.events.end)
+        for at in placed:
+            step = steps[at]
+            if step.kind == _EVENT:
+                output = encode_listen(decode_listen(step.output)._replace(after=end))
+            else:
+                output = self._emitted = step.output + b" " + end
+            steps[at] = step._replace(output=output)
+        return end
+
+    def _next_batch(
+        self, triggers: Triggers | None
+    ) -> tuple[list[wire.NewStep], dict[int, Letter], int]:
         """Takes what fits into one report: steps, their letters by index, and the room left."""
         steps: list[wire.NewStep] = []
         letters: dict[int, Letter] = {}
-        room = ROOM_BYTES
+        room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
-            size += 0 if entry.letter is None else entry.letter.size
+            letter = entry.letter
+            if letter is not None:
+                if has_emit and letter.may_listen(gateway):
+                    break
+                if letter.event is not None:
+                    assert triggers is not None, "they are read before a batch with an emit"
+                    event = gateway.events.with_starts(letter.event, triggers)
+                    letter, has_emit = letter_of(letter.name, gateway.events.append_of(event)), True
+                size += letter.size
             if size > room and steps:
                 break
             self._unsent.popleft()
             room -= size
             steps.append(step)
-            if entry.letter is not None:
-                letters[len(steps) - 1] = entry.letter
+            if letter is not None:
+                letters[len(steps) - 1] = letter
             entry.number, entry.letter = self._numbered, None
             self._numbered += 1
             if not entry.turn:

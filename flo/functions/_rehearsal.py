@@ -1,6 +1,7 @@
 """Stands in for the cluster in `flo.testing.run`: runs in memory, and a time that skips waits."""
 
 import asyncio
+import json
 from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -9,11 +10,14 @@ from typing import Any, NoReturn
 
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._attempt import Attempt
+from flo.functions._event_records import Event, encode_event
+from flo.functions._events import EventLog, Triggers
 from flo.functions._gateway import Gateway, Target
 from flo.functions._host import Host
 from flo.functions._values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.wire import run_messages as wire
+from flo.wire.engine_terms import decode_listen, value_at
 from flo.wire.messages import Body
 from flo.wire.run_terms import WAITS_MAX, Next, RunState, StepKind, StepStatus
 
@@ -53,6 +57,13 @@ class Played:
             self.open.remove(number)
 
 
+def _hears(step: wire.Step, event: Event) -> bool:
+    if step.kind != StepKind.EVENT or step.name != event.name.encode():
+        return False
+    _, path, value = decode_listen(step.output)
+    return value_at(json.loads(event.data), path) == value
+
+
 def _no_cluster() -> NoReturn:
     raise NotConnectedError("flo.testing.run has no cluster: use a node for this test")
 
@@ -79,6 +90,22 @@ class _Host(Host):
         return await super().run_step(name, work)
 
 
+class _NoEvents(EventLog):
+    """What a run emits goes to the test's outbox, and nowhere else."""
+
+    async def end(self) -> bytes:
+        return b""
+
+    async def follow(self, slot: int) -> None:
+        return
+
+    async def triggers(self) -> Triggers:
+        return Triggers()
+
+    async def arrival(self, event_id: bytes, after: bytes = b"") -> None:
+        return
+
+
 class Rehearsal(Gateway):
     """Serves the worker's own code, so that a function is replayed as it is in a cluster."""
 
@@ -90,6 +117,9 @@ class Rehearsal(Gateway):
         self._now_ms = time_ns() // 1_000_000
         self._functions: dict[str, Function[Any, Any]] = {}
         self._runs: dict[bytes, Played] = {}
+        self.events = _NoEvents(self)
+        self.coming: list[Event] = []
+        """Each is emitted once, when a run waits for it."""
 
     @property
     def partition_count(self) -> int:
@@ -111,6 +141,7 @@ class Rehearsal(Gateway):
         try:
             while main.state < RunState.COMPLETED:
                 runs = self._needed_by(main)
+                self._emit(runs)
                 taken = {self._take(run) for run in runs if self._is_ready(run)}
                 tasks |= taken
                 if not taken and not any(run.is_busy for run in runs):
@@ -207,6 +238,15 @@ class Rehearsal(Gateway):
                     found.append(child)
         return found
 
+    def _emit(self, runs: list[Played]) -> None:
+        """Emits the coming events that a wait matches, in their order."""
+        for event in list(self.coming):
+            heard = [(run, n) for run in runs for n in run.open if _hears(run.steps[n], event)]
+            for run, number in heard:
+                run.end_step(number, StepStatus.DONE, encode_event(event))
+            if heard:
+                self.coming.remove(event)
+
     def _is_ready(self, run: Played) -> bool:
         """Ends the waits that can end, and says whether the run needs a task."""
         for number in list(run.open):
@@ -228,8 +268,10 @@ class Rehearsal(Gateway):
         times = [step.ended_ms for step in waits if step.ended_ms]
         times += [run.due_ms for run in runs if run.state is RunState.DELAYED]
         if not times:
-            names = sorted({text_of(step.name) for step in waits if step.kind == StepKind.RECEIVE})
-            raise ValidationError(f"the run would wait for ever for {names}: give it messages=")
+            options = {StepKind.RECEIVE.value: "messages=", StepKind.EVENT.value: "events="}
+            names = sorted({text_of(step.name) for step in waits if step.kind in options})
+            given = " or ".join(sorted({options[s.kind] for s in waits if s.kind in options}))
+            raise ValidationError(f"the run would wait for ever for {names}: give it {given}")
         self._now_ms = min(times)
 
     def _take(self, run: Played) -> asyncio.Task[None]:

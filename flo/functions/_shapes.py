@@ -263,7 +263,7 @@ def _record(kind: type[Any], parts: tuple[object, ...], begun: dict[object, Shap
     """Of a class with named fields. Unknown ones are ignored, so a version can drop a field."""
     if hasattr(kind, "model_validate_json"):
         return _model(kind)
-    hints, required = _fields_of(kind)
+    hints, required = fields_of(kind)
     fields: dict[str, Shape] = {}
 
     def convert(side: int, given: object) -> dict[str, object]:
@@ -312,7 +312,7 @@ def _filled(hint: object, meant: Mapping[object, object]) -> object:
     return typing.cast(Any, hint)[types] if types else hint
 
 
-def _fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:
+def fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:
     """The annotations of the fields, and the names of those without a default."""
     hints_of = partial(get_type_hints, kind, localns={kind.__name__: kind}, include_extras=True)
     if hasattr(kind, "__required_keys__"):

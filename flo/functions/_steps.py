@@ -9,11 +9,13 @@ from zlib import crc32
 
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
 from flo.functions._branches import current
+from flo.functions._event_records import Event, data_of
 from flo.functions._gateway import Target, result_codec
 from flo.functions._journal import Entry
 from flo.functions._replay import Replay
 from flo.functions._values import Codec, cut, describe, text_of
 from flo.functions.outbox import Letter, letter_of
+from flo.wire.engine_terms import Listen, encode_listen
 from flo.wire.run_ids import format_id
 from flo.wire.run_messages import NewStep, RunStart, Step
 from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
@@ -182,6 +184,25 @@ async def receive(
     if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
         return default
     return _outcome(ended, codec, "message")
+
+
+async def wait_for(
+    replay: Replay, place: Place, codec: Codec[_T], listen: Listen, *, ms: int | None, default: _T
+) -> _T:
+    """The report adds the position from which on events count."""
+    ended = await _wait(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
+    if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
+        return default
+    if ended.status == _DONE:
+        ended = ended._replace(output=data_of(ended.output))
+    return _outcome(ended, codec, "event")
+
+
+def emit(replay: Replay, place: Place, event: Event) -> str:
+    """Returns the id that the event had the first time."""
+    event = event._replace(source=format_id(replay.task.run))
+    letter = Letter(f"emit {event.name}", (), 0, None, event.id, event)
+    return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()
 
 
 def _outcome(ended: Step | NewStep, codec: Codec[_T], what: str) -> _T:

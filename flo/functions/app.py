@@ -2,8 +2,8 @@
 
 import inspect
 import json
-from collections.abc import Awaitable, Callable, Mapping
-from functools import cached_property, update_wrapper
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import cached_property, partial, update_wrapper
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
@@ -11,9 +11,11 @@ from flo._checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._arguments import backoff_ms, name_of, span_ms
-from flo.functions._values import Codec, annotated, codec_of
+from flo.functions._options import Cancellers, Debounce, check_paths, patterns_of, rules_of
+from flo.functions._schedules import Schedule, check_name, schedule_of
+from flo.functions._values import Codec, annotated, annotation_of, codec_of
 from flo.wire.limits import U32_MAX
-from flo.wire.run_messages import Settings
+from flo.wire.run_rules import Rules, Settings
 
 if TYPE_CHECKING:
     from flo.functions.blocking import Context as BlockingContext
@@ -46,6 +48,9 @@ class Function(Generic[In, Out]):
         app: str,
         version: int,
         spread: bool,
+        rules: Rules,
+        on: tuple[str, ...],
+        schedule: Schedule | None,
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -54,11 +59,27 @@ class Function(Generic[In, Out]):
         self._encoded_name = name_of("function name", name)
         self._settings = settings
         self._spread = spread
-        self._about = json.dumps({"app": app, "version": version, "spread": spread}).encode()
+        self._rules = rules
+        self._on = on
+        self._schedule = schedule
+        about: dict[str, object] = {"app": app, "version": version, "spread": spread}
+        causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
+        self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
         self._has_context, self._parameter = _parameters_of(code, name)
         # Below a decorator, the code that uses the context decides which kind it gets.
         layers = (code, inspect.unwrap(code)) if self._has_context else (code,)
         self._is_async = any(map(inspect.iscoroutinefunction, layers))
+        if spread and rules.has_lanes:
+            raise ValidationError(
+                f"{name} is spread, so no partition sees all its runs: leave out spread, or"
+                " concurrency, debounce and throttle"
+            )
+        if schedule is not None:
+            check_name(self._encoded_name)
+            if self._needs_input:
+                raise ValidationError(
+                    f"{name} needs an input, and every= gives none: give its parameter a default"
+                )
 
     def __call__(self, *args: object, **keywords: object) -> Any:
         return self._code(*args, **keywords)
@@ -70,7 +91,11 @@ class Function(Generic[In, Out]):
     @cached_property
     def _input(self) -> Codec[In]:
         parameter = self._parameter
-        return codec_of(None) if parameter is None else annotated(self._code, parameter.name)
+        codec = codec_of(None) if parameter is None else annotated(self._code, parameter.name)
+        if self._rules.key or self._rules.cancel_on:
+            kind = None if parameter is None else annotation_of(self._code, parameter.name)
+            check_paths(self.name, self._rules, kind)
+        return codec
 
     @cached_property
     def _result(self) -> Codec[Out]:
@@ -88,6 +113,8 @@ class Function(Generic[In, Out]):
     def _arguments(self, data: bytes) -> tuple[object, ...]:
         if data in (b"", b"null") and not self._needs_input:
             return ()
+        if self._on and self._parameter is None:
+            return ()  # It does not care for the event's data.
         value = self._input.decode(data, f"the input of {self.name}")
         return () if self._parameter is None else (value,)
 
@@ -148,6 +175,14 @@ class _Decorator(Protocol):
         keep: Duration = ...,
         version: int = ...,
         spread: bool = ...,
+        on: str | Iterable[str] | None = ...,
+        every: Duration | None = ...,
+        timezone: str | None = ...,
+        cancel_on: Cancellers | None = ...,
+        concurrency: int | None = ...,
+        debounce: Debounce | None = ...,
+        throttle: tuple[int, Duration] | None = ...,
+        key: str | None = ...,
     ) -> "_Decorator": ...
 
 
@@ -191,6 +226,14 @@ class App:
         keep: Duration = "24h",
         version: int = 1,
         spread: bool = False,
+        on: str | Iterable[str] | None = None,
+        every: Duration | None = None,
+        timezone: str | None = None,
+        cancel_on: Cancellers | None = None,
+        concurrency: int | None = None,
+        debounce: Debounce | None = None,
+        throttle: tuple[int, Duration] | None = None,
+        key: str | None = None,
     ) -> object:
         """Adds a function; a decorator, with or without options. Times as numbers are seconds.
 
@@ -204,6 +247,16 @@ class App:
         keep: how long an ended run stays, with its result and its key.
         version: a worker takes no run of a higher version than its own.
         spread: whether runs without a key go to all partitions.
+        on: events that each start a run with their data; `*` in a name stands for any text.
+        every: a cron rule, read in `timezone` (by default UTC), or the time between two runs.
+        cancel_on: events that cancel its runs; as a dict, each with the field that must be equal
+            in the event's data and the run's input.
+        concurrency: how many runs may have begun and not ended.
+        debounce: a run waits so long, and a later one takes its place; or a pair of this time and
+            the longest wait in all.
+        throttle: so many runs begin in a period, evenly spaced, such as (10, "1m").
+        key: the field of the input, such as "customer.id", for each value of which the last three
+            count separately.
 
         Raises ValidationError.
 
@@ -221,16 +274,34 @@ class App:
             keep_ms=span_ms("keep", keep, 1000),
         )
         within("version", version, 1, U32_MAX)
-
-        def add(code: Callable[..., object]) -> Function[Any, Any]:
-            if not callable(code):
-                raise ValidationError(f"{code!r} is no function: give a name as name={code!r}")
-            known_as = getattr(code, "__name__", "") if name is None else name
-            function: Function[Any, Any] = Function(
-                code, known_as, settings, app=self.name, version=version, spread=bool(spread)
-            )
-            if self._functions.setdefault(known_as, function) is not function:
-                raise ValidationError(f"the app has two functions {known_as!r}: give one a name=")
-            return function
-
+        if every is None and timezone is not None:
+            raise ValidationError("timezone= belongs to a cron rule: give one as every=")
+        rules = rules_of(
+            cancel_on=cancel_on,
+            concurrency=concurrency,
+            debounce=debounce,
+            throttle=throttle,
+            key=key,
+        )
+        make = partial(
+            Function,
+            settings=settings,
+            app=self.name,
+            version=version,
+            spread=bool(spread),
+            rules=rules,
+            on=patterns_of(on),
+            schedule=None if every is None else schedule_of(every, timezone),
+        )
+        add = partial(self._add, make, name)
         return add if code is None else add(code)
+
+    def _add(
+        self, make: Callable[..., Function[Any, Any]], name: str | None, code: Callable[..., object]
+    ) -> Function[Any, Any]:
+        if not callable(code):
+            raise ValidationError(f"{code!r} is no function: give a name as name={code!r}")
+        function = make(code, getattr(code, "__name__", "") if name is None else name)
+        if self._functions.setdefault(function.name, function) is not function:
+            raise ValidationError(f"the app has two functions {function.name!r}: give one a name=")
+        return function

@@ -247,6 +247,15 @@ class Context:
         """
         self._wait(lambda: self._wrapped.send(run, name, value))
 
+    def emit(self, name: str, data: object = None) -> str:
+        """Emits an event, exactly once; returns its id.
+
+        Example:
+            def ship(ctx: Context) -> None:
+                ctx.emit("order.shipped", {"id": 7})
+        """
+        return self._wait(lambda: self._wrapped.emit(name, data))
+
     def sleep(self, duration: Duration) -> None:
         """Sleeps without holding a worker or a thread.
 
@@ -297,6 +306,53 @@ class Context:
         return self._wait(
             lambda: self._wrapped.receive(name, kind, timeout=timeout, default=default)
         )
+
+    @overload
+    def wait_for(
+        self,
+        event: str,
+        kind: type[_T],
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> _T: ...
+    @overload
+    def wait_for(
+        self,
+        event: str,
+        kind: type[_T],
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: Out,
+    ) -> _T | Out: ...
+    @overload
+    def wait_for(
+        self,
+        event: str,
+        kind: object = ...,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: object = ...,
+    ) -> Any: ...
+    def wait_for(
+        self,
+        event: str,
+        kind: object = Any,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: object = NO_DEFAULT,
+    ) -> Any:
+        """Sleeps until the next event of this name, and returns its data as a `kind`.
+
+        Example:
+            def paid(ctx: Context, order: int) -> int:
+                return ctx.wait_for("paid", dict, match={"order": order}, timeout="3d")["amount"]
+        """
+        wait = self._wrapped.wait_for
+        return self._wait(lambda: wait(event, kind, match=match, timeout=timeout, default=default))
 
     def first(self, *rivals: Callable[[], _T]) -> _T:
         """Calls each in its own thread, and returns or raises as the first that ends.

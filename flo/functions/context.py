@@ -3,6 +3,8 @@
 The methods return coroutines, so that an operation gets its id where it is called.
 """
 
+# tidy: long as it is the signatures and docstrings of one public class.
+
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -17,6 +19,7 @@ from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions import _steps as steps
 from flo.functions._arguments import backoff_ms, id_of, name_of, span_ms
+from flo.functions._event_records import event_name, listen_of, new_event
 from flo.functions._gateway import name_of_target, result_codec
 from flo.functions._replay import Replay
 from flo.functions._values import annotated, codec_of
@@ -93,7 +96,7 @@ class Context:
         """A context with other rules.
 
         attempts, backoff: for steps, in place of the function's.
-        timeout: for each try of a step, and for the wait of a call or receive.
+        timeout: for each try of a step, and for the wait of a call, receive or wait_for.
         name: what a step is stored as, in place of the name of its code.
 
         Example:
@@ -266,6 +269,17 @@ class Context:
             letter_of(f"send {name}", message_of(self._replay.host.gateway, to, name, value))
         )
 
+    async def emit(self, name: str, data: object = None) -> str:
+        """Emits an event, exactly once, with the next report; returns its id.
+
+        Example:
+            async def ship(ctx: Context) -> None:
+                await ctx.emit("order.shipped", {"id": 7})
+        """
+        self._replay.check_open()
+        event = new_event(name, data, self._replay.host.gateway.now_ms())
+        return steps.emit(self._replay, self._place(StepKind.POST, f"emit {name}"), event)
+
     def sleep(self, duration: Duration) -> _Later[None]:
         """Sleeps without holding a worker.
 
@@ -327,6 +341,59 @@ class Context:
         ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
         place = steps.place_of(self._replay, StepKind.RECEIVE, name)
         return steps.receive(self._replay, place, codec_of(kind), ms, default)
+
+    @overload
+    def wait_for(
+        self,
+        event: str,
+        kind: type[_T],
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> _Later[_T]: ...
+    @overload
+    def wait_for(
+        self,
+        event: str,
+        kind: type[_T],
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: Out,
+    ) -> _Later[_T | Out]: ...
+    @overload
+    def wait_for(
+        self,
+        event: str,
+        kind: object = ...,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: object = ...,
+    ) -> _Later[Any]: ...
+    def wait_for(
+        self,
+        event: str,
+        kind: object = Any,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: object = steps.NO_DEFAULT,
+    ) -> _Later[Any]:
+        """Sleeps until the next event of this name, and returns its data as a `kind`.
+
+        `match` is one field of the data, with the value that it must have. Timeouts and errors are
+        those of `receive`.
+
+        Example:
+            async def paid(ctx: Context, order: int) -> int:
+                payment = await ctx.wait_for("paid", dict, match={"order": order}, timeout="3d")
+                return payment["amount"]
+        """
+        codec, listen = codec_of(kind), listen_of(match)
+        ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
+        place = steps.place_of(self._replay, StepKind.EVENT, event_name(event))
+        return steps.wait_for(self._replay, place, codec, listen, ms=ms, default=default)
 
     def first(self, *rivals: Awaitable[_T]) -> _Later[_T]:
         """Runs all side by side, and returns or raises as the first that ends.

@@ -10,7 +10,8 @@ from flo._names import encode_key, encode_namespace, encode_text
 from flo._payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
-from flo.functions._gateway import Gateway, Target
+from flo.functions._event_records import Event
+from flo.functions._gateway import Gateway, Target, listening
 from flo.functions._values import text_of
 from flo.functions.app import Function, In
 from flo.queue_types import EnqueueOptions, QueueItem
@@ -29,6 +30,7 @@ ROOM_BYTES = REPORT_BYTES_MAX - (16 << 10)
 """What a report or commit holds beside its fixed fields."""
 _POST_BYTES_MAX = DATA_BYTES_MAX + (64 << 10)
 _FRAMING_BYTES = 16
+_MARK_BYTES = 48
 
 
 class Letter(NamedTuple):
@@ -41,6 +43,16 @@ class Letter(NamedTuple):
     """A function that must be defined first."""
     receipt: str
     """What the program is told: the id of a new run."""
+    event: Event | None = None
+    """What the post appends, until the runs that it starts are known."""
+
+    def may_listen(self, gateway: Gateway) -> bool:
+        return isinstance(self.post, RunStart) and gateway.may_listen(self.target)
+
+    def post_after(self, gateway: Gateway, end: bytes) -> Post:
+        """The post, when the events end at this position."""
+        is_marked = bool(end) and self.may_listen(gateway)
+        return listening(cast(RunStart, self.post), end) if is_marked else self.post
 
     async def prepare(self, gateway: Gateway) -> None:
         if self.target is not None:
@@ -50,6 +62,7 @@ class Letter(NamedTuple):
 def letter_of(name: str, post: Post, target: Target | None = None, receipt: str = "") -> Letter:
     try:
         size = len(encode_post(post)[1]) + _FRAMING_BYTES
+        size += _MARK_BYTES if isinstance(post, RunStart) else 0
     except LocalProtocolError as error:
         raise ValidationError(f"{name}: {error}") from None
     if size > _POST_BYTES_MAX:
@@ -71,9 +84,12 @@ class Letters:
 
     async def posts(self) -> tuple[Post, ...]:
         """Raises NotFoundError if one would start a function that is not defined."""
-        for letter in self._letters:
-            await letter.prepare(self._gateway)
-        return tuple(letter.post for letter in self._letters)
+        gateway, letters = self._gateway, self._letters
+        for letter in letters:
+            await letter.prepare(gateway)
+        needs_end = any(letter.may_listen(gateway) for letter in letters)
+        end = await gateway.events.end() if needs_end else b""
+        return tuple(letter.post_after(gateway, end) for letter in letters)
 
     def _add(self, letter: Letter) -> str:
         self._check_open()

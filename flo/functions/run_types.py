@@ -54,7 +54,8 @@ class RunStep:
     status: str
     """open, done, failed, elapsed, abandoned, cut or dropped."""
     output: bytes
-    """The result or message, or the text of the error."""
+    """The result, message or event, or the text of the error. While a wait for an event is open:
+    what it matches, as `field=value`."""
     child: str | None
     """The run that a call waits for."""
     detail: str

@@ -1,5 +1,6 @@
 """The worker of an app."""
 
+import asyncio
 import json
 import secrets
 import socket
@@ -8,6 +9,7 @@ from collections.abc import Mapping
 from flo._base_worker import BaseWorker, Shift
 from flo._checks import within
 from flo.exceptions import ValidationError
+from flo.functions._announcing import announce, define
 from flo.functions._arguments import labels_of, name_of
 from flo.functions._gateway import Gateway
 from flo.functions.app import App
@@ -57,6 +59,23 @@ class FunctionWorker(BaseWorker):
     def id(self) -> str:
         """Its name in listings."""
         return self._id.decode()
+
+    async def announce(self) -> None:
+        """Defines the functions in the cluster, with their triggers and schedules.
+
+        A starting worker does this too. Call it to be sure that the next event starts them.
+
+        Example:
+            await client.new_worker(app).announce()
+        """
+        gateway, functions = self._gateway, self._app.functions.values()
+
+        async def tell(partition: int) -> None:
+            here = [each for each in functions if partition in gateway.partitions_of(each)]
+            await define(gateway, here, partition)
+            await announce(gateway, here, partition)
+
+        await asyncio.gather(*map(tell, range(gateway.partition_count)))
 
     def _new_crew(self) -> Shift:
         # Imported late: most programs only start runs.

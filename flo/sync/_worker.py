@@ -24,6 +24,16 @@ class FunctionWorker:
         """Its name in listings."""
         return self._wrapped.id
 
+    def announce(self) -> None:
+        """Defines the functions in the cluster, with their triggers and schedules.
+
+        A starting worker does this too. Call it to be sure that the next event starts them.
+
+        Example:
+            client.new_worker(app).announce()
+        """
+        self._runner.run(self._wrapped.announce())
+
     def run(self) -> None:
         """As `start`; in the main thread, SIGTERM and Ctrl-C stop the worker.
 

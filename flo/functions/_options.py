@@ -1,0 +1,128 @@
+"""Checks the options of a function that concern events and lanes."""
+
+from collections import abc
+from collections.abc import Iterable, Mapping
+from types import NoneType, UnionType
+from typing import Annotated, Any, NotRequired, Required, TypeAlias, Union, get_args, get_origin
+
+from flo._checks import within, within_if_given
+from flo.argument_types import Duration
+from flo.exceptions import ValidationError
+from flo.functions._arguments import span_ms
+from flo.functions._event_records import event_name, path_of
+from flo.functions._shapes import fields_of
+from flo.wire.limits import U32_MAX
+from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.run_terms import CANCEL_ON_MAX
+
+PATTERNS_MAX = 32
+
+Cancellers: TypeAlias = str | list[str] | Mapping[str, str | None]
+Debounce: TypeAlias = Duration | tuple[Duration, Duration]
+
+_SEVERAL = (list, tuple, set, frozenset, abc.Sequence)
+_WRAPPERS = (Union, UnionType, Annotated, Required, NotRequired)
+
+
+def patterns_of(on: str | Iterable[str] | None) -> tuple[str, ...]:
+    if on is None:
+        return ()
+    names = [on] if isinstance(on, str) or not isinstance(on, Iterable) else list(on)
+    if not 1 <= len(names) <= PATTERNS_MAX:
+        raise ValidationError(f"on with {len(names)} events: 1 to {PATTERNS_MAX}")
+    return tuple(sorted({event_name(each, is_pattern=True) for each in names}))
+
+
+def rules_of(
+    *,
+    cancel_on: Cancellers | None,
+    concurrency: int | None,
+    debounce: Debounce | None,
+    throttle: tuple[int, Duration] | None,
+    key: str | None,
+) -> Rules:
+    debounce_ms, debounce_max_ms = (0, 0) if debounce is None else _debounce_ms(debounce)
+    rules = Rules(
+        key=b"" if key is None else path_of("key", key),
+        concurrency=within_if_given("concurrency", concurrency, 1, U32_MAX) or 0,
+        debounce_ms=debounce_ms,
+        debounce_max_ms=debounce_max_ms,
+        throttle_ms=0 if throttle is None else _throttle_ms(throttle),
+        cancel_on=() if cancel_on is None else _cancellers(cancel_on),
+    )
+    if rules.key and not rules.has_lanes:
+        raise ValidationError(
+            "key= is the field by which concurrency, debounce and throttle count: give one of them."
+            " An idempotency key is an option of start and emit"
+        )
+    return rules
+
+
+def _debounce_ms(debounce: Debounce) -> tuple[int, int]:
+    if not isinstance(debounce, tuple):
+        return span_ms("debounce", debounce, 1), 0
+    if len(debounce) != 2:
+        raise ValidationError(f"debounce of {debounce!r}: give the quiet time and the longest wait")
+    quiet_ms = span_ms("debounce", debounce[0], 1)
+    return quiet_ms, span_ms("longest wait of debounce", debounce[1], quiet_ms)
+
+
+def _throttle_ms(throttle: object) -> int:
+    if not isinstance(throttle, tuple) or len(throttle) != 2:
+        raise ValidationError(
+            f'throttle of {throttle!r}: give a number of runs and a period, such as (10, "1m")'
+        )
+    count = within("runs of throttle", throttle[0], 1, U32_MAX)
+    period_ms = span_ms("period of throttle", throttle[1], 1)
+    if count > period_ms:
+        raise ValidationError(f"throttle of {throttle!r}: at most 1,000 runs a second")
+    return -(-period_ms // count)
+
+
+def _cancellers(given: object) -> tuple[CancelOn, ...]:
+    if isinstance(given, str):
+        given = [given]
+    if isinstance(given, list):
+        given = dict.fromkeys(map(event_name, given))
+    # A tuple could be two events, or an event and its field.
+    if not isinstance(given, Mapping) or not 1 <= len(given) <= CANCEL_ON_MAX:
+        raise ValidationError(
+            f"cancel_on of {given!r:.80}: give an event, a list of up to {CANCEL_ON_MAX}, or a dict"
+            ' with the field that must match, such as {"order.cancelled": "id"}'
+        )
+    return tuple(
+        CancelOn(event_name(name).encode(), b"" if path is None else path_of("cancel_on", path))
+        for name, path in given.items()
+    )
+
+
+def check_paths(function: str, rules: Rules, annotation: object) -> None:
+    """Refuses a field that the type of the input cannot have."""
+    paths = [("key", rules.key), *[("cancel_on", each.path) for each in rules.cancel_on]]
+    for option, path in paths:
+        if path and (lack := _lack(annotation, path.decode().split("."))):
+            raise ValidationError(f"{option} of {function} names {path.decode()!r}, but {lack}")
+
+
+def _lack(annotation: object, names: list[str]) -> str | None:
+    """Why no value of this type has text or a number at the path; None if one may."""
+    kind: Any = NoneType if annotation is None else get_origin(annotation) or annotation
+    if kind in _WRAPPERS:
+        members = get_args(annotation)[: 1 if kind is Annotated else None]
+        lacks = [_lack(each, names) for each in members]
+        return lacks[0] if all(lacks) else None
+    if not isinstance(kind, type):
+        return None
+    try:
+        fields = fields_of(kind)[0]
+    except TypeError:
+        fields = None
+    if not names:
+        is_value = fields is None and kind not in (*_SEVERAL, dict, abc.Mapping, NoneType)
+        return None if is_value else f"that is a {kind.__name__}: name text or a number"
+    if fields is None:
+        has_none = kind in (*_SEVERAL, str, int, float, bool, NoneType)
+        return f"{kind.__name__} has no fields: use a dataclass or a dict" if has_none else None
+    if names[0] not in fields:
+        return f"{kind.__name__} has no field {names[0]!r}, only {', '.join(fields)}"
+    return _lack(fields[names[0]], names[1:])

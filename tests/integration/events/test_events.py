@@ -1,0 +1,245 @@
+"""Events through the public API: triggers, waits and cancel_on."""
+
+import asyncio
+import json
+from dataclasses import dataclass
+
+import pytest
+
+import flo.sync
+from flo import App, Context, NonRetryableError, StepError
+from flo.functions._reasons import reasons
+from flo.wire.run_messages import FunctionDefine, RunGet, RunStart
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
+
+
+@dataclass
+class Order:
+    id: int
+    amount: int = 0
+
+
+async def result_of(client, run_id):
+    return await client.runs.get(run_id).result(PATIENCE_S)
+
+
+async def stored(client):
+    return [json.loads(each.payload) for each in (await client.stream.read("@events")).records]
+
+
+async def test_an_event_starts_each_function_that_it_fits_once(node, client, app):
+    @app.function(on=["order.placed", "order.*"])
+    async def fulfil(order: Order) -> int:
+        return order.amount
+
+    @app.function(on="*.placed")
+    def count() -> str:
+        return "counted"
+
+    assert (await client.emit("order.placed", Order(1))).runs == {}, "nobody has announced yet"
+    await node.serve(app).announce()
+    first = await client.emit("order.placed", Order(7, 100), key="7")
+    assert [await result_of(client, run) for run in first.runs.values()] == ["counted", 100]
+    assert (await client.runs.get(first.runs["count"]).details()).labels == ()
+    again = await client.emit("order.placed", Order(7, 5), key="7")
+    assert (again.id, again.runs, again.existed) == (first.id, first.runs, True)
+    other = await client.emit("order.paid", {"id": "seven"}, key="7")
+    assert "expected int" in await error_of(client.runs.get(other.runs["fulfil"]))
+    assert len(await client.runs.list()) == 3
+    record = (await stored(client))[1]
+    assert (record["id"], record["key"], record["data"]["amount"]) == (first.id, "7", 100)
+
+
+async def test_a_key_is_kept_for_a_day_and_a_record_for_a_week(node, client):
+    first = await client.emit("tick", key="k")
+    await node.clock.advance("23h")
+    assert (await client.emit("tick", key="k")).id == first.id
+    await node.clock.advance("2h")
+    assert (await client.emit("tick", key="k")).id != first.id
+    await node.clock.advance("150h")
+    assert len(await stored(client)) == 1
+
+
+async def test_a_worker_withdraws_what_its_function_has_lost(client):
+    async def announce(**options):
+        app = App()
+        app.function(name="f", **options)(lambda: None)
+        await client.new_worker(app).announce()
+
+    await announce(on="a", every="1h")
+    assert list((await client.emit("a")).runs) == ["f"]
+    assert len(await client.schedules.list()) == 1
+    await announce(on="b")
+    assert [list((await client.emit(name)).runs) for name in "ab"] == [[], ["f"]]
+    assert await client.schedules.list() == []
+    await announce()
+    assert (await client.emit("b")).runs == {}
+
+
+async def test_a_plain_function_needs_no_new_request(client, app, monkeypatch):
+    plain, gateway, sent = app.function(name="f")(lambda: None), client.runs._gateway, []
+    for name in ("ask", "write"):
+        real = getattr(gateway, name)
+        monkeypatch.setattr(gateway, name, lambda *a, real=real: sent.append(a[0]) or real(*a))
+    await client.new_worker(app).announce()
+    await client.start(plain)
+    await client.start("f")
+    assert list(map(type, sent)) == [FunctionDefine, RunStart, RunStart]
+
+
+async def test_a_schedule_of_the_decorator_runs_with_the_moved_clock(node, app):
+    ticks = []
+    app.function(name="tick", every="1h")(lambda: ticks.append(1))
+    node.serve(app)
+    await node.clock.advance("3h")
+    assert len(ticks) == 3
+
+
+async def test_a_wait_gets_the_next_event_with_its_value(node, client, app):
+    @app.function
+    async def paid(ctx: Context, order: int) -> int:
+        found = await ctx.wait_for("paid", Order, match={"id": order}, timeout="1d", default=None)
+        return -1 if found is None else found.amount
+
+    node.serve(app)
+    await client.emit("paid", Order(1, 5))
+    runs = [await client.start(paid, order) for order in (1, 1, 2)]
+    details = [await in_state(run, "waiting") for run in runs]
+    assert "the event 'paid' with id=1" in reasons(details[0])[0]
+    for data in ({"id": "1"}, None, Order(1, 10), Order(1, 20)):
+        await client.emit("paid", data)
+    await node.clock.advance("23h")
+    assert [(await run.details()).output for run in runs] == [b"10", b"10", None]
+    await node.clock.advance("2h")
+    assert await runs[2].result(PATIENCE_S) == -1
+
+
+async def test_waits_end_with_the_first_match_or_fail_on_another_type(node, client, app):
+    @app.function
+    def blocking(ctx: flo.sync.Context) -> list[object]:
+        first = ctx.wait_for("n", int)
+        ctx.emit("got", first)
+        try:
+            return [first, ctx.wait_for("m", int)]
+        except StepError as error:
+            return [first, "expected int" in str(error)]
+
+    node.serve(app)
+    run = await client.start(blocking)
+    await in_state(run, "waiting")
+    await client.emit("n", 1)
+    await client.emit("n", 2)
+    await node.clock.advance(0)
+    await client.emit("m", "text")
+    assert await run.result(PATIENCE_S) == [1, True]
+
+
+async def test_a_run_emits_once_and_misses_no_quick_answer(node, client, app):
+    failures = [RuntimeError("crash")]
+
+    @app.function(on="question")
+    async def answer(ctx: Context, order: Order) -> None:
+        await ctx.emit("answer", Order(order.id, 42))
+
+    @app.function(backoff=0)
+    async def ask(ctx: Context) -> tuple[str, int]:
+        event = await ctx.emit("question", Order(1))
+        found = await ctx.wait_for("answer", Order, match={"id": 1})
+        if failures:
+            raise failures.pop()
+        return event, found.amount
+
+    await node.serve(app).announce()
+    run = await client.start(ask)
+    event, amount = await run.result(PATIENCE_S)
+    question, _ = await stored(client)
+    assert (question["id"], question["source"], amount) == (event, run.id, 42)
+
+
+async def test_an_event_cancels_the_runs_before_it_and_starts_its_own(node, client, app):
+    @app.function(on="edited", cancel_on={"edited": "id", "closed": None})
+    async def index(ctx: Context, order: Order) -> None:
+        await ctx.sleep("1h")
+
+    await node.serve(app).announce()
+    orders = [Order(1), Order(2), Order(1), Order(1)]
+    runs = [(await client.emit("edited", each)).runs["index"] for each in orders]
+    await node.clock.advance(0)
+    states = [(await client.runs.get(run).status()).state for run in runs]
+    assert states == ["cancelled", "waiting", "cancelled", "waiting"]
+    closed = await client.emit("closed")
+    assert closed.id in await error_of(client.runs.get(runs[1]))
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+async def test_an_event_before_a_start_never_cancels_it(node, client, app, by_name):
+    @app.function(cancel_on="stop")
+    async def work(ctx: Context) -> None:
+        await ctx.sleep("1h")
+
+    target = "work" if by_name else work
+
+    async def restart(ctx: Context, pause: bool) -> str:
+        await ctx.emit("stop")
+        if pause:
+            await ctx.sleep(0)
+        return (await ctx.start(target)).id
+
+    # In several partitions, so that the emit is a post on its way.
+    restarts = [app.function(name=f"restart{at}")(restart) for at in range(4)]
+    await node.serve(app).announce()
+
+    async def check(run_id):
+        await node.clock.advance(0)
+        assert [each.id for each in await client.runs.list(work, states=["waiting"])] == [run_id]
+        labels = (await client.runs._gateway.ask(*_whole(client, run_id))).labels
+        last = (await client.stream.info("@events")).last_id
+        assert labels == (b'@flo.after="%016x%016x"' % (last.timestamp_ms, last.sequence),)
+
+    await client.emit("stop")
+    await check((await client.start(target)).id)
+    for at, each in enumerate(restarts):
+        await check(await client.call(each, at % 2 == 1, timeout=PATIENCE_S))
+
+
+def _whole(client, run_id):
+    run = client.runs.get(run_id)
+    return RunGet(b"default", run._run, whole=True), run._slot
+
+
+async def test_a_transaction_starts_behind_the_events_so_far(node, client, app):
+    @app.function(cancel_on="stop")
+    async def work() -> None:
+        raise NonRetryableError("no worker serves it")
+
+    await client.emit("stop")
+    async with client.kv.transaction("{a}") as txn:
+        run_id = txn.outbox.start(work)
+    await node.clock.advance(0)
+    assert (await client.runs._gateway.ask(*_whole(client, run_id))).labels
+    await client.emit("stop")
+    assert "has cancelled it" in await error_of(client.runs.get(run_id))
+
+
+async def test_events_go_on_after_bad_records_and_a_deleted_stream(node, client, app, caplog):
+    app.function(name="echo", on="say")(lambda text: text)
+    await node.serve(app).announce()
+    bad = (b"", b"\xff", b"[]", b"[" * 100_000, b'{"id": "e", "name": "say", "time_ms": NaN}')
+    await client.stream.append_batch("@events", bad)
+    assert await result_of(client, (await client.emit("say", "a")).runs["echo"]) == "a"
+    assert caplog.text.count("is no event, and is skipped") >= len(bad)
+    await client.stream.delete("@events", force=True)
+    assert await result_of(client, (await client.emit("say", "b")).runs["echo"]) == "b"
+    await node.clock.advance("2m")
+    await client.emit("other")
+    await node.clock.advance("8d")
+    assert await stored(client) == [], "the new stream has got its retention"
+
+
+async def test_namespaces_have_their_own_events(node, client, app):
+    app.function(name="f", on="go")(lambda: None)
+    await asyncio.gather(*(node.client(name).new_worker(app).announce() for name in ("a/b", "c")))
+    assert (await client.emit("go")).runs == {}
+    await node.client("a/b").emit("go")
+    await node.clock.advance(0)
+    assert [len(await node.client(name).runs.list()) for name in ("a/b", "c")] == [1, 0]
