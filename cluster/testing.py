@@ -270,8 +270,8 @@ class MovedClock(SystemClock):
         until, looks = self.monotonic() + timeout_s, 0
         while True:
             runs, is_behind = await self._node._look()
-            held = [run for run in runs if run.state == RunState.HELD or _awaits_engine(run)]
             ready = {run.id for run in runs if run.state == RunState.READY and not run.paused}
+            held = [r for r in runs if r.state == RunState.HELD or (r.by_engine and r.id in ready)]
             unserved &= ready
             looks = 0 if held or is_behind else looks + 1
             if looks and (ready == unserved or looks > _UNSERVED_LOOKS):
@@ -374,10 +374,6 @@ class ClockedNode:
 def _unfinished(txn: ReadTransaction) -> list[Run]:
     runs = [read_run(txn, key) for key, _ in txn.scan(Table.RUNS, b"")]
     return [run for run in runs if run is not None and not run.has_ended]
-
-
-def _awaits_engine(run: Run) -> bool:
-    return run.by_engine and run.state == RunState.READY and not run.paused
 
 
 def _has_posts(txn: ReadTransaction) -> bool:

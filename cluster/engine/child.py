@@ -98,7 +98,9 @@ class ChildEngine:
             with theirs:
                 ours.setblocking(False)
                 self._socket = ours
-                self._process = subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL)
+                self._process = subprocess.Popen(
+                    command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL
+                )
         except OSError as error:
             self._ending = f"could not be started: {error}"
         else:

@@ -10,7 +10,6 @@ from flo.engine.handlers import GatewayOf, Handlers
 from flo.engine.turn import Turn
 from flo.engine.work import Work
 from flo.exceptions import FloError
-from flo.functions._gateway import BLOCK_MS
 from flo.wire.engine_messages import EngineTake, EngineTask, EngineTasks
 from flo.wire.engine_terms import ENGINE
 from flo.wire.run_messages import Lease, RunTouch
@@ -21,6 +20,8 @@ HELD_BYTES_MAX = 16 << 20
 """Both for each partition, so that one without a majority holds up no other."""
 _TAKE_MAX = 64
 """Less than `HELD_MAX`, so that the next take is under way while a batch is decided."""
+_WAIT_MS = 5000
+"""Short, since the take of an engine that is blocked meanwhile still gets runs."""
 _REPORT_S = 5.0
 _LOOK_S = 0.25
 _TOUCHES_PER_LEASE = 6
@@ -53,7 +54,7 @@ class Crew:
             self._freed.clear()
             await self._freed.wait()
         limit = min(_TAKE_MAX, HELD_MAX - len(self.held))
-        for each in await self._ask(limit, Suspects.NONE, BLOCK_MS):
+        for each in await self._ask(limit, Suspects.NONE, _WAIT_MS):
             self._begin(each)
 
     async def serve_suspect(self) -> bool:

@@ -3,8 +3,7 @@
 import asyncio
 import importlib
 from collections.abc import Awaitable, Callable
-from types import ModuleType
-from typing import TypeAlias, cast
+from typing import TypeAlias
 
 from flo.engine.work import Handler
 from flo.functions._gateway import Gateway
@@ -15,25 +14,38 @@ GatewayOf: TypeAlias = Callable[[bytes], Gateway]
 Follow: TypeAlias = Callable[[GatewayOf, int], Awaitable[None]]
 
 
-async def _load(name: str) -> ModuleType:
-    # In a thread: the loop may be that of a node, and an import can outlast an election timeout.
-    return await asyncio.to_thread(importlib.import_module, f"flo.engine.{name}")
+async def _import(name: str) -> None:
+    """In a thread: the loop may be that of a node, and an import can outlast an election timeout.
+    The import statement after it then takes no time."""
+    await asyncio.to_thread(importlib.import_module, name)
 
 
 async def _interpreter() -> Handler:
-    return cast(Handler, (await _load("workflows.interpreter")).Interpreter().serve)
+    await _import("flo.engine.workflows.interpreter")
+    from flo.engine.workflows.interpreter import Interpreter
+
+    return Interpreter().serve
 
 
 async def _schedules() -> Handler:
-    return cast(Handler, (await _load("schedules")).serve)
+    await _import("flo.engine.schedules")
+    from flo.engine.schedules import serve
+
+    return serve
 
 
 async def _deploy() -> Handler:
-    return cast(Handler, (await _load("workflows.deploy")).serve)
+    await _import("flo.engine.workflows.deploy")
+    from flo.engine.workflows.deploy import serve
+
+    return serve
 
 
 async def load_follow() -> Follow:
-    return cast(Follow, (await _load("followers")).follow)
+    await _import("flo.engine.followers")
+    from flo.engine.followers import follow
+
+    return follow
 
 
 LOADERS: dict[bytes, Callable[[], Awaitable[Handler]]] = {

@@ -136,3 +136,24 @@ async def test_the_moved_clock_waits_for_the_engine(node, monkeypatch):
     await Runs(node.client()).start()
     await node.clock.advance("3d12h")
     assert [round((each - times[0]) / 86_400_000, 1) for each in times] == [0, 1, 2, 3]
+
+
+async def test_the_moved_clock_waits_for_followers(node, monkeypatch):
+    finished = []
+
+    async def follow(gateway_of, partition):
+        gateway = gateway_of(b"shop")
+        for _ in range(100):
+            await gateway.write(wire.RunTouch(b"shop", partition, b"w", ()), partition)
+        finished.append(partition)
+        await gateway.ask(
+            wire.RunTake(b"shop", partition, (wire.Served(b"f"),), b"w", wait_ms=60_000),
+            partition,
+            60_000,
+        )
+
+    monkeypatch.setattr(handlers, "load_follow", loader_of(follow))
+    inject(monkeypatch, echo)
+    await Runs(node.client()).start()
+    await node.clock.advance("1s")
+    assert sorted(finished) == [0, 1, 2, 3]
