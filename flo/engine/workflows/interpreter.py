@@ -67,7 +67,7 @@ class Interpreter:
         )
 
     async def _confirmed(self, gateway: Gateway, key: _Key) -> Loaded | None:
-        """The program as it is stored now: its namespace may have been deleted and made anew.
+        """The program as it is stored now: if keys were replaced, its serial has another text.
 
         Tasks share a read only until it is sent, so it is younger than each of their runs.
         """

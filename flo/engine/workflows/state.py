@@ -55,7 +55,7 @@ class FanState:
 @dataclass(slots=True)
 class State:
     stamp: int = 0
-    """Tells the run's program from one with the same name and serial in a namespace made anew."""
+    """The version of the key of the run's serial. It tells two texts with one serial apart."""
     step: str = START
     attributes: str = "{}"
     phase: int = Phase.NOTHING
