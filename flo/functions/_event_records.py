@@ -83,7 +83,8 @@ def listen_of(match: Mapping[str, object] | None) -> Listen:
     """What a wait matches, still without its position."""
     if match is None:
         return Listen(b"")
-    if not isinstance(match, Mapping) or len(match) != 1:
+    fields: object = match
+    if not isinstance(fields, Mapping) or len(match) != 1:
         raise ValidationError(
             f'match of {match!r:.80}: give one field with its value, such as {{"order_id": 7}}'
         )

@@ -1,4 +1,4 @@
-"""Checks the options of a function that concern events and lanes."""
+"""Checks the options of a function, and converts them to what the cluster stores."""
 
 from collections import abc
 from collections.abc import Iterable, Mapping
@@ -8,20 +8,42 @@ from typing import Annotated, Any, NotRequired, Required, TypeAlias, Union, get_
 from flo._checks import within, within_if_given
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._arguments import span_ms
+from flo.functions._arguments import backoff_ms, span_ms
 from flo.functions._event_records import event_name, path_of
 from flo.functions._shapes import fields_of
 from flo.wire.limits import U32_MAX
-from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.run_rules import CancelOn, Rules, Settings
 from flo.wire.run_terms import CANCEL_ON_MAX
 
-PATTERNS_MAX = 32
+LEASE_MS_MIN = 5000
+"""A shorter lease would not outlast the election of a leader."""
+PATTERNS_MAX = 16
+"""They stand in the function's `about`, and must fit there."""
 
 Cancellers: TypeAlias = str | list[str] | Mapping[str, str | None]
 Debounce: TypeAlias = Duration | tuple[Duration, Duration]
 
 _SEVERAL = (list, tuple, set, frozenset, abc.Sequence)
 _WRAPPERS = (Union, UnionType, Annotated, Required, NotRequired)
+
+
+def settings_of(
+    attempts: int,
+    backoff: Duration | tuple[Duration, Duration],
+    timeout: Duration | None,
+    deadline: Duration | None,
+    *,
+    lease: Duration,
+    keep: Duration,
+) -> Settings:
+    return Settings(
+        within("attempts", attempts, 1, U32_MAX),
+        span_ms("lease", lease, LEASE_MS_MIN),
+        *backoff_ms(backoff),
+        task_ms=0 if timeout is None else span_ms("timeout", timeout, 1),
+        run_ms=0 if deadline is None else span_ms("deadline", deadline, 1),
+        keep_ms=span_ms("keep", keep, 1000),
+    )
 
 
 def patterns_of(on: str | Iterable[str] | None) -> tuple[str, ...]:
@@ -34,7 +56,6 @@ def patterns_of(on: str | Iterable[str] | None) -> tuple[str, ...]:
 
 
 def rules_of(
-    *,
     cancel_on: Cancellers | None,
     concurrency: int | None,
     debounce: Debounce | None,

@@ -10,8 +10,15 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overloa
 from flo._checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._arguments import backoff_ms, name_of, span_ms
-from flo.functions._options import Cancellers, Debounce, check_paths, patterns_of, rules_of
+from flo.functions._arguments import name_of
+from flo.functions._options import (
+    Cancellers,
+    Debounce,
+    check_paths,
+    patterns_of,
+    rules_of,
+    settings_of,
+)
 from flo.functions._schedules import Schedule, check_name, schedule_of
 from flo.functions._values import Codec, annotated, annotation_of, codec_of
 from flo.wire.limits import U32_MAX
@@ -21,8 +28,7 @@ if TYPE_CHECKING:
     from flo.functions.blocking import Context as BlockingContext
     from flo.functions.context import Context
 
-LEASE_MS_MIN = 5000
-"""A shorter lease would not outlast the election of a leader."""
+_NO_RULES = Rules()
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -48,9 +54,9 @@ class Function(Generic[In, Out]):
         app: str,
         version: int,
         spread: bool,
-        rules: Rules,
-        on: tuple[str, ...],
-        schedule: Schedule | None,
+        rules: Rules = _NO_RULES,
+        on: tuple[str, ...] = (),
+        schedule: Schedule | None = None,
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -186,6 +192,12 @@ class _Decorator(Protocol):
     ) -> "_Decorator": ...
 
 
+def _schedule(every: Duration | None, timezone: str | None) -> Schedule | None:
+    if every is None and timezone is not None:
+        raise ValidationError("timezone= belongs to a cron rule: give one as every=")
+    return None if every is None else schedule_of(every, timezone)
+
+
 def _typed(method: Callable[..., object]) -> _Decorator:
     return cast(_Decorator, method)
 
@@ -239,8 +251,7 @@ class App:
 
         name: by default that of the code.
         attempts: how often the function, and each of its steps, is tried.
-        backoff: the pause after the first failure, which doubles up to a minute; or a pair of the
-            first and the longest pause.
+        backoff: the first pause, which doubles up to a minute; or a pair of first and longest.
         timeout: how long a worker may work on a run at a stretch; more is a failed attempt.
         deadline: how long a run may take with all its waits and attempts.
         lease: when others get the runs of a dead worker; at least 5 s.
@@ -249,14 +260,11 @@ class App:
         spread: whether runs without a key go to all partitions.
         on: events that each start a run with their data; `*` in a name stands for any text.
         every: a cron rule, read in `timezone` (by default UTC), or the time between two runs.
-        cancel_on: events that cancel its runs; as a dict, each with the field that must be equal
-            in the event's data and the run's input.
+        cancel_on: events that cancel its runs; as a dict, each with a field that must match.
         concurrency: how many runs may have begun and not ended.
-        debounce: a run waits so long, and a later one takes its place; or a pair of this time and
-            the longest wait in all.
+        debounce: how long a run waits for a later one to replace it; a pair adds the longest wait.
         throttle: so many runs begin in a period, evenly spaced, such as (10, "1m").
-        key: the field of the input, such as "customer.id", for each value of which the last three
-            count separately.
+        key: the field of the input, such as "customer.id", by which the last three count.
 
         Raises ValidationError.
 
@@ -265,33 +273,15 @@ class App:
             async def greet(name: str) -> str:
                 return f"Hello, {name}"
         """
-        settings = Settings(
-            within("attempts", attempts, 1, U32_MAX),
-            span_ms("lease", lease, LEASE_MS_MIN),
-            *backoff_ms(backoff),
-            task_ms=0 if timeout is None else span_ms("timeout", timeout, 1),
-            run_ms=0 if deadline is None else span_ms("deadline", deadline, 1),
-            keep_ms=span_ms("keep", keep, 1000),
-        )
-        within("version", version, 1, U32_MAX)
-        if every is None and timezone is not None:
-            raise ValidationError("timezone= belongs to a cron rule: give one as every=")
-        rules = rules_of(
-            cancel_on=cancel_on,
-            concurrency=concurrency,
-            debounce=debounce,
-            throttle=throttle,
-            key=key,
-        )
         make = partial(
             Function,
-            settings=settings,
+            settings=settings_of(attempts, backoff, timeout, deadline, lease=lease, keep=keep),
             app=self.name,
-            version=version,
+            version=within("version", version, 1, U32_MAX),
             spread=bool(spread),
-            rules=rules,
+            rules=rules_of(cancel_on, concurrency, debounce, throttle, key),
             on=patterns_of(on),
-            schedule=None if every is None else schedule_of(every, timezone),
+            schedule=_schedule(every, timezone),
         )
         add = partial(self._add, make, name)
         return add if code is None else add(code)
