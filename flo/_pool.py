@@ -23,7 +23,8 @@ SILENCE_MAX_S = 3.0
 # After this time all nodes are asked for a sign of life: a network that forgets one connection
 # often forgets all.
 ASK_AFTER_S = 0.5
-# After this time a second connection is tried. The calls move to it if the node answers there.
+# After this time a second connection is tried, if the node was asked in vain. The calls move to it
+# if the node answers there.
 DOUBT_AFTER_S = 1.0
 # How long an answer on the first connection may come later than that on the second.
 _LATER_S = 0.1
@@ -63,6 +64,7 @@ class Pool:
         self._waiters = 0
         self._turn = 0
         self._closed = False
+        self._has_asked = False
         self._connect_timeout_s = CONNECT_TIMEOUT_S
 
     @property
@@ -304,13 +306,14 @@ class Pool:
         A healthy node may block a call for long, so it gets a ping first.
         """
         alarm = any(channel.overdue_s(now) > ASK_AFTER_S for channel in self._ready)
+        were_asked, self._has_asked = self._has_asked, alarm
         for channel in list(self._ready):
             silence_s = channel.silence_s(now)
             if silence_s > SILENCE_MAX_S:
                 self._nodes[channel.endpoint].fell_silent = True
                 channel.close(f"it answered nothing for {SILENCE_MAX_S:g} s")
                 continue
-            if channel.overdue_s(now) > DOUBT_AFTER_S and channel.answers_soon:
+            if were_asked and channel.overdue_s(now) > DOUBT_AFTER_S and channel.answers_soon:
                 self._doubt(channel)
             if alarm or silence_s > SILENCE_MAX_S / 2:
                 channel.send(Ping(), CallContext(deadline_ms=_PING_MS))

@@ -203,6 +203,9 @@ async def test_calls_move_if_the_node_answers_on_a_new_connection_only(
         (first,) = connector.channels
         first.overdue = DOUBT_AFTER_S + 0.1
         setup.pool.drop_silent(0.0)
+        await asyncio.sleep(0.01)
+        assert (first.pinged, len(connector.channels)) == (1, 1), "a node is asked first"
+        setup.pool.drop_silent(0.0)
         first.overdue = overdue
         while not any(each.closed_because for each in connector.channels):  # noqa: ASYNC110
             await asyncio.sleep(0.001)
@@ -212,6 +215,7 @@ async def test_calls_move_if_the_node_answers_on_a_new_connection_only(
         if not moves:
             # A busy node is not asked to accept ever more connections.
             first.overdue = DOUBT_AFTER_S + 0.1
+            setup.pool.drop_silent(0.0)
             setup.pool.drop_silent(0.0)
             await asyncio.sleep(0.01)
             assert len(connector.channels) == 2
