@@ -47,10 +47,13 @@ class Pace:
         unfinished took `seconds`."""
         share = self._wait_s / max(seconds, 0.001)
         most = max(_COMMANDS_LEAST, int(waiting * share))
+        # The first commands of a flood are done before the other partitions compete for the
+        # processor. So a high limit at most doubles what was really done.
+        most = min(most, max(2 * waiting, _COMMANDS_FIRST))
         if share >= 1 and 2 * waiting <= self._commands:
             # A short queue proves that this much is possible, not that more is impossible: never
             # lower the limit here.
-            most = max(self._commands, min(most, _COMMANDS_FIRST))
+            most = max(self._commands, most)
         self._commands = min(most, self._commands_max)
         most = max(_BYTES_LEAST, int(nbytes * share))
         if share >= 1 and 2 * nbytes <= self._bytes:

@@ -34,8 +34,9 @@ def test_slow_partition_accepts_what_it_completes_within_the_maximum_wait(pace: 
 def test_a_fast_partition_takes_more_up_to_the_bound(pace: Pace) -> None:
     before = most(pace)
     pace.done(before - 1, 3 << 20, seconds=0.1)
-    assert most(pace) == 10 * (before - 1)
-    pace.done(most(pace) - 1, 30 << 20, seconds=0.01)
+    assert most(pace) == 2 * (before - 1)
+    for _ in range(4):
+        pace.done(most(pace) - 1, 30 << 20, seconds=0.01)
     assert most(pace) == 65_536
     assert most_bytes(pace) == pytest.approx(64 << 20, abs=1 << 16)
 
@@ -51,7 +52,7 @@ def test_stalled_partition_accepts_a_few_commands_and_recovers(pace: Pace) -> No
     least = most(pace)
     assert 1 < least < 300
     pace.done(least - 1, 1000, seconds=0.01)
-    assert most(pace) > 50 * least
+    assert most(pace) > 10 * least
 
 
 def test_limits_recover_after_an_overload(pace: Pace) -> None:
