@@ -13,6 +13,9 @@ from flo._export_documents import describe, to_rows
 from flo._export_fields import Malformed
 from flo.exceptions import ValidationError
 from flo.export_types import PROBLEMS_MAX, ImportResult
+from flo.functions._events import CURSOR
+from flo.functions._following import Followed
+from flo.functions._triggers import trigger_key
 from flo.wire.engine_terms import ENGINE, home_of
 from flo.wire.export_messages import (
     EXISTS,
@@ -79,7 +82,8 @@ class _Import:
         self._in_members = False
         self._phase = STREAMS
         self._spread: set[Row] = set()
-        self._of_followers: list[Row] = []
+        self._cursors: list[Row] = []
+        self._registry: list[Row] = []
         self._counts = [0] * (REFUSED + 1)
         self._problems: list[str] = []
 
@@ -94,24 +98,30 @@ class _Import:
         if phase == RUNS:
             await self._add_run(rows)
         elif phase == SYSTEM:
-            if home_of(cast(bytes, row[2])):
-                await self._lanes[self._home_of(row)].add((0, row))
-            else:
-                self._of_followers.append(row)
+            await self._add_system_key(row)
         elif phase == FUNCTIONS:
             await self._add_function(row)
         else:
             await self._add_data(row)
 
     async def add_followers(self) -> None:
-        """Writes the system keys that each partition has. They come last, and those that start
-        followers last of all, since a follower must find its cursor and all runs that listen."""
-        for is_last in (False, True):
-            for row in self._of_followers:
-                if (row[1] == ENGINE) == is_last:
-                    for lane in self._lanes:
-                        await lane.add((0, row))
+        """Writes cursors, and then starts their followers, which must find all runs that listen."""
+        for rows in (self._cursors, self._registry):
+            for row in rows:
+                for lane in self._lanes:
+                    await lane.add((0, row))
             await self.flush()
+
+    async def _add_system_key(self, row: Row) -> None:
+        _, namespace, key, _, value = cast("tuple[int, bytes, bytes, int, bytes]", row)
+        home = home_of(key)
+        if home:
+            await self._lanes[self._home_of(row)].add((0, row))
+        else:
+            self._cursors.append(row)
+        if key == (trigger_key(home) if home else CURSOR):
+            entry = Followed(namespace, home or b"").key
+            self._registry.append((row[0], ENGINE, entry, 0, value if home else b""))
 
     async def _add_function(self, row: Row) -> None:
         lanes = [self._lanes[self._home_of(row)]]
@@ -187,6 +197,8 @@ class _Import:
             section = SECTIONS[cast(int, row[0])]
             if row[0] == Kind.RUN_INPUT:
                 self._count(row, outcome, _RUN_REFUSED)
+            elif section == SYSTEM and row[1] == ENGINE:
+                continue  # No object of the file.
             elif section < FUNCTIONS or (section < RUNS and self._home_of(row) == partition):
                 why = "exists already" if outcome == EXISTS else "contradicts what is there"
                 self._count(row, outcome, why)

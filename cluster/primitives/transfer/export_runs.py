@@ -21,7 +21,7 @@ from cluster.primitives.transfer.export import Scope, scan_names
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.machine import read_level
 from cluster.state.store import Table
-from flo.wire.engine_terms import home_of
+from flo.wire.engine_terms import ENGINE, home_of
 from flo.wire.export import pack_place, pack_rows, unpack_place
 from flo.wire.export_messages import Kind
 from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
@@ -106,7 +106,7 @@ def _rules(function: Function) -> Fields:
 
 
 def _scan_keys(view: View, scope: Scope, after: Fields) -> Iterator[tuple[Fields, Fields]]:
-    """A prefix selects keys by their homes."""
+    """A prefix selects keys by their homes. An import derives those of `ENGINE` from the others."""
     head = system_namespace(b"")
     wanted = head if scope.namespace is None else head + scope.namespace + b"\x00"
     start = head + after[1] + b"\x00" + after[2] if after[1] else b""
@@ -114,7 +114,7 @@ def _scan_keys(view: View, scope: Scope, after: Fields) -> Iterator[tuple[Fields
         namespace, _, key = full[len(head) :].partition(b"\x00")
         place: Fields = (int(Kind.SYSTEM), namespace, key)
         is_wanted = home_of(key) is not None and key.startswith(scope.prefix[len(_ACTION) :])
-        if is_wanted and live(record, view.stamp_ms) is not None:
+        if is_wanted and namespace != ENGINE and live(record, view.stamp_ms) is not None:
             yield place, (*place, record.expires_at_ms, record.value)
         else:
             yield place, ()

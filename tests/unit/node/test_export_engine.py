@@ -3,6 +3,8 @@
 import pytest
 
 from flo import FloError
+from flo.functions._events import CURSOR
+from flo.functions._following import Followed
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as wire
 from flo.wire.engine_terms import ENGINE, system_key
@@ -15,8 +17,8 @@ from tests.unit.node.test_engine_state import event, listeners, take
 from tests.unit.node.test_export_runs import exported, restore
 
 
-def put(runs, slot, key, value, namespace=NS):
-    runs.ask(engine.SystemCommit(namespace, slot, writes=(engine.SystemChange(key, value),)))
+def put(runs, slot, key, value):
+    runs.ask(engine.SystemCommit(NS, slot, writes=(engine.SystemChange(key, value),)))
 
 
 async def copy_of(runs, before=None):
@@ -52,9 +54,9 @@ async def test_a_run_of_the_engine_keeps_its_whole_history(runs):
 
 
 async def test_keys_follow_their_homes_and_every_partition_gets_the_slowest_cursor_last(runs):
-    home, own, cursor = partition_of(NS, b"w", 4), system_key(b"w", b"a"), system_key(b"", b"c")
+    home, own, cursor = partition_of(NS, b"w", 4), system_key(b"w", b"a"), CURSOR
     put(runs, home, own, b"definition")
-    put(runs, 0, cursor, b"09"), put(runs, 2, cursor, b"04"), put(runs, 0, cursor, b"", ENGINE)
+    put(runs, 0, cursor, b"09"), put(runs, 2, cursor, b"04")
     runs.start()
     order = []
 
@@ -68,6 +70,7 @@ async def test_keys_follow_their_homes_and_every_partition_gets_the_slowest_curs
     cursors = [other.ask(engine.SystemRead(NS, slot, cursor)).rows[0].value for slot in range(4)]
     assert cursors == [b"04"] * 4
     assert order[-8:] == [(Kind.SYSTEM, NS)] * 4 + [(Kind.SYSTEM, ENGINE)] * 4
+    assert other.ask(engine.SystemRead(ENGINE, 3, Followed(NS).key)).rows
 
 
 async def test_an_export_goes_on_after_any_line(runs):
