@@ -10,7 +10,7 @@ from contextlib import suppress
 from hashlib import blake2b
 from typing import NamedTuple
 
-import msgpack
+import msgpack  # type: ignore[import-untyped]
 
 from flo.engine.work import Work
 from flo.engine.workflows.definition import parse
@@ -68,7 +68,7 @@ async def serve(work: Work) -> RunReport:
 def _deployment(data: bytes) -> Deployment | None:
     """Any client can start a run of this function, with any input."""
     try:
-        verb, name, source = Deployment(*msgpack.unpackb(data))
+        verb, name, source = msgpack.unpackb(data)
         if isinstance(name, bytes) and isinstance(source, bytes):
             is_name = 0 < len(name) <= terms.WORKFLOW_NAME_BYTES_MAX and 0 not in name
             return Deployment(Verb(verb), name, source) if is_name else None

@@ -34,6 +34,7 @@ _REMEDIES = {
     "\t": "indent with spaces, not with tabs",
     "@": "put quotes around a value that begins with @",
     "*": "put quotes around a value that begins with *",
+    "`": "remove the fences of Markdown, or put quotes around a value that begins with `",
     ":": "check the indentation, and put quotes around a value that contains ': '",
 }
 
@@ -236,8 +237,8 @@ def _syntax(text: str, error: yaml.MarkedYAMLError) -> _UnreadableError:
     remedy = _REMEDIES.get(written[column : column + 1])
     if "*" in written[max(0, column - 1) : column]:
         remedy = _REMEDIES["*"]
-    if "\xa0" in written:
-        remedy = "replace the no-break spaces in this line with spaces"
+    if "\xa0" in "".join(lines[max(0, line - 1) : line + 1]):
+        remedy = "replace the no-break spaces in or above this line with spaces"
     return _UnreadableError(
         min(line + 1, len(lines)), column + 1, f"{message}; {remedy}" if remedy else message
     )

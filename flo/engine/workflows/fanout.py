@@ -5,13 +5,14 @@ The run is woken when half of the window has ended, and reads only around the ca
 
 from typing import Any
 
-from flo.engine.workflows.program import Step
+from flo.engine.workflows.program import Step, Template
 from flo.engine.workflows.state import FanState
 from flo.engine.workflows.turn import BROKEN, SUCCESS, Result, StepError, Turn, is_failure
 from flo.engine.workflows.values import Values, decoded, encoded, too_large
 from flo.wire import run_messages as wire
 from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, Next, StepStatus
 
+_ITEM: Template = [["item", 0]]
 _GAP = 64
 """Open calls that are further apart are read by different requests."""
 _RETRY_NOTES_MAX = 20
@@ -115,7 +116,7 @@ class FanOut:
     async def _fill(self, fan: FanState, items: list[Any]) -> None:
         """Starts calls until the window is full. If the report is full first, a task follows."""
         turn, step = self._turn, self._step
-        template, rule = step.get("input", [["item", 0]]), step.get("retry")
+        template, rule = step.get("input", _ITEM), step.get("retry")
         while len(fan.calls) < step["concurrency"] and (fan.again or fan.begun < len(items)):
             index, tries, first_ms = fan.again[-1] if fan.again else (fan.begun, 0, 0)
             data = await self._values.render(template, (index, items[index]))

@@ -6,7 +6,7 @@ from contextlib import suppress
 from random import Random
 from typing import TypeAlias
 
-import msgpack
+import msgpack  # type: ignore[import-untyped]
 
 from flo.engine.work import Work
 from flo.engine.workflows.core import decide

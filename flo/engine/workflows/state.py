@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
-import msgpack
+import msgpack  # type: ignore[import-untyped]
 
 from flo.engine.workflows.program import START
 from flo.wire.workflow_terms import MEMO_FORMAT, Standing
@@ -110,5 +110,6 @@ def decode_memo(memo: bytes) -> State:
         raise LaterFormatError
     standing = Standing(*fields)
     head, way, results, plan, fan = msgpack.unpackb(standing.state, strict_map_key=False)
-    parts = (plan and PlanState(*plan), fan and FanState(*fan))
-    return State(head[0], standing.step, standing.attributes, *head[1:], *way, *results, *parts)
+    state = State(head[0], standing.step, standing.attributes, *head[1:], *way, *results)
+    state.plan, state.fan = plan and PlanState(*plan), fan and FanState(*fan)
+    return state

@@ -1,6 +1,7 @@
 """Steps, outcomes, retries, polls, signals and data, on the core alone."""
 
 import json
+from random import Random
 
 import msgpack
 import pytest
@@ -8,7 +9,7 @@ import pytest
 from flo.engine.workflows.state import LaterFormatError, decode_memo
 from flo.wire.engine_terms import NAME_MARK, mark
 from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, Next, StepKind, StepStatus
-from tests.unit.workflows.kit import DONE, start
+from tests.unit.workflows.kit import DONE, Workflow, start
 
 MISSING = (b"the function 'a' is not defined: start a worker that has it", b"refused")
 DISABLED = (b"'a' is disabled: enable it first", b"refused")
@@ -239,3 +240,54 @@ def test_a_patched_step_is_not_repeated():
 def test_a_later_memo_is_not_read():
     with pytest.raises(LaterFormatError):
         decode_memo(msgpack.packb([2, {1: "anything"}]))
+
+
+TANGLE = """
+plans:
+  p:
+    executors:
+      - {name: a, run: a, retry: {}, breaker: {failure_threshold: 2}, tracking: {timeout_ms: 9}}
+      - {name: b, run: "@workflow/b:2.0", rate_limit: {max_per_second: 1}}
+    cache: {key: "{input.k}", ttl_ms: 2000}
+start:
+  run: "@plan/p"
+  input: {k: $.steps.ask.output}
+  retry: {within_ms: 5s}
+  poll: {max_attempts: 2}
+  transitions: {success: fan, failure: ask, timeout: nap}
+steps:
+  fan:
+    run: "@actions/c"
+    for_each: $.input
+    concurrency: 3
+    retry: {}
+    input: [$.item, $.steps.start.output]
+    transitions: {success: ask, failure: fan, pending: flo.Completed}
+  ask: {wait_for_signal: {type: t, timeout_ms: 5, on_timeout: nap}, transitions: {success: start}}
+  nap: {sleep: 1s, transitions: {success: fan}}
+output: [$.steps.fan.output, $.steps.start.outcome]
+search_attributes: [{name: n, from: $.steps.fan.outcome}]
+"""
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_any_order_of_ends_and_retries_gives_valid_reports(seed):
+    workflow = Workflow(TANGLE)
+    workflow.chance = chance = Random(seed)
+    run = workflow.start(list(range(5)))
+    for _ in range(1000):
+        if run.next != Next.WAIT or chance.random() < 0.02:
+            first = min([*run.open, len(run.all) - chance.randint(0, 3)])
+            run.drop(max(0, first))
+        elif chance.random() < 0.05:
+            run.serve()
+        elif run.wait.kind == StepKind.SLEEP or (run.wait.ms and chance.random() < 0.2):
+            run.elapse()
+        elif run.wait.kind == StepKind.CALL and chance.random() < 0.3:
+            end = chance.choice([(b"x" * 3000,), (b"", b"timed_out"), MISSING])
+            run.fail(*end, number=chance.choice(list(run.open)))
+        else:
+            outcome = chance.choice(["success"] * 9 + ["pending", "failure", "odd"])
+            output = chance.choice([b"", b"1", b"\xff" * 2000])
+            run.complete(output, outcome, chance.choice(list(run.open)))
+    assert {"plan_breaker_skip", "step_retry", "workflow_completed"} <= set(run.kinds)

@@ -143,6 +143,8 @@ MORE = [
     ("  input_mapping:", "  concurrency: 5\n  input_mapping:", "only a step with 'for_each'"),
     ('cron: "0 9 * * 1-5"', "interval: 1h", "no timezone"),
     ("output: $", "---\noutput: $", "second document"),
+    ("kind: W", "```yaml\nkind: W", "fences of Markdown"),
+    ("kind: Workflow\n", "kind:\xa0Workflow\n", "no-break spaces"),
     ("später", "sp\x00ter", "U+0000"),
 ]
 
