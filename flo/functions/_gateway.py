@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, lru_cache
 from math import inf
 from os import urandom
-from typing import Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from flo._caller import Caller
 from flo._checks import within
@@ -13,7 +13,6 @@ from flo._persistence import persist
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, ValidationError
 from flo.functions._arguments import labels_of, name_of, span_ms
-from flo.functions._events import EventLog
 from flo.functions._values import UNKNOWN, Codec
 from flo.functions.app import Function, Out
 from flo.wire import run_messages as wire
@@ -26,6 +25,9 @@ from flo.wire.run_ids import derived_id, new_id, slot_of_id
 from flo.wire.run_rules import Rules
 from flo.wire.run_terms import DEFAULT_PRIORITY, ITEMS_MAX, LABELS_MAX, Define
 from flo.wire.status import Ran, Reason
+
+if TYPE_CHECKING:
+    from flo.functions._events import EventLog
 
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
@@ -48,7 +50,9 @@ class Gateway:
         return self._caller().partition_count
 
     @cached_property
-    def events(self) -> EventLog:
+    def events(self) -> "EventLog":
+        from flo.functions._events import EventLog
+
         return EventLog(self)
 
     def now_ms(self) -> int:

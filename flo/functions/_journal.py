@@ -3,17 +3,19 @@
 from collections import deque
 from collections.abc import Iterable
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from flo._persistence import insist
 from flo.exceptions import LeaseLostError, NotFoundError
-from flo.functions._events import Triggers
 from flo.functions._host import Host
 from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
 from flo.wire import run_messages as wire
 from flo.wire.engine_terms import decode_listen, encode_listen
 from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from flo.functions._events import Triggers
 
 _STEP_BYTES = 96
 """More than a step takes in a report beside its id, name and output, a position included."""
@@ -201,7 +203,7 @@ class Journal:
         return end
 
     def _next_batch(
-        self, triggers: Triggers | None
+        self, triggers: "Triggers | None"
     ) -> tuple[list[wire.NewStep], dict[int, Letter], int]:
         """Takes what fits into one report: steps, their letters by index, and the room left."""
         steps: list[wire.NewStep] = []

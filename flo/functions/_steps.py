@@ -198,8 +198,11 @@ async def wait_for(
     return _outcome(ended, codec, "event")
 
 
-def emit(replay: Replay, place: Place, event: Event) -> str:
+async def emit(replay: Replay, place: Place, event: Event) -> str:
     """Returns the id that the event had the first time."""
+    if place.id not in replay.journal.stored:
+        # A stopping worker must not store the emit without a wait that follows it.
+        await replay.begin()
     event = event._replace(source=format_id(replay.task.run))
     letter = Letter(f"emit {event.name}", (), 0, None, event.id, event)
     return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()

@@ -278,7 +278,7 @@ class Context:
         """
         self._replay.check_open()
         event = new_event(name, data, self._replay.host.gateway.now_ms())
-        return steps.emit(self._replay, self._place(StepKind.POST, f"emit {name}"), event)
+        return await steps.emit(self._replay, self._place(StepKind.POST, f"emit {name}"), event)
 
     def sleep(self, duration: Duration) -> _Later[None]:
         """Sleeps without holding a worker.

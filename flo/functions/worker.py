@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from flo._base_worker import BaseWorker, Shift
 from flo._checks import within
 from flo.exceptions import ValidationError
-from flo.functions._announcing import announce, define
 from flo.functions._arguments import labels_of, name_of
 from flo.functions._gateway import Gateway
 from flo.functions.app import App
@@ -68,6 +67,8 @@ class FunctionWorker(BaseWorker):
         Example:
             await client.new_worker(app).announce()
         """
+        from flo.functions._announcing import announce, define
+
         gateway, functions = self._gateway, self._app.functions.values()
 
         async def tell(partition: int) -> None:

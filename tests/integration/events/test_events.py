@@ -7,9 +7,11 @@ from dataclasses import dataclass
 import pytest
 
 import flo.sync
+from cluster.testing import ClockedNode
 from flo import App, Context, NonRetryableError, StepError
 from flo.functions._reasons import reasons
 from flo.wire.run_messages import FunctionDefine, RunGet, RunStart
+from flo.wire.stream_messages import StreamAppend
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
 
 
@@ -202,6 +204,40 @@ async def test_an_event_before_a_start_never_cancels_it(node, client, app, by_na
         await check(await client.call(each, at % 2 == 1, timeout=PATIENCE_S))
 
 
+@pytest.mark.parametrize("pause", [False, True])
+async def test_a_start_waits_for_an_emit_that_is_slow(node, client, app, monkeypatch, pause):
+    @app.function(cancel_on="stop")
+    async def work(ctx: Context) -> None:
+        await ctx.sleep("1h")
+
+    @app.function
+    async def restart(ctx: Context) -> str:
+        await ctx.emit("stop")
+        if pause:
+            await ctx.sleep(0)
+        return (await ctx.start(work)).id
+
+    gateway, late = client.runs._gateway, []
+    write = gateway.write
+
+    async def deliver(post):
+        await asyncio.sleep(0.2)
+        await write(post, gateway.home(b"@events"))
+
+    def hold_back(body, slot):
+        if held := [each for each in getattr(body, "posts", ()) if type(each) is StreamAppend]:
+            late.append(asyncio.create_task(deliver(*held)))
+            body = body._replace(posts=tuple(each for each in body.posts if each not in held))
+        return write(body, slot)
+
+    monkeypatch.setattr(gateway, "write", hold_back)
+    node.serve(app)
+    run = client.runs.get(await client.call(restart, timeout=PATIENCE_S))
+    await late[0]
+    await node.clock.advance(0)
+    assert (await run.status()).state == "waiting"
+
+
 def _whole(client, run_id):
     run = client.runs.get(run_id)
     return RunGet(b"default", run._run, whole=True), run._slot
@@ -243,3 +279,56 @@ async def test_namespaces_have_their_own_events(node, client, app):
     await node.client("a/b").emit("go")
     await node.clock.advance(0)
     assert [len(await node.client(name).runs.list()) for name in ("a/b", "c")] == [1, 0]
+
+
+async def test_a_wait_before_a_checkpoint_hears_what_the_next_step_causes(node, client, app):
+    async def cause() -> None:
+        await client.emit("answer", 5)
+
+    @app.function
+    async def ask(ctx: Context) -> int:
+        await ctx.sleep(0)
+        answer = asyncio.create_task(ctx.wait_for("answer", int))
+        await ctx.checkpoint()
+        waits = await ctx.step(open_waits, ctx.run_id)
+        await ctx.step(cause)
+        return waits + await answer
+
+    async def open_waits(run_id: str) -> int:
+        return (await client.runs.get(run_id).status()).waits
+
+    node.serve(app)
+    assert await client.call(ask, timeout=PATIENCE_S) == 6
+
+
+async def test_a_stopping_worker_stores_no_emit_without_its_wait(node, client, app):
+    @app.function
+    async def ask(ctx: Context) -> None:
+        worker.stop()
+        await ctx.emit("question")
+        await ctx.wait_for("answer")
+
+    worker = client.new_worker(app)
+    run = await client.start(ask)
+    await worker.start()
+    assert (await run.details()).steps == ()
+
+
+@pytest.mark.parametrize("namespace", [None, "default"])
+async def test_triggers_and_waits_go_on_after_an_import(node, client, app, namespace):
+    @app.function(on="go")
+    async def waits(ctx: Context) -> int:
+        return await ctx.wait_for("done", int)
+
+    await node.serve(app).announce()
+    first = await client.emit("go", key="k")
+    await node.clock.advance(0)
+    objects = [each async for each in client.export(namespace)]
+    async with ClockedNode() as second:
+        copy = second.client()
+        await copy.import_objects(objects, source="copy")
+        assert (await copy.emit("go", key="k")).id == first.id
+        await copy.emit("done", 3)
+        await copy.emit("go")
+        await second.clock.advance(0)
+        assert [(each.state, each.waits) for each in await copy.runs.list()] == [("ready", 0)] * 2
