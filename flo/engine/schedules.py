@@ -3,19 +3,16 @@
 It awaits only the gateway, so a simulation can drive it.
 """
 
-from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from flo.engine.work import Work
 from flo.functions._gateway import Gateway
 from flo.functions._schedules import Memo, Place, Stored, restart, run_of_slot, slots_of
-from flo.wire.engine_terms import MARK, SCHEDULE, mark
+from flo.wire.engine_terms import SCHEDULE
 from flo.wire.run_ids import slot_of_id
 from flo.wire.run_messages import FunctionList, Post, RunGet, RunReport, RunStart
 from flo.wire.run_terms import Next, RunState
 
-SLOT_MARK = MARK + b"slot="
-"""The slot of a run that a schedule has started, in ISO 8601."""
 STRETCH_MS = 3_600_000
 """The longest sleep, after which a corrected clock is noticed."""
 
@@ -84,7 +81,8 @@ async def serve(work: Work) -> RunReport:
             memo = memo._replace(skipped=memo.skipped + 1)
         else:
             memo = memo._replace(last_ms=slot_ms)
-            posts = (start_of(gateway, function, stored.schedule.input, slot_ms),)
+            run_id = run_of_slot(gateway, function, slot_ms)
+            posts = (RunStart(gateway.namespace, run_id, function, stored.schedule.input),)
     if task.failures > 1:
         # Only a step resets the count, and this run makes none: it would stay a suspect for good.
         posts += restart(gateway.namespace, task.run, b"the schedule works again")
@@ -93,13 +91,6 @@ async def serve(work: Work) -> RunReport:
         sleep_ms = (sleep_ms + 1) // 2
     amount = min(max(1, sleep_ms), STRETCH_MS)
     return work.report(Next.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
-
-
-def start_of(gateway: Gateway, function: bytes, data: bytes, slot_ms: int) -> RunStart:
-    run = run_of_slot(gateway, function, slot_ms)
-    moment = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=slot_ms)
-    text = moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    return RunStart(gateway.namespace, run, function, data, labels=(mark(SLOT_MARK, text),))
 
 
 async def _unfinished(gateway: Gateway, function: bytes) -> int:

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from datetime import datetime
 
 import pytest
 from click.testing import CliRunner
@@ -13,7 +12,7 @@ from flo.cli import main
 from flo.engine import schedules
 from flo.engine.work import Work
 from flo.functions import _system
-from flo.functions._schedules import Memo, Place, Schedule, set_schedule
+from flo.functions._schedules import Memo, Place, Schedule, run_of_slot, set_schedule
 from flo.wire.run_ids import format_id, slot_of_id
 from flo.wire.run_messages import Task
 from flo.wire.run_terms import Next
@@ -38,9 +37,9 @@ def hours(node, client, gateway):
 
     async def hours():
         await node.clock.advance(0)
-        runs = [await client.runs.get(it.id).details() for it in await client.runs.list("report")]
-        slots = [json.loads(run.labels[0].removeprefix("@flo.slot=")) for run in reversed(runs)]
-        return [(datetime.fromisoformat(at).timestamp() * 1000 - first_ms) / HOUR for at in slots]
+        quarters = [first_ms + at * HOUR // 4 for at in range(40)]
+        slots = {format_id(run_of_slot(gateway, b"report", at)): at for at in quarters}
+        return [(slots[it.id] - first_ms) / HOUR for it in await client.runs.list("report")][::-1]
 
     return hours
 
