@@ -6,7 +6,13 @@ from http import HTTPStatus
 from json import JSONEncoder
 from typing import NamedTuple, TypeAlias
 
-from flo.exceptions import FloError, ServerError, ValidationError, ValueTooLargeError
+from flo.exceptions import (
+    BadRequestError,
+    FloError,
+    ServerError,
+    ValidationError,
+    ValueTooLargeError,
+)
 from flo.wire.status import STATUS_OF_REASON, Ran, Reason, Status
 
 Headers: TypeAlias = Sequence[tuple[bytes, bytes]]
@@ -97,6 +103,8 @@ def problem_of(
     ran = "unknown" if error.outcome == "unknown" else "no"
     if ran == "unknown" and isinstance(error, ServerError) and error.ran is Ran.YES:
         ran = "yes"
+    if isinstance(error, BadRequestError) and reason is Reason.UNCLASSIFIED and ran == "no":
+        return ProblemError(400, "refused", str(error))
     status = _status_of(reason, ran)
     if status == 409 and is_conditional and reason is not Reason.WRONG_TYPE:
         status = 412

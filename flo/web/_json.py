@@ -55,3 +55,7 @@ def checked(data: bytes) -> bytes:
     """The JSON as it was written: encoding it again would round numbers. Raises ProblemError."""
     parsed(data)
     return trimmed(data)
+
+
+def checked_if_given(data: bytes) -> bytes:
+    return checked(data) if trimmed(data) else b""

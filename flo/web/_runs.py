@@ -5,7 +5,7 @@ from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
 from flo.functions._arguments import id_of, name_of
-from flo.functions._forms import status_of
+from flo.functions._forms import function_of, status_of
 from flo.functions._reasons import read_reasons
 from flo.functions._values import UNKNOWN, text_of
 from flo.functions.run import Run
@@ -16,10 +16,10 @@ from flo.web._inputs import REQUIRED, Choice, Field, Integer, Kind, ListOf, Name
 from flo.web._route import PAGE, PREFIX, WAIT, Raw, Request, Routes
 from flo.web._run_pages import page_of_runs
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
-from flo.wire.labels import offered_labels
+from flo.wire.labels import json_object, offered_labels
 from flo.wire.limits import TTL_MS_MAX, U8_MAX
 from flo.wire.run_ids import slot_of_id
-from flo.wire.run_messages import RunAwait
+from flo.wire.run_messages import FunctionInfo, RunAwait
 from flo.wire.run_terms import (
     DEFAULT_PRIORITY,
     NAME_BYTES_MAX,
@@ -66,7 +66,7 @@ _STEP = record(
     number=INTEGER,
     id=TEXT,
     name=TEXT,
-    kind=told(TEXT, "step, sleep, receive, call, try, value or post."),
+    kind=told(TEXT, "step, sleep, receive, event, call, try, value or post."),
     status=told(TEXT, "open, done, failed, elapsed, abandoned, cut or dropped."),
     child=nullable(TEXT),
     detail=TEXT,
@@ -91,6 +91,11 @@ _FUNCTION = record(
     deleted=FLAG,
     attempts=INTEGER,
     counts=record(None, **dict.fromkeys(STATES, INTEGER)),
+    engine=told(FLAG, "The engine serves it: a workflow, a schedule or deployments."),
+    on=told(array(TEXT), "The events that start it."),
+    cancel_on=array(record(event=TEXT, field=nullable(TEXT))),
+    key=told(nullable(TEXT), "The field of the input for whose values the limits count."),
+    **dict.fromkeys(("concurrency", "debounce_ms", "throttle_ms"), nullable(INTEGER)),
 )
 _WORKER = record(
     worker=TEXT,
@@ -120,27 +125,39 @@ def _run(request: Request) -> Run[Any]:
     return Run(request.client.runs._gateway, id_of(request.names[0]), UNKNOWN, existed=True)
 
 
-def _input(request: Request) -> bytes:
-    return _json.checked(request.body) if _json.trimmed(request.body) else b""
-
-
 @routes.add(
     "GET /v1/functions",
-    "Lists functions and actions, with the numbers of their runs.",
+    "Lists functions and actions, with triggers, limits and the numbers of their runs.",
     answer=record(functions=array(_FUNCTION)),
 )
 async def list_functions(request: Request) -> Document:
-    rows = [
-        {
-            "function": each.name,
-            "app": each.app,
-            "deleted": each.deleted,
-            "attempts": each.attempts,
-            "counts": each.counts,
-        }
-        for each in await request.client.runs.functions()
-    ]
-    return {"functions": rows}
+    parts: dict[bytes, list[FunctionInfo]] = {}
+    for found in await request.client.runs._by_partition(b""):
+        for each in found:
+            parts.setdefault(each.name, []).append(each)
+    return {"functions": [_function(parts[name]) for name in sorted(parts)]}
+
+
+def _function(parts: list[FunctionInfo]) -> Document:
+    info, rules, about = function_of(parts), parts[0].rules, json_object(parts[0].about) or {}
+    on = about.get("on")
+    return {
+        "function": info.name,
+        "app": info.app,
+        "deleted": info.deleted,
+        "attempts": info.attempts,
+        "counts": info.counts,
+        "engine": bool(rules.engine),
+        "on": list(map(str, on)) if isinstance(on, list | tuple) else [],
+        "cancel_on": [
+            {"event": text_of(event), "field": text_of(path) or None}
+            for event, path in rules.cancel_on
+        ],
+        "key": text_of(rules.key) or None,
+        "concurrency": rules.concurrency or None,
+        "debounce_ms": rules.debounce_ms or None,
+        "throttle_ms": rules.throttle_ms or None,
+    }
 
 
 @routes.add(
@@ -154,7 +171,7 @@ async def start_run(request: Request) -> Document:
     args = request.args
     run = await request.client.start(
         request.names[0],
-        _input(request),
+        _json.checked_if_given(request.body),
         key=args["key"],
         delay=f"{args['delay']}ms",
         priority=args["priority"],
@@ -245,7 +262,7 @@ async def get_result(request: Request) -> Document:
     answer=record(id=TEXT, sent=TEXT),
 )
 async def send_message(request: Request) -> Document:
-    await _run(request).send(request.names[1], _input(request))
+    await _run(request).send(request.names[1], _json.checked_if_given(request.body))
     return {"id": request.names[0], "sent": request.names[1]}
 
 

@@ -1,9 +1,32 @@
 """All routes. Routing, the checks of parameters and the OpenAPI document come from here."""
 
-from flo.web import _cluster, _files, _groups, _key_sets, _keys, _queues, _redis, _runs, _streams
+from flo.web import (
+    _cluster,
+    _files,
+    _groups,
+    _key_sets,
+    _keys,
+    _queues,
+    _redis,
+    _runs,
+    _streams,
+    _triggers,
+    _workflows,
+)
 from flo.web._route import Route
 
-_PARTS = (_keys, _key_sets, _queues, _streams, _groups, _runs, _redis, _cluster)
+_PARTS = (
+    _keys,
+    _key_sets,
+    _queues,
+    _streams,
+    _groups,
+    _runs,
+    _workflows,
+    _triggers,
+    _redis,
+    _cluster,
+)
 TABLE: list[Route] = [route for part in _PARTS for route in part.routes]
 FILES = _files.routes
 """The console, which is no part of the API."""

@@ -37,7 +37,8 @@ const exact = (_, value, context) =>
   Number.isInteger(value) && !Number.isSafeInteger(value) ? (context?.source ?? value) : value;
 
 /** Sends a request and returns the JSON of its answer, or of HEAD the headers. Throws a Problem. */
-export async function request(method, target, { query, json, body, headers, signal } = {}) {
+export async function request(method, target, options = {}) {
+  const { query, json, body, headers, signal, asText } = options;
   const limit = AbortSignal.timeout(GIVE_UP_MS);
   let response, text;
   try {
@@ -52,6 +53,7 @@ export async function request(method, target, { query, json, body, headers, sign
   } catch {
     throw new Problem("The node does not answer.", { code: "no_answer" });
   }
+  if (response.ok && asText) return text;
   if (response.ok) return method === "HEAD" ? response.headers : JSON.parse(text, exact);
   const isOurs = response.headers.get("Content-Type")?.startsWith("application/problem+json");
   const problem = isOurs && text ? JSON.parse(text) : {};
@@ -60,6 +62,10 @@ export async function request(method, target, { query, json, body, headers, sign
     status: response.status,
   });
 }
+
+/** The answer, or null in place of a 404. */
+export const unlessMissing = (answer) =>
+  answer.catch((error) => (error.status === 404 ? null : Promise.reject(error)));
 
 const watchers = new Set();
 

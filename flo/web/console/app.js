@@ -11,8 +11,10 @@ import { Keys } from "./pages/keys.js";
 import { Overview } from "./pages/overview.js";
 import { Queues } from "./pages/queues.js";
 import { Runs } from "./pages/runs.js";
+import { Schedules } from "./pages/schedules.js";
 import { Streams } from "./pages/streams.js";
 import { TryIt } from "./pages/try.js";
+import { Workflows } from "./pages/workflows.js";
 import { go, href, useRoute } from "./route.js";
 import { Alert, Empty, Heading, Notices, Sentence } from "./ui.js";
 import {
@@ -30,6 +32,8 @@ const PAGES = [
   { at: "streams", title: "Streams", Page: Streams },
   { at: "keys", title: "Keys", Page: Keys },
   { at: "runs", title: "Runs", Page: Runs },
+  { at: "workflows", title: "Workflows", Page: Workflows },
+  { at: "schedules", title: "Schedules", Page: Schedules },
   { at: "clients", title: "Clients", Page: Clients },
   { at: "try", title: "Try it", Page: TryIt },
   { at: "docs", title: "API", Page: Docs },

@@ -7,6 +7,8 @@ const PATHS = {
   streams: "M3 7c3-3 6-3 9 0s6 3 9 0M3 12.5c3-3 6-3 9 0s6 3 9 0M3 18c3-3 6-3 9 0s6 3 9 0",
   keys: "M8 11a4.5 4.5 0 1 0 0 9a4.5 4.5 0 0 0 0-9M11.3 12.2L20 3.5M16.5 7l3 3",
   runs: `${RING}M10 8.5l5.5 3.5l-5.5 3.5z`,
+  workflows: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
+  schedules: `${RING}M12 7v5l3.5 2`,
   clients: "M9 3v5M15 3v5M6 8h12v4a6 6 0 0 1-12 0zM12 18v3",
   try: "M4 6l6 6l-6 6M13 18h7",
   docs: "M6 3h9l4 4v14H6zM9.5 12h6M9.5 16h6",

@@ -6,6 +6,30 @@ from contextlib import asynccontextmanager
 
 from flo import App, Context, FloClient, NonRetryableError
 
+ORDER = """kind: Workflow
+name: order
+version: "3"
+schedule: {cron: "0 6 29 2 *", timezone: Europe/London}
+start:
+  run: "@actions/price_order"
+  retry: {max_attempts: 3}
+  transitions: {success: approval, failure: flo.Failed}
+steps:
+  approval:
+    waitForSignal: {type: approved, timeoutMs: 86400000, onTimeout: remind}
+    transitions: {success: pay}
+  remind:
+    run: "@actions/greet"
+    transitions: {success: approval}
+  pay:
+    run: "@actions/checkout"
+    transitions: {success: flo.Completed, failure: apologise}
+  apologise:
+    run: "@actions/greet"
+    inputMapping: $.input.customer
+    transitions: {success: flo.Failed}
+"""
+
 
 class Shop:
     """`refusal` is why payments fail, or None. `reserved` counts the calls of the first step."""

@@ -18,15 +18,22 @@ import pytest_asyncio
 from playwright.async_api import Browser, expect
 
 from cluster.testing import EmbeddedCluster
-from flo import DequeueOptions, FloClient, NackOptions, RunFailedError, StreamGroupReadOptions
+from flo import (
+    DequeueOptions,
+    FloClient,
+    NackOptions,
+    RunFailedError,
+    StreamGroupReadOptions,
+    WorkflowStartOptions,
+)
 from tests.docs.pages import ROOT
 from tests.web.console.console import PATIENCE_MS, Console, opened
-from tests.web.console.shop import Shop
+from tests.web.console.shop import ORDER, Shop
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 LONG = "unbreakable" * 16
-PICTURE_BYTES_MAX = 700_000
+PICTURE_BYTES_MAX = 900_000
 CONTRAST_MIN = 4.5
 DARK = "rgb(15, 19, 23)"
 
@@ -73,6 +80,11 @@ async def fill_shop(client: FloClient) -> str:
         run = await client.start("checkout", {"id": 1042, "items": 2})
         with pytest.raises(RunFailedError):
             await run.result()
+        await client.workflow.create("order", ORDER)
+        order = {"id": 1043, "items": 1, "customer": "Ada"}
+        await client.workflow.start("order", order, WorkflowStartOptions(run_id="order-1043"))
+        await client.workflow.signal("order-1043", "approved")
+        await client.workflow.wait("order-1043")
     return run.id
 
 
@@ -99,6 +111,11 @@ async def every_page(console: Console, run: str) -> AsyncIterator[None]:
         (["keys", LONG], {}, "000010"),
         (["runs"], {}, run),
         (["runs", run], {}, "charge_card"),
+        (["runs"], {"tab": "functions"}, "Europe/London"),
+        (["workflows"], {}, "order-1043"),
+        (["workflows", "order"], {}, "kind: Workflow"),
+        (["workflows", "order", "runs", "order-1043"], {}, "signal matched"),
+        (["schedules"], {}, "Run now"),
         (["clients"], {}, "127.0.0.1"),
         (["try"], {"key": LONG}, "curl -X PUT"),
         (["docs"], {"route": "post /v1/queues/{queue}/messages"}, "dedup"),
@@ -181,6 +198,12 @@ async def test_the_pictures_of_the_documentation(
         await expect(console.figure("In")).to_contain_text("/s")
         await page.mouse.move(0, 0)
         await take("queue")
+
+        await page.set_viewport_size({"width": 1180, "height": 980})
+        await console.open("workflows", "order", "runs", "order-1043")
+        await console.shows("signal matched")
+        await take("workflow")
+        await page.set_viewport_size(desk["viewport"])
 
         async with nodes.client("visits", timeout_ms=PATIENCE_MS) as client, customers(client):
             await console.open()

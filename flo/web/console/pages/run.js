@@ -1,6 +1,6 @@
 // One run, with the timeline of its steps.
 
-import { path, useLive, write } from "../api.js";
+import { path, unlessMissing, useLive, write } from "../api.js";
 import { bytesIn, shown } from "../bytes.js";
 import { ask, Field } from "../dialog.js";
 import { count, date, NOTHING, span } from "../format.js";
@@ -24,6 +24,8 @@ import {
 } from "../ui.js";
 import { Value } from "../value.js";
 import { html, useState } from "../vendor/standalone.module.js";
+import { emit } from "./functions.js";
+import { workflowOf } from "./schedules.js";
 
 export const STATES = {
   ready: "",
@@ -99,6 +101,11 @@ const send = (run) =>
     },
   });
 
+function Emit({ run }) {
+  const wait = run.steps.find(({ kind, status }) => kind === "event" && status === "open");
+  return wait && html`<button onClick=${() => emit(wait.name)}>Emit the event</button>`;
+}
+
 const Actions = ({ run }) =>
   run.ended_ms
     ? html`<button class="solid" onClick=${() => again(run)}>Run again</button>`
@@ -111,7 +118,8 @@ const Actions = ({ run }) =>
         >
           ${run.paused ? "Resume" : "Pause"}
         <//>
-        <button onClick=${() => send(run)}>Send a message</button>`;
+        <button onClick=${() => send(run)}>Send a message</button>
+        <${Emit} run=${run} />`;
 
 function Step({ run, step, from, to }) {
   const [open, setOpen] = useState(false);
@@ -125,6 +133,7 @@ function Step({ run, step, from, to }) {
     width: `calc(6px + (100% - 6px) * ${Math.min(share(ended - began), 1 - share(began - from))})`,
   };
   const output = bytesIn(step, "output");
+  const isMatch = kind === "event" && status === "open";
   return html`<li class=${status}>
     <details ontoggle=${({ target }) => setOpen(target.open)}>
       <summary>
@@ -147,10 +156,12 @@ function Step({ run, step, from, to }) {
             step.ended_ms &&
             ` Its time is over at ${date(step.ended_ms)}.`
           }
+          ${isMatch && step.output && html` It must have <code>${shown(step.output)}</code>.`}
           ${child && html` It calls <a href=${href(["runs", child])}>${child}</a>. ${detail}`}
         </p>
         ${
           output?.length > 0 &&
+          !isMatch &&
           html`<${Value} bytes=${output} label=${status === "failed" ? "Error" : "Result"} />`
         }
         ${
@@ -193,7 +204,7 @@ function Timeline({ route, run }) {
   <//>`;
 }
 
-const Data = ({ title, bytes, none }) =>
+export const Data = ({ title, bytes, none }) =>
   html`<${Card} title=${title}>
     <div class="inside">
       ${bytes?.length ? html`<${Value} bytes=${bytes} />` : html`<p class="muted">${none}</p>`}
@@ -254,24 +265,23 @@ const Details = ({ route, run }) => html`
 `;
 
 export function Run({ route, id }) {
-  const live = useLive(async (get) => {
-    try {
-      return isRunId(id) ? await get(path`runs/${id}`) : null;
-    } catch (error) {
-      if (error.status === 404) return null;
-      throw error;
-    }
-  });
+  const live = useLive((get) => (isRunId(id) ? unlessMissing(get(path`runs/${id}`)) : null));
   const run = live.data;
+  const workflow = run && workflowOf(run.function);
   const note =
     run &&
     html`<span class="mono">${id}</span>
       ${run.worker && ` · worker ${shown(run.worker)}`}
       ${run.labels.length > 0 && ` · needs ${shown(run.labels.join(", "))}`}
-      ${run.parent && html` · <a href=${href(["runs", run.parent])}>its caller</a>`}`;
+      ${run.parent && html` · <a href=${href(["runs", run.parent])}>its caller</a>`}
+      ${workflow && html` · <a href=${href(["workflows", workflow, "runs", id])}>its path</a>`}`;
   return html`
     <${Heading} title=${run?.function ?? id} above=${[["Runs", ["runs"]]]} note=${note}>
-      ${run && html`<${Actions} run=${run} />`}
+      ${
+        run?.function.startsWith("@schedule/")
+          ? html`<a href=${href(["schedules"])}>This run keeps the time of a schedule</a>`
+          : run && html`<${Actions} run=${run} />`
+      }
     <//>
     <${Loaded} live=${live}>
       ${() =>

@@ -15,11 +15,15 @@ import {
   Loaded,
   Name,
   PAGE,
+  pageOf,
   Pager,
   Table,
+  Tabs,
 } from "../ui.js";
 import { html } from "../vendor/standalone.module.js";
+import { emit, FunctionTable, isOfUser } from "./functions.js";
 import { isRunId, Run, State, STATES } from "./run.js";
+import { workflowOf } from "./schedules.js";
 
 const FIRST = `from flo import App
 
@@ -47,6 +51,12 @@ const start = (functions, chosen) =>
     verb: "Start",
     run: async ({ at, input }) => {
       const { function: name, app } = functions[at];
+      const workflow = workflowOf(name);
+      if (workflow) {
+        const { run } = await write("POST", path`workflows/${workflow}/runs`, { body: input });
+        go(["workflows", workflow, "runs", run]);
+        return "Started the run.";
+      }
       const target = app === null ? path`actions/${name}/invoke` : path`functions/${name}/runs`;
       go(["runs", (await write("POST", target, { body: input })).id]);
       return "Started the run.";
@@ -88,6 +98,43 @@ function Counts({ route, functions }) {
   </nav>`;
 }
 
+const Views = ({ chosen }) =>
+  html`<${Tabs}
+    label="View"
+    tabs=${{ "": "Runs", functions: "Functions" }}
+    chosen=${chosen}
+    also=${{ cursor: null, function: null, state: null }}
+  />`;
+
+const emitButton = html`<button onClick=${() => emit()}>Emit an event</button>`;
+
+/** Asks for the schedules only if one of these functions has one. */
+async function schedulesOf(get, functions, name) {
+  const isScheduled = (each) =>
+    name ? each.function === `@schedule/${name}` : each.function.startsWith("@schedule/");
+  return functions.some(isScheduled) ? (await get("v1/schedules")).schedules : [];
+}
+
+function Functions({ route }) {
+  const live = useLive(async (get) => {
+    const { functions } = await get("v1/functions");
+    return { functions, schedules: await schedulesOf(get, functions) };
+  });
+  const all = live.data?.functions.filter(isOfUser) ?? [];
+  const { rows, next } = pageOf(route, all, (row) => row.function);
+  const listed = ({ schedules }) =>
+    rows.length
+      ? html`<${FunctionTable} rows=${rows} schedules=${schedules} />`
+      : html`<${Empty} title=${all.length ? "No function matches" : "No functions yet"} />`;
+  return html`
+    <${Heading} title="Functions"><${Views} chosen="functions" />${emitButton}<//>
+    <${Card} tools=${html`<${Filter} route=${route} name="filter" label="Name" />`}>
+      <${Loaded} live=${live}>${listed}<//>
+      <${Pager} route=${route} next=${next} />
+    <//>
+  `;
+}
+
 function List({ route }) {
   const { function: name, state, cursor, id = "" } = route.query;
   const live = useLive(
@@ -96,13 +143,15 @@ function List({ route }) {
       if (name && !functions.some((each) => each.function === name)) return { functions, runs: [] };
       return {
         functions,
+        schedules: name ? await schedulesOf(get, functions, name) : [],
         ...(await get("v1/runs", { function: name, state, cursor, limit: PAGE })),
       };
     },
     [name, state, cursor],
   );
   const functions = live.data?.functions ?? [];
-  const startable = functions.filter(({ deleted }) => !deleted);
+  const startable = functions.filter((each) => !each.deleted && isOfUser(each));
+  const chosen = functions.filter((each) => each.function === name && isOfUser(each));
   const names = [["", "All functions"], ...functions.map((each) => [each.function, each.function])];
   const states = [
     ["", "All states"],
@@ -132,6 +181,7 @@ function List({ route }) {
   };
   return html`
     <${Heading} title="Runs">
+      <${Views} chosen="" />${emitButton}
       ${
         startable.length > 0 &&
         html`<button class="solid" onClick=${() => start(startable, name)}>Start a run</button>`
@@ -139,6 +189,12 @@ function List({ route }) {
     <//>
     ${
       functions.length > 0 && html`<${Counts} key="counts" route=${route} functions=${functions} />`
+    }
+    ${
+      chosen.length > 0 &&
+      html`<${Card} key="function">
+      <${FunctionTable} rows=${chosen} schedules=${live.data.schedules ?? []} />
+    <//>`
     }
     <${Card} key="runs" tools=${tools}>
       <${Loaded} live=${live}>${listed}<//>
@@ -150,4 +206,4 @@ function List({ route }) {
 export const Runs = ({ route }) =>
   route.path[1]
     ? html`<${Run} route=${route} id=${route.path[1]} />`
-    : html`<${List} route=${route} />`;
+    : html`<${route.query.tab === "functions" ? Functions : List} route=${route} />`;

@@ -1,0 +1,291 @@
+"""Routes of workflows and their runs. None reads a definition: the engine does that."""
+
+import asyncio
+import zlib
+
+from flo._names import encode_text
+from flo.engine.workflows.program import program_key
+from flo.functions import _system
+from flo.functions._arguments import id_of
+from flo.web import _json
+from flo.web._answers import (
+    JSON,
+    JSON_HEADERS,
+    NO_STORE,
+    Answer,
+    Document,
+    ProblemError,
+    cursor_of,
+    not_found,
+    shown,
+    value_fields,
+)
+from flo.web._inputs import REQUIRED, Choice, Field, Integer, Name
+from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value, words
+from flo.wire.limits import U32_MAX
+from flo.wire.run_ids import slot_of_id
+from flo.wire.run_messages import FunctionList, RunGet
+from flo.wire.run_terms import HISTORY_BYTES_MAX, NAME_BYTES_MAX
+from flo.wire.workflow import KEY_BYTES_MAX
+from flo.wire.workflow_messages import STATUSES
+from flo.wire.workflow_runs import newest_version, stored_version
+from flo.wire.workflow_terms import (
+    WORKFLOW_NAME_BYTES_MAX,
+    Version,
+    function_name,
+    source_key,
+    version_key,
+)
+from flo.workflow_types import (
+    WorkflowHistoryOptions,
+    WorkflowListDefinitionsOptions,
+    WorkflowListRunsOptions,
+    WorkflowStartOptions,
+)
+
+_YAML = "application/yaml"
+_PROGRAM_BYTES_MAX = 64 << 20
+_NAME = Name(WORKFLOW_NAME_BYTES_MAX)
+_VERSION = Field("version", _NAME, "By default the one that was deployed last.")
+_REVISION = Field("revision", Integer(1, U32_MAX), "In place of version: the nth deployed text.")
+_STATUS = words(*STATUSES)
+_WORKFLOW = record(workflow=TEXT, version=TEXT, deployed_ms=INTEGER, disabled=FLAG)
+_SWITCHED = record(workflow=TEXT, disabled=FLAG)
+_RUN = record(
+    {**value("input"), **value("output"), "output": nullable(TEXT)},
+    run=told(TEXT, "Its name, or else its id."),
+    id=told(TEXT, "For the routes of runs."),
+    workflow=TEXT,
+    version=TEXT,
+    revision=told(INTEGER, "That of the text which it follows."),
+    status=_STATUS,
+    step=told(TEXT, "The present step, or the last one."),
+    signal=told(nullable(TEXT), "The signal that it waits for."),
+    error=nullable(TEXT),
+    attributes={"type": "object"},
+    created_ms=INTEGER,
+    ended_ms=nullable(INTEGER),
+)
+
+routes = Routes(
+    "Workflows",
+    Field("workflow", _NAME, "The workflow.", REQUIRED),
+    Field("run", _NAME, "The id or name of the run.", REQUIRED),
+    Field("signal", Name(NAME_BYTES_MAX), "The type of the signal.", REQUIRED),
+)
+
+
+@routes.add(
+    "GET /v1/workflows", "Lists workflows.", query=PAGE, answer=page("workflows", _WORKFLOW)
+)
+async def list_workflows(request: Request) -> Document:
+    options = WorkflowListDefinitionsOptions(None, request.args["limit"], request.args["cursor"])
+    found = await request.client.workflow.definitions(options)
+    rows = [
+        {
+            "workflow": each.name,
+            "version": each.version,
+            "deployed_ms": each.created_at,
+            "disabled": each.disabled,
+        }
+        for each in found.definitions
+    ]
+    return {"workflows": rows, "cursor": cursor_of(found.cursor)}
+
+
+@routes.add(
+    "PUT /v1/workflows/{workflow}",
+    "Deploys the body as the newest definition.",
+    body=Raw("YAML or JSON, whatever its content type.", (_YAML,)),
+    answer=record(workflow=TEXT),
+)
+async def put_workflow(request: Request) -> Document:
+    await request.client.workflow.create(request.names[0], request.body)
+    return {"workflow": request.names[0]}
+
+
+@routes.add(
+    "GET /v1/workflows/{workflow}",
+    "Returns a definition as it was deployed.",
+    query=(_VERSION, _REVISION),
+    answer=Raw("The definition.", (_YAML,)),
+)
+async def get_workflow(request: Request) -> Answer:
+    name, serial = await _revision(request)
+    source = await _stored(request, name, source_key(name, serial))
+    return Answer(200, [(b"content-type", _YAML.encode()), NO_STORE], source)
+
+
+@routes.add(
+    "GET /v1/workflows/{workflow}/program",
+    "Returns a definition as the engine has read it.",
+    query=(_VERSION, _REVISION),
+    answer=Raw("An object whose fields may change with its `format`.", (JSON,)),
+)
+async def get_program(request: Request) -> Answer:
+    name, serial = await _revision(request)
+    packed = await _stored(request, name, program_key(name, serial))
+    # It is stored in the form that HTTP calls deflate.
+    accepted = request.headers.get(b"accept-encoding", b"").lower().split(b",")
+    if b"deflate" in map(bytes.strip, accepted):
+        return Answer(200, [*JSON_HEADERS, (b"content-encoding", b"deflate")], packed)
+    text = await asyncio.to_thread(zlib.decompressobj().decompress, packed, _PROGRAM_BYTES_MAX)
+    return Answer(200, JSON_HEADERS, text)
+
+
+async def _revision(request: Request) -> tuple[bytes, int]:
+    """The workflow, and the serial of the text that is asked for."""
+    gateway, args = request.client.runs._gateway, request.args
+    name = encode_text(request.names[0], "workflow name")
+    function = function_name(name)
+    if args["revision"] and args["version"]:
+        raise ProblemError(400, "malformed", "give version or revision, not both")
+    if args["revision"]:
+        return name, args["revision"]
+    if args["version"] not in (None, "latest"):
+        key = version_key(name, encode_text(args["version"], "version"))
+        found = stored_version(await _stored(request, name, key))
+    else:
+        found = await _newest(request, function, gateway.home(function))
+    if found is None:
+        raise not_found("workflow", request.names[0])
+    return name, found.serial
+
+
+async def _newest(request: Request, function: bytes, slot: int) -> Version | None:
+    gateway = request.client.runs._gateway
+    listed = await gateway.ask(FunctionList(gateway.namespace, slot, function, limit=1), slot)
+    found = [each for each in listed.functions if each.name == function and not each.deleted]
+    return newest_version(found[0].about) if found else None
+
+
+async def _stored(request: Request, name: bytes, key: bytes) -> bytes:
+    gateway = request.client.runs._gateway
+    row = await _system.get(gateway, gateway.home(function_name(name)), key)
+    if row is None:
+        detail = f"there is no workflow {shown(name)} with this version or revision"
+        raise ProblemError(404, "not_found", detail)
+    return row.value
+
+
+@routes.add(
+    "POST /v1/workflows/{workflow}/disable",
+    "Refuses new runs, and pauses schedule and trigger.",
+    answer=_SWITCHED,
+)
+async def disable_workflow(request: Request) -> Document:
+    await request.client.workflow.disable(request.names[0])
+    return {"workflow": request.names[0], "disabled": True}
+
+
+@routes.add("POST /v1/workflows/{workflow}/enable", "Undoes disable.", answer=_SWITCHED)
+async def enable_workflow(request: Request) -> Document:
+    await request.client.workflow.enable(request.names[0])
+    return {"workflow": request.names[0], "disabled": False}
+
+
+@routes.add(
+    "POST /v1/workflows/{workflow}/runs",
+    "Starts a run with the body as its input.",
+    query=(
+        Field("key", Name(KEY_BYTES_MAX), "The same key is the same run."),
+        Field("name", _NAME, "A name that stands for the run's id."),
+        _VERSION,
+    ),
+    body=Raw("The input; without one, {}.", (JSON,)),
+    answer=record(run=told(TEXT, "Its name, or else its id.")),
+)
+async def start_workflow(request: Request) -> Document:
+    args, data = request.args, _json.checked_if_given(request.body)
+    options = WorkflowStartOptions(None, args["key"], args["name"], args["version"])
+    return {"run": await request.client.workflow.start(request.names[0], data, options)}
+
+
+@routes.add(
+    "GET /v1/workflow-runs",
+    "Lists runs of workflows, newest first.",
+    query=(
+        Field("workflow", _NAME, "Only those of this workflow."),
+        Field("status", Choice(*STATUSES), "Only those with this status."),
+        Field("search", Name(KEY_BYTES_MAX), "Text in id, workflow, step, input or attributes."),
+        *PAGE,
+    ),
+    answer=page("runs", record(run=TEXT, workflow=TEXT, status=_STATUS, created_ms=INTEGER)),
+)
+async def list_workflow_runs(request: Request) -> Document:
+    args = request.args
+    options = WorkflowListRunsOptions(
+        None, args["workflow"], args["status"], args["cursor"], args["limit"], args["search"]
+    )
+    found = await request.client.workflow.runs(options)
+    rows = [
+        {
+            "run": it.run_id,
+            "workflow": it.workflow,
+            "status": it.status,
+            "created_ms": it.created_at,
+        }
+        for it in found.runs
+    ]
+    return {"runs": rows, "cursor": cursor_of(found.cursor)}
+
+
+@routes.add("GET /v1/workflow-runs/{run}", "Returns a run of a workflow.", answer=_RUN)
+async def get_workflow_run(request: Request) -> Document:
+    workflows, gateway = request.client.workflow, request.client.runs._gateway
+    run_id = await workflows.id_of(request.names[0])
+    run, encoded_id = await workflows.status(run_id), id_of(run_id)
+    details = await gateway.ask(RunGet(gateway.namespace, encoded_id), slot_of_id(encoded_id))
+    return {
+        "run": run["run_id"],
+        "id": run_id,
+        "workflow": run["workflow"],
+        "version": run["version"],
+        "revision": details.summary.version,
+        "status": run["status"],
+        "step": run["current_step"],
+        "signal": run.get("wait_signal"),
+        **value_fields(run["input"], "input"),
+        **(value_fields(run["output"], "output") if "output" in run else {"output": None}),
+        "error": run.get("error"),
+        "attributes": run.get("search_attributes", {}),
+        "created_ms": run["created_at"],
+        "ended_ms": run.get("completed_at"),
+    }
+
+
+@routes.add(
+    "GET /v1/workflow-runs/{run}/history",
+    "Returns what a run has done, oldest first.",
+    query=PAGE,
+    answer=page("events", record(type=TEXT, detail=TEXT, at_ms=INTEGER)),
+)
+async def get_workflow_history(request: Request) -> Document:
+    options = WorkflowHistoryOptions(None, request.args["limit"], request.args["cursor"])
+    found = await request.client.workflow.events(request.names[0], options)
+    rows = [{"type": it.type, "detail": it.detail, "at_ms": it.timestamp} for it in found.events]
+    return {"events": rows, "cursor": cursor_of(found.cursor)}
+
+
+@routes.add(
+    "POST /v1/workflow-runs/{run}/signals/{signal}",
+    "Sends the body to a run as a signal.",
+    body=Raw("The payload, or nothing.", (JSON,)),
+    answer=record(run=TEXT, sent=TEXT),
+)
+async def signal_workflow(request: Request) -> Document:
+    run, signal = request.names
+    await request.client.workflow.signal(run, signal, _json.checked_if_given(request.body))
+    return {"run": run, "sent": signal}
+
+
+@routes.add(
+    "POST /v1/workflow-runs/{run}/cancel",
+    "Ends a run; an ended one stays as it is.",
+    query=(Field("reason", Name(HISTORY_BYTES_MAX, least=0), "The history keeps it.", ""),),
+    answer=record(run=TEXT),
+)
+async def cancel_workflow(request: Request) -> Document:
+    await request.client.workflow.cancel(request.names[0], request.args["reason"])
+    return {"run": request.names[0]}

@@ -1,0 +1,89 @@
+// What starts the runs of functions, and what limits them.
+
+import { path, write } from "../api.js";
+import { shown } from "../bytes.js";
+import { ask, Field } from "../dialog.js";
+import { count, NOTHING, plural, span } from "../format.js";
+import { Ago, Badge, Count, Name, Table } from "../ui.js";
+import { html } from "../vendor/standalone.module.js";
+import { pageOfFunction, Rule, workflowOf } from "./schedules.js";
+
+export const emit = (name = "") =>
+  ask({
+    title: "Emit an event",
+    text: "It starts the functions that listen to it, ends waits for it, and cancels runs.",
+    fields: html`<${Field} label="Name" name="name" initial=${name} required />
+      <${Field} label="Data as JSON" name="data" lines="5" placeholder="none" />`,
+    verb: "Emit",
+    run: async (form) => {
+      const { runs } = await write("POST", path`events/${form.name}`, { body: form.data });
+      return `Emitted the event, which starts ${plural(runs.length, "run")}.`;
+    },
+  });
+
+const lines = (all) => {
+  const kept = all.filter(Boolean);
+  return kept.length ? kept.map((line) => html`<div>${line}</div>`) : NOTHING;
+};
+
+const causes = ({ on, schedule }) => [
+  ...on.map((name) => html`event <code>${shown(name)}</code>`),
+  schedule &&
+    html`<${Rule} of=${schedule} />${" "}
+      ${
+        schedule.paused
+          ? html`<${Badge} tone="warning">paused<//>`
+          : html`<span class="muted">· next <${Ago} ms=${schedule.next_ms} /></span>`
+      }`,
+];
+
+const limits = (row) => [
+  row.concurrency && `${count(row.concurrency)} at once`,
+  row.debounce_ms && `debounce ${span(row.debounce_ms)}`,
+  row.throttle_ms && `one every ${span(row.throttle_ms)}`,
+  row.key && html`for each <code>${shown(row.key)}</code>`,
+  ...row.cancel_on.map(
+    ({ event, field }) =>
+      html`cancelled by <code>${shown(event)}</code>
+        ${field && html` with its <code>${shown(field)}</code>`}`,
+  ),
+];
+
+function kindOf({ function: name, app, deleted }) {
+  if (deleted) return "deleted";
+  if (workflowOf(name)) return "workflow";
+  return app === null ? "action" : "function";
+}
+
+const unfinished = ({ counts }) => counts.ready + counts.running + counts.waiting + counts.delayed;
+
+const COLUMNS = [
+  {
+    title: "Function",
+    kind: "long",
+    cell: ({ function: name }) =>
+      html`<${Name} of=${workflowOf(name) ?? name} to=${pageOfFunction(name)} />`,
+  },
+  { title: "Kind", kind: "muted", cell: kindOf },
+  { title: "Triggers", kind: "long", cell: (row) => lines(causes(row)) },
+  { title: "Limits", kind: "long", cell: (row) => lines(limits(row)) },
+  { title: "Unfinished", kind: "number", cell: (row) => html`<${Count} of=${unfinished(row)} />` },
+  {
+    title: "Failed",
+    kind: "number",
+    cell: ({ counts }) => html`<${Count} of=${counts.failed + counts.timed_out} tone="critical" />`,
+  },
+];
+
+/** Whether a user has defined it: the engine also has functions for its own work. */
+export const isOfUser = (row) => !row.engine || Boolean(workflowOf(row.function));
+
+export function FunctionTable({ rows, schedules }) {
+  const byName = new Map(schedules.map((each) => [each.function, each]));
+  return html`<${Table}
+    label="Functions"
+    columns=${COLUMNS}
+    rows=${rows.map((row) => ({ ...row, schedule: byName.get(row.function) }))}
+    id=${(row) => row.function}
+  />`;
+}
