@@ -7,6 +7,7 @@ from typing import NamedTuple
 from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.wire.workflow_terms import SOURCE_BYTES_MAX
 
+_DEPTH_MAX = 100
 _CHECK = "`flo workflow check FILE` shows every mistake"
 
 
@@ -67,6 +68,8 @@ def _top_scalars(source: bytes) -> dict[str, str]:
                 items.append(anchors.get(event.anchor, "") if is_text else "")
             depth += isinstance(event, yaml.CollectionStartEvent)
             depth -= isinstance(event, yaml.CollectionEndEvent)
+            if depth > _DEPTH_MAX:
+                raise DefinitionError(f"the definition is nested too deeply: {_CHECK}")
     except yaml.YAMLError as error:
         problem = " ".join(str(error).split())
         raise DefinitionError(f"the definition is not YAML: {problem}") from None

@@ -1,5 +1,7 @@
 """Workflows, reached as `client.workflow`: steps in YAML or JSON, which the cluster runs."""
 
+# tidy: long as it is one class, whose methods each have an example.
+
 import asyncio
 import secrets
 from collections.abc import Callable
@@ -68,6 +70,10 @@ class WorkflowOperations:
         """Makes a definition the newest of its workflow. Runs keep the one they began with.
 
         Raises BadRequestError with the first mistake.
+
+        Example:
+            text = await client.workflow.get_definition("order")
+            await client.workflow.create("order", text.replace("1.0.0", "1.1.0"))
         """
         namespace = self._namespace(options, WorkflowCreateOptions)
         source = check_size(payload_of(yaml, "definition"))
@@ -81,7 +87,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> str | None:
-        """Returns a definition as it was created; None if there is no such workflow or version."""
+        """Returns a definition as it was created; None if there is no such workflow or version.
+
+        Example:
+            print(await client.workflow.get_definition("refund"))  # None
+        """
         given = options_of(options, WorkflowGetDefinitionOptions)
         request = wire.WorkflowGetDefinition(
             self._requests.namespace(given.namespace),
@@ -96,13 +106,23 @@ class WorkflowOperations:
     async def sync(
         self, yaml: str, options: WorkflowSyncOptions | None = None
     ) -> WorkflowSyncResult:
-        """Creates a definition unless the newest one has the same `version`."""
+        """Creates a definition unless the newest one has the same `version`.
+
+        Example:
+            text = await client.workflow.get_definition("order")
+            print((await client.workflow.sync(text)).action)  # unchanged
+        """
         return await self.sync_bytes(payload_of(yaml, "definition"), options)
 
     async def sync_bytes(
         self, yaml: bytes, options: WorkflowSyncOptions | None = None
     ) -> WorkflowSyncResult:
-        """As `sync`, for the content of a file."""
+        """As `sync`, for the content of a file.
+
+        Example:
+            text = await client.workflow.get_definition("order")
+            print((await client.workflow.sync_bytes(text.encode())).name)  # order
+        """
         namespace = options_of(options, WorkflowSyncOptions).namespace
         source = payload_of(yaml, "definition")
         heading = heading_of(source)
@@ -115,7 +135,12 @@ class WorkflowOperations:
     async def sync_dir(
         self, dir_path: str | Path, options: WorkflowSyncOptions | None = None
     ) -> list[WorkflowSyncResult]:
-        """Syncs the `.yaml` and `.yml` files of a directory in the order of their names."""
+        """Syncs the `.yaml` and `.yml` files of a directory in the order of their names.
+
+        Example:
+            for done in await client.workflow.sync_dir("."):
+                print(done.name, done.action)
+        """
         return [await self.sync_bytes(read_source(file), options) for file in files_in(dir_path)]
 
     async def disable(
@@ -125,7 +150,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Refuses new runs, and pauses schedule and trigger; runs go on. Raises NotFoundError."""
+        """Refuses new runs, and pauses schedule and trigger; runs go on. Raises NotFoundError.
+
+        Example:
+            await client.workflow.disable("order")
+        """
         namespace = self._namespace(options, WorkflowDisableOptions)
         request = wire.WorkflowDisable(namespace, encode_text(name, "workflow name"))
         await self._requests.send(request, timeout_ms)
@@ -137,7 +166,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Undoes `disable`. Raises NotFoundError."""
+        """Undoes `disable`. Raises NotFoundError.
+
+        Example:
+            await client.workflow.enable("order")
+        """
         namespace = self._namespace(options, WorkflowEnableOptions)
         request = wire.WorkflowEnable(namespace, encode_text(name, "workflow name"))
         await self._requests.send(request, timeout_ms)
@@ -154,6 +187,10 @@ class WorkflowOperations:
 
         Raises NotFoundError, ConflictError if the `run_id` is in use, and BadRequestError if the
         workflow is disabled or requires an idempotency key.
+
+        Example:
+            named = WorkflowStartOptions(run_id="order-8")
+            print(await client.workflow.start("order", {"amount": 40}, named))  # order-8
         """
         given = options_of(options, WorkflowStartOptions)
         key = encode_text(given.idempotency_key or "", "idempotency_key")
@@ -182,6 +219,9 @@ class WorkflowOperations:
         It has `run_id`, `workflow`, `version`, `status`, `current_step`, `input`, `created_at` and
         `started_at`; and where they apply `completed_at`, `wait_signal`, `output`, `error` and
         `search_attributes`. Input and output are bytes.
+
+        Example:
+            print((await client.workflow.status("order-7"))["workflow"])  # order
         """
         namespace = self._namespace(options, WorkflowStatusOptions)
         request = wire.WorkflowStatus(namespace, encode_text(run_id, "run id"))
@@ -197,6 +237,10 @@ class WorkflowOperations:
         """Waits for the end of a run, by default for ever, and returns its `status`.
 
         Raises NotFoundError, and RequestTimeoutError if the run has not ended in time.
+
+        Example:
+            await client.workflow.signal("order-7", "approval")
+            print((await client.workflow.wait("order-7", timeout_ms="1m"))["status"])  # completed
         """
         requests, loop = self._requests, asyncio.get_running_loop()
         namespace = self._namespace(options, WorkflowStatusOptions)
@@ -214,7 +258,11 @@ class WorkflowOperations:
                 raise RequestTimeoutError(f"the run {run_id!r} has not ended in time, and goes on")
 
     async def id_of(self, run_id: str, options: WorkflowStatusOptions | None = None) -> str:
-        """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError."""
+        """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError.
+
+        Example:
+            await client.runs.get(await client.workflow.id_of("order-7")).pause()
+        """
         namespace = self._namespace(options, WorkflowStatusOptions)
         return format_id(await self._requests.find(namespace, run_id, None))
 
@@ -230,6 +278,9 @@ class WorkflowOperations:
         """Sends a run a signal, which it keeps until a step waits for one of this type.
 
         Raises NotFoundError, and BadRequestError if the run has ended.
+
+        Example:
+            await client.workflow.signal("order-7", "approval", {"by": "Ada"})
         """
         namespace = self._namespace(options, WorkflowSignalOptions)
         signal = encode_text(signal_name, "signal type")
@@ -246,7 +297,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Cancels a run and what it waits for; an ended one stays. Raises NotFoundError."""
+        """Cancels a run and what it waits for; an ended one stays. Raises NotFoundError.
+
+        Example:
+            await client.workflow.cancel("order-7", "out of stock")
+        """
         request = wire.WorkflowCancel(
             self._namespace(options, WorkflowCancelOptions),
             encode_text(run_id, "run id"),
@@ -261,7 +316,12 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowHistoryResult:
-        """Returns one page of a run's history, oldest first. Raises NotFoundError."""
+        """Returns one page of a run's history, oldest first. Raises NotFoundError.
+
+        Example:
+            for event in (await client.workflow.events("order-7")).events:
+                print(event.type, event.detail)
+        """
         page = await self._requests.history(run_id, options, timeout_ms)
         events = [WorkflowEvent(text(kind), text(what), at) for kind, what, at in page.events]
         return WorkflowHistoryResult(events, page.cursor)
@@ -292,7 +352,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowListDefinitionsResult:
-        """Returns one page of the workflows by name."""
+        """Returns one page of the workflows by name.
+
+        Example:
+            print((await client.workflow.definitions()).definitions[0].name)  # order
+        """
         page = await self._requests.definitions(options, timeout_ms)
         found = [
             WorkflowInfo(text(name), text(version), created_ms, disabled)
@@ -307,7 +371,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `events`, but encoded as the official SDK returns it; empty for an unknown run."""
+        """As `events`, but encoded as the official SDK returns it; empty for an unknown run.
+
+        Example:
+            encoded = await client.workflow.history("order-7")
+        """
         with suppress(NotFoundError):
             page = await self._requests.history(run_id, options, timeout_ms)
             return codecs.HISTORY.encode_result(page)
@@ -319,7 +387,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `runs`, but encoded as the official SDK returns it."""
+        """As `runs`, but encoded as the official SDK returns it.
+
+        Example:
+            encoded = await client.workflow.list_runs()
+        """
         return codecs.LIST_RUNS.encode_result(await self._requests.runs(options, timeout_ms))
 
     async def list_definitions(
@@ -328,7 +400,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `definitions`, but encoded as the official SDK returns it."""
+        """As `definitions`, but encoded as the official SDK returns it.
+
+        Example:
+            encoded = await client.workflow.list_definitions()
+        """
         page = await self._requests.definitions(options, timeout_ms)
         return codecs.LIST_DEFINITIONS.encode_result(page)
 

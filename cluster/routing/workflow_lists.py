@@ -140,7 +140,8 @@ class RunListing:
         while self._firsts and len(self._found) < body.limit:
             lists: dict[int, list[ScannedRun]] = {}
             for partition in list(self._firsts):
-                lists[partition] = yield from self._scan(partition)
+                runs = yield from self._scan(partition)
+                lists[partition] = runs
             self._merge(lists)
             if performance.left_ms < reserve_ms:
                 break

@@ -57,13 +57,16 @@ def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
     request = RunStart(namespace, run, function, body.input or b"{}")._replace(
         labels=labels, version=version.serial
     )
+    known: bytes | None = None
     if name is None:
         answer = yield request
         if isinstance(answer, Refusal):
             raise _refusal_of(workflow, answer)
-        known = (yield from _known_as(request)) if answer.existed else None
+        if answer.existed:
+            known = yield from _known_as(request)
         return WorkflowText(known or format_id(run).encode())
-    known = None if key is None else (yield from _known_as(request))
+    if key is not None:
+        known = yield from _known_as(request)
     if known is None:
         if defined.rules.disabled:
             raise _disabled(workflow)
@@ -122,7 +125,9 @@ class _Naming:
                 raise _refusal_of(self._workflow, answer)
             message = f"the run starts as soon as its partition answers: {answer.message}"
             raise refusing(Refusal(Reason.ANSWER_LOST, Ran.UNKNOWN, message))
-        known = (yield from _known_as(self._request)) if answer.existed and self._has_key else None
+        if not (answer.existed and self._has_key):
+            return self._name
+        known = yield from _known_as(self._request)
         if known is None or known == self._name:
             return self._name
         # Another caller with the same idempotency key came first.

@@ -36,7 +36,7 @@ async def read_reasons(client: FloClient, run: RunDetails) -> list[str]:
     if run.status.state != "ready" or run.status.paused:
         return reasons(run)
     if is_of_engine(run.status.function.encode(errors="replace")):
-        return ["It waits for the engine of a node: flo cluster status tells if none runs."]
+        return ["It waits for the engine of a node: flo doctor tells if none serves it."]
     try:
         return [why_not_taken(run, await read_workers(client, _WORKERS_MAX))]
     except FloError as error:

@@ -54,6 +54,10 @@ class WorkflowOperations:
         """Makes a definition the newest of its workflow. Runs keep the one they began with.
 
         Raises BadRequestError with the first mistake.
+
+        Example:
+            text = client.workflow.get_definition("order")
+            client.workflow.create("order", text.replace("1.0.0", "1.1.0"))
         """
         self._runner.run(self._wrapped.create(name, yaml, options, timeout_ms=timeout_ms))
 
@@ -64,23 +68,42 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> str | None:
-        """Returns a definition as it was created; None if there is no such workflow or version."""
+        """Returns a definition as it was created; None if there is no such workflow or version.
+
+        Example:
+            print(client.workflow.get_definition("refund"))  # None
+        """
         return self._runner.run(self._wrapped.get_definition(name, options, timeout_ms=timeout_ms))
 
     def sync(self, yaml: str, options: WorkflowSyncOptions | None = None) -> WorkflowSyncResult:
-        """Creates a definition unless the newest one has the same `version`."""
+        """Creates a definition unless the newest one has the same `version`.
+
+        Example:
+            text = client.workflow.get_definition("order")
+            print((client.workflow.sync(text)).action)  # unchanged
+        """
         return self._runner.run(self._wrapped.sync(yaml, options))
 
     def sync_bytes(
         self, yaml: bytes, options: WorkflowSyncOptions | None = None
     ) -> WorkflowSyncResult:
-        """As `sync`, for the content of a file."""
+        """As `sync`, for the content of a file.
+
+        Example:
+            text = client.workflow.get_definition("order")
+            print((client.workflow.sync_bytes(text.encode())).name)  # order
+        """
         return self._runner.run(self._wrapped.sync_bytes(yaml, options))
 
     def sync_dir(
         self, dir_path: str | Path, options: WorkflowSyncOptions | None = None
     ) -> list[WorkflowSyncResult]:
-        """Syncs the `.yaml` and `.yml` files of a directory in the order of their names."""
+        """Syncs the `.yaml` and `.yml` files of a directory in the order of their names.
+
+        Example:
+            for done in client.workflow.sync_dir("."):
+                print(done.name, done.action)
+        """
         return self._runner.run(self._wrapped.sync_dir(dir_path, options))
 
     def disable(
@@ -90,7 +113,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Refuses new runs, and pauses schedule and trigger; runs go on. Raises NotFoundError."""
+        """Refuses new runs, and pauses schedule and trigger; runs go on. Raises NotFoundError.
+
+        Example:
+            client.workflow.disable("order")
+        """
         self._runner.run(self._wrapped.disable(name, options, timeout_ms=timeout_ms))
 
     def enable(
@@ -100,7 +127,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Undoes `disable`. Raises NotFoundError."""
+        """Undoes `disable`. Raises NotFoundError.
+
+        Example:
+            client.workflow.enable("order")
+        """
         self._runner.run(self._wrapped.enable(name, options, timeout_ms=timeout_ms))
 
     def start(
@@ -115,6 +146,10 @@ class WorkflowOperations:
 
         Raises NotFoundError, ConflictError if the `run_id` is in use, and BadRequestError if the
         workflow is disabled or requires an idempotency key.
+
+        Example:
+            named = WorkflowStartOptions(run_id="order-8")
+            print(client.workflow.start("order", {"amount": 40}, named))  # order-8
         """
         return self._runner.run(
             self._wrapped.start(name, input_data, options, timeout_ms=timeout_ms)
@@ -132,6 +167,9 @@ class WorkflowOperations:
         It has `run_id`, `workflow`, `version`, `status`, `current_step`, `input`, `created_at` and
         `started_at`; and where they apply `completed_at`, `wait_signal`, `output`, `error` and
         `search_attributes`. Input and output are bytes.
+
+        Example:
+            print((client.workflow.status("order-7"))["workflow"])  # order
         """
         return self._runner.run(self._wrapped.status(run_id, options, timeout_ms=timeout_ms))
 
@@ -145,11 +183,19 @@ class WorkflowOperations:
         """Waits for the end of a run, by default for ever, and returns its `status`.
 
         Raises NotFoundError, and RequestTimeoutError if the run has not ended in time.
+
+        Example:
+            client.workflow.signal("order-7", "approval")
+            print((client.workflow.wait("order-7", timeout_ms="1m"))["status"])  # completed
         """
         return self._runner.run(self._wrapped.wait(run_id, options, timeout_ms=timeout_ms))
 
     def id_of(self, run_id: str, options: WorkflowStatusOptions | None = None) -> str:
-        """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError."""
+        """Returns the id of a named run, as `client.runs` needs it. Raises NotFoundError.
+
+        Example:
+            client.runs.get(client.workflow.id_of("order-7")).pause()
+        """
         return self._runner.run(self._wrapped.id_of(run_id, options))
 
     def signal(
@@ -164,6 +210,9 @@ class WorkflowOperations:
         """Sends a run a signal, which it keeps until a step waits for one of this type.
 
         Raises NotFoundError, and BadRequestError if the run has ended.
+
+        Example:
+            client.workflow.signal("order-7", "approval", {"by": "Ada"})
         """
         self._runner.run(
             self._wrapped.signal(run_id, signal_name, data, options, timeout_ms=timeout_ms)
@@ -177,7 +226,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> None:
-        """Cancels a run and what it waits for; an ended one stays. Raises NotFoundError."""
+        """Cancels a run and what it waits for; an ended one stays. Raises NotFoundError.
+
+        Example:
+            client.workflow.cancel("order-7", "out of stock")
+        """
         self._runner.run(self._wrapped.cancel(run_id, reason, options, timeout_ms=timeout_ms))
 
     def events(
@@ -187,7 +240,12 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowHistoryResult:
-        """Returns one page of a run's history, oldest first. Raises NotFoundError."""
+        """Returns one page of a run's history, oldest first. Raises NotFoundError.
+
+        Example:
+            for event in (client.workflow.events("order-7")).events:
+                print(event.type, event.detail)
+        """
         return self._runner.run(self._wrapped.events(run_id, options, timeout_ms=timeout_ms))
 
     def runs(
@@ -208,7 +266,11 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> WorkflowListDefinitionsResult:
-        """Returns one page of the workflows by name."""
+        """Returns one page of the workflows by name.
+
+        Example:
+            print((client.workflow.definitions()).definitions[0].name)  # order
+        """
         return self._runner.run(self._wrapped.definitions(options, timeout_ms=timeout_ms))
 
     def history(
@@ -218,13 +280,21 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `events`, but encoded as the official SDK returns it; empty for an unknown run."""
+        """As `events`, but encoded as the official SDK returns it; empty for an unknown run.
+
+        Example:
+            encoded = client.workflow.history("order-7")
+        """
         return self._runner.run(self._wrapped.history(run_id, options, timeout_ms=timeout_ms))
 
     def list_runs(
         self, options: WorkflowListRunsOptions | None = None, *, timeout_ms: Duration | None = None
     ) -> bytes:
-        """As `runs`, but encoded as the official SDK returns it."""
+        """As `runs`, but encoded as the official SDK returns it.
+
+        Example:
+            encoded = client.workflow.list_runs()
+        """
         return self._runner.run(self._wrapped.list_runs(options, timeout_ms=timeout_ms))
 
     def list_definitions(
@@ -233,5 +303,9 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> bytes:
-        """As `definitions`, but encoded as the official SDK returns it."""
+        """As `definitions`, but encoded as the official SDK returns it.
+
+        Example:
+            encoded = client.workflow.list_definitions()
+        """
         return self._runner.run(self._wrapped.list_definitions(options, timeout_ms=timeout_ms))

@@ -119,7 +119,7 @@ def run_of(details: RunDetails) -> WorkflowRun:
         summary.created_ms,
         summary.ended_ms or None,
         text_of(shown.signal) if status == WAITING and shown.signal else None,
-        details.output if status == COMPLETED else None,
+        (details.output or None) if status == COMPLETED else None,
         details.error if status > COMPLETED else b"",
         shown.attributes.encode(errors="replace"),
     )

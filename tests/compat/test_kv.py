@@ -184,7 +184,7 @@ OURS_DIFFERS: dict[str, tuple[str, object]] = {
 
 MIXED = ("write_for_the_other_package", "read_what_the_other_package_wrote")
 NOT_SERVED = ["BadRequestError", "UNKNOWN_OP", "NO"]
-UNSERVED = ("workflow.status",)
+UNSERVED = ("processing.status",)
 
 
 @pytest.fixture(scope="session")

@@ -14,7 +14,9 @@ import pytest
 
 from bench.local_cluster import LocalCluster, free_ports
 from flo import FloClient, NotFoundError
+from flo.wire.engine_messages import FunctionRule
 from flo.wire.run_messages import FunctionDefine, RunList, RunOrder, Settings
+from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
 from tests.led_cluster import led_cluster
@@ -139,13 +141,14 @@ async def _delete_all(endpoints: str) -> None:
         for partition in range(gateway.partition_count):
             while functions := await gateway.functions(partition):
                 for function in functions:
-                    await _delete_function(gateway, partition, function.name)
+                    await _delete_function(gateway, partition, function.name, function.rules)
 
 
-async def _delete_function(gateway, partition: int, name: bytes) -> None:
+async def _delete_function(gateway, partition: int, name: bytes, rules) -> None:
     """No call deletes a run, so each ends once more, and is kept for a millisecond."""
     where = gateway.namespace, partition, name
-    await gateway.write(FunctionDefine(*where, settings=Settings(keep_ms=1)), partition)
+    brief = FunctionRule(*where, settings=Settings(keep_ms=1), rules=Rules(rules.engine))
+    await gateway.write(brief, partition)
     for run in (await gateway.ask(RunList(*where), partition)).runs:
         with suppress(NotFoundError):
             if run.ended_ms:

@@ -36,8 +36,11 @@ def run_example(example: Example, site: Site) -> None:
     """Runs the example of a docstring.
 
     It may use the public names, `client`, which is connected, and `node`, which runs; also `app`
-    and its function `greet`, which a worker serves.
+    and its function `greet`, which a worker serves; and the workflow `order` with its run
+    `order-7`, which waits for the signal `approval`.
     """
+    if "client.workflow." in example.text and "order" in example.text:
+        _start_an_order(site)
     names: dict[str, object] = {"asyncio": asyncio, "cluster": cluster}
     names |= {name: getattr(flo, name) for name in flo.__all__}
     text = site.translate_code(example.text)
@@ -53,6 +56,15 @@ def run_example(example: Example, site: Site) -> None:
         asyncio.run(_with_node(code, site, **names))
     else:
         code.run(**names)
+
+
+def _start_an_order(site: Site) -> None:
+    start = "{waitForSignal: {type: approval}, transitions: {success: flo.Completed}}"
+    with flo.sync.FloClient(site.endpoints) as client:
+        client.workflow.sync(f"kind: Workflow\nname: order\nversion: 1.0.0\nstart: {start}")
+        if client.workflow.definitions().definitions[0].disabled:
+            client.workflow.enable("order")
+        client.workflow.start("order", options=flo.WorkflowStartOptions(run_id="order-7"))
 
 
 @contextmanager

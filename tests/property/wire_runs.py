@@ -8,6 +8,7 @@ from flo.wire import Body, KvDelete, KvExpire, KvIncr, KvPut, Result
 from flo.wire import action_messages as action
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
+from flo.wire import workflow_messages as workflow
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.queue_messages import QueueEnqueue
 from flo.wire.redis_messages import RedisRead, RedisWrite
@@ -20,6 +21,7 @@ from flo.wire.worker_messages import (
     WorkerList,
     WorkerPage,
 )
+from tests.unit.wire import vectors_workflow
 from tests.unit.wire.vectors_runs import EXAMPLES, RUNS
 
 T = TypeVar("T")
@@ -78,7 +80,10 @@ _POSITION = st.binary(max_size=32)
 _MATCHES = few(st.builds(engine.Match, NAME, DATA, DATA, _POSITION))
 _EXPECTED = few(st.builds(run.Expected, NAME, U64))
 _WRITES = few(st.builds(engine.SystemChange, NAME, maybe(DATA), MS))
+_SHORT = NAME.map(lambda name: name[:200])
+_STATUS_NAME = st.sampled_from([b"", *[each.encode() for each in workflow.STATUSES]])
 _OF_ENGINE = {
+    workflow.WorkflowScan: (U16, DATA, DATA, U64, RUN, U64, maybe(upto(6)), DATA, LIMIT),
     engine.FunctionRule: (U16, NAME, upto(2), _SETTINGS, DATA, _RULES),
     engine.EngineTake: (U16, NAME, st.integers(1, 256), upto(2), WAIT),
     engine.RunNotes: (RUN, U64, LIMIT),
@@ -123,6 +128,17 @@ _FIELDS: dict[type, tuple[st.SearchStrategy[object], ...]] = {
     action.ActionComplete: (*_TASK, DATA | st.just(bytes(65_537)), DATA, st.just(0)),
     action.ActionFail: (*_TASK, DATA, FLAG),
     action.ActionTouch: (*_TASK, U32),
+    workflow.WorkflowCreate: (NS, _SHORT, DATA),
+    workflow.WorkflowDisable: (NS, _SHORT),
+    workflow.WorkflowEnable: (NS, _SHORT),
+    workflow.WorkflowGetDefinition: (NS, _SHORT, _SHORT),
+    workflow.WorkflowStart: (NS, _SHORT, DATA, _SHORT, maybe(NAME), maybe(_SHORT)),
+    workflow.WorkflowSignal: (NS, _SHORT, NAME, DATA),
+    workflow.WorkflowCancel: (NS, _SHORT, DATA),
+    workflow.WorkflowStatus: (NS, _SHORT),
+    workflow.WorkflowHistory: (NS, _SHORT, LIMIT, DATA),
+    workflow.WorkflowListRuns: (NS, _SHORT, LIMIT, _STATUS_NAME, DATA, DATA),
+    workflow.WorkflowListDefinitions: (NS, LIMIT, DATA),
     WorkerDeregister: (NS, NAME),
     WorkerDrain: (NS, NAME),
     WorkerList: (NS, LIMIT, DATA),
@@ -143,8 +159,27 @@ _ASSIGNMENT = st.builds(action.Assignment, NAME, NAME, MS, U32, DATA, NAME, DATA
 _ACTIONS = few(st.builds(action.ActionEntry, NAME, U32, MS, U32, DATA))
 _RUN = (st.just(b"r"), upto(5), MS, MS, maybe(MS), LIMIT, maybe(DATA), maybe(DATA), st.none())
 _WORKER = (NAME, U8, U8, U32, U32, U64, U64, MS, MS, maybe(NAME), few(NAME), maybe(DATA))
+_FLOW = (*[DATA] * 3, upto(6), DATA, DATA, MS, maybe(MS), maybe(MS), maybe(DATA), maybe(DATA))
+_OF_WORKFLOWS = {
+    workflow.WorkflowStart(b"n", b"w"): st.builds(workflow.WorkflowText, DATA),
+    workflow.WorkflowStatus(b"n", b"r"): st.tuples(*_FLOW).map(
+        lambda fields: workflow.WorkflowRun(*fields)
+    ),
+    workflow.WorkflowHistory(b"n", b"r"): st.builds(
+        workflow.HistoryPage, few(st.builds(workflow.HistoryEntry, NAME, DATA, MS)), maybe(NAME)
+    ),
+    workflow.WorkflowListRuns(b"n"): st.builds(
+        workflow.RunEntries, few(st.builds(workflow.RunEntry, NAME, NAME, NAME, MS)), maybe(NAME)
+    ),
+    workflow.WorkflowListDefinitions(b"n"): st.builds(
+        workflow.DefinitionPage,
+        few(st.builds(workflow.DefinitionEntry, NAME, NAME, MS, st.just(False))),
+        maybe(NAME),
+    ),
+}
 
 EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
+    *[st.tuples(st.just(body), results) for body, results in _OF_WORKFLOWS.items()],
     st.tuples(st.just(_AWAIT), st.builds(action.Awaited, maybe(_ASSIGNMENT))),
     st.tuples(st.just(_STATUS), st.builds(action.ActionRun, *_RUN)),
     st.tuples(st.just(_INVOCATION), st.builds(action.Invoked, NAME)),
@@ -163,6 +198,7 @@ CALLS: tuple[Body, ...] = (
     _AWAIT,
     _STATUS,
     _INVOCATION,
+    *_OF_WORKFLOWS,
     *(EXAMPLES[name][0] for name in EXAMPLES if name not in RUNS),
 )
-CALLS_V1 = tuple(body for body, _ in RUNS.values())
+CALLS_V1 = (*(body for body, _ in RUNS.values()), vectors_workflow.EXAMPLES["workflow.scan"][0])

@@ -14,20 +14,20 @@ from typing import Protocol, cast
 from flo import FloClient, ServerError
 
 
-class Workflows(Protocol):
+class Processing(Protocol):
     """Operations that our package does not have."""
 
-    def status(self, run_id: str) -> Awaitable[object]: ...
+    def status(self, job_id: str) -> Awaitable[object]: ...
 
 
 class OfficialClient(Protocol):
-    workflow: Workflows
+    processing: Processing
 
 
 async def main(endpoint: str) -> None:
     async with FloClient(endpoint) as client:
-        workflow = cast("OfficialClient", client).workflow
-        calls = {"workflow.status": workflow.status("run")}
+        processing = cast("OfficialClient", client).processing
+        calls = {"processing.status": processing.status("job")}
         seen: dict[str, object] = {}
         for name, call in calls.items():
             try:

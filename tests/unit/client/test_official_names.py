@@ -42,7 +42,7 @@ from tests.unit.client.fake_node import FakeCluster
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# Of `from flo import ...`, without actions, workflows and processing.
+# Of `from flo import ...`, without processing; tests/compat has actions and workflows.
 NAMES = [
     "AckOptions",
     "BadRequestError",

@@ -120,6 +120,7 @@ from flo.wire.worker_messages import (
     WorkerList,
     WorkerRegister,
 )
+from flo.wire.workflow_messages import WorkflowScan
 from tests.cases import for_each
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.wire.vectors import OWN_REQUESTS, SERVED_REQUESTS, request_of
@@ -216,6 +217,7 @@ BODIES: dict[int, Body] = {
     0x307: action.ActionComplete(*TASK, b""),
     0x308: action.ActionFail(*TASK, b""),
     0x309: action.ActionTouch(*TASK),
+    0xF078: WorkflowScan(NS, SLOT),
     0xF040: run.FunctionDefine(NS, SLOT, b"f"),
     0xF041: run.FunctionList(NS, SLOT),
     0xF042: run.RunStart(NS, RUN, b"f", b""),
@@ -230,6 +232,8 @@ BODIES: dict[int, Body] = {
     0xF04B: run.Commit(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04C: run.TxnCommitPosts(NS, 0, ()),
 }
+WORKFLOWS = range(0x340, 0x34B)
+"""These need an engine, which `test_workflows` plays."""
 
 
 @pytest.fixture
@@ -280,7 +284,7 @@ def test_all_served_operations_are_in_the_registry(cluster: SmallCluster) -> Non
     """There are no rows and methods that no request can reach."""
     assert all(OP_OF_REQUEST[each].routing in ("key", "stream", "run", "slot") for each in REQUESTS)
     others = set(cluster.nodes[1].router._others)
-    served = {op.request for op in OPS.values() if op.code in BODIES}
+    served = {op.request for op in OPS.values() if op.code in BODIES or op.code in WORKFLOWS}
     assert others == served - set(REQUESTS)
     assert set(REQUESTS) <= {OPS[code].request for code in BODIES}, (
         "give this test a request of the new operation"
@@ -288,7 +292,9 @@ def test_all_served_operations_are_in_the_registry(cluster: SmallCluster) -> Non
 
 
 @pytest.mark.parametrize(
-    "op", [op for op in OPS.values() if op.code not in BODIES], ids=lambda op: cast(Op, op).name
+    "op",
+    [op for op in OPS.values() if op.code not in BODIES and op.code not in WORKFLOWS],
+    ids=lambda op: cast(Op, op).name,
 )
 def test_an_operation_that_no_node_serves_is_refused(cluster: SmallCluster, op: Op) -> None:
     vector = next(v for v in (*SERVED_REQUESTS, *OWN_REQUESTS) if v.code == op.code)

@@ -36,7 +36,7 @@ def test_a_row_is_complete(row: tuple[int, Op]) -> None:
     assert ("stream" in fields) == (op.routing == "stream")
     begins_or_ends = "routing_key" in fields and not {"key", "keys"} & set(fields)
     begins_or_ends |= op.name == "kv.txn_commit_posts"  # It has no form with a routing key.
-    assert ("run" in fields) == (op.routing == "run")
+    assert ("run" in fields and "workflow" not in fields) == (op.routing == "run")
     assert ("slot" in fields) == (op.routing == "slot")
     assert begins_or_ends == (op.routing in ("routing_key", "txn"))
     assert op.routing != "txn" or "txn" in fields
@@ -71,4 +71,4 @@ def test_v2_table_operations_are_the_specified_ones() -> None:
     outside = {
         op.name.split(".")[0] for code, op in OPS.items() if code not in V2_TABLE_CODES and op.v2
     }
-    assert outside <= {"ping", "queue", "stream", "action", "worker"}
+    assert outside <= {"ping", "queue", "stream", "action", "worker", "workflow"}

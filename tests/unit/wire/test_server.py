@@ -203,7 +203,6 @@ class TestTooLong:
 @pytest.mark.parametrize(
     ("code", "what"),
     [
-        (0x341, "workflows are not served yet"),
         (0x360, "processing jobs are not served yet"),
         (0x1A0, "time series are not served yet"),
         (0x010, "operations on namespaces are not served yet"),

@@ -58,6 +58,7 @@ from tests.unit.wire import (
     vectors_stream,
     vectors_watch,
     vectors_worker,
+    vectors_workflow,
 )
 from tests.unit.wire.vector_files import (
     TXN,
@@ -87,6 +88,7 @@ MORE_REQUESTS: dict[str, RequestOf] = {
     **vectors_group.REQUESTS,
     **vectors_action.REQUESTS,
     **vectors_worker.REQUESTS,
+    **vectors_workflow.REQUESTS,
 }
 MORE_RESULTS: dict[str, ResultOf] = {
     **vectors_kv.RESULTS,
@@ -99,6 +101,7 @@ MORE_RESULTS: dict[str, ResultOf] = {
     **vectors_action.RESULTS,
     **vectors_worker.RESULTS,
 }
+EXAMPLES = {**vectors_runs.EXAMPLES, **vectors_workflow.EXAMPLES}
 
 REQUESTS = load("requests.jsonl", {})
 # Of all operations, also of those that are not served yet: their answers wait for them here.
@@ -113,6 +116,7 @@ OWN = [
     *load("own_queues.jsonl", CODES),
     *load("own_streams.jsonl", CODES),
     *load("own_runs.jsonl", CODES),
+    *load("own_workflows.jsonl", CODES),
 ]
 OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]
@@ -120,7 +124,11 @@ SERVED_REQUESTS = [v for v in REQUESTS if v.revision > 0 and v.code in OPS]
 OTHER_REQUESTS = [v for v in REQUESTS if v.revision > 0 and v.code not in OPS]
 # What an SDK makes of bytes that no server may send is not among the answers of an operation.
 SERVED_RESPONSES = [
-    v for v in RESPONSES if v.code in OPS and v.op_name not in ("error", "bad frame")
+    v
+    for v in RESPONSES
+    if v.code in OPS
+    and v.op_name not in ("error", "bad frame")
+    and v.args.get("note") != "without the output byte"
 ]
 
 
@@ -146,7 +154,7 @@ def request_of(vector: Vector) -> Body:
     """The request that the arguments of a call stand for, as its sender builds it."""
     args = vector.args
     if "example" in args:
-        return vectors_runs.EXAMPLES[vector.op_name][0]
+        return EXAMPLES[vector.op_name][0]
     namespace = as_bytes(args.get("namespace", "default"))
     key = as_bytes(args.get("key", "k"))
     routing = args.get("routing_key")
@@ -223,7 +231,7 @@ def decoded_request_of(vector: Vector) -> Body:
 def answer_of(vector: Vector) -> Result | Refusal:
     """The result or refusal that an SDK shall see in a response vector."""
     if "example" in vector.args:
-        return vectors_runs.EXAMPLES[vector.op_name][1]
+        return EXAMPLES[vector.op_name][1]
     if "raises" in vector.row:
         return _raised(vector, as_dict(vector.row["raises"]))
     if "refused" in vector.row:
@@ -246,6 +254,8 @@ def _raised(vector: Vector, raises: Args) -> Refusal:
 
 
 def _result(vector: Vector, ok: Json) -> Result | Refusal:
+    if vector.op.name in vectors_workflow.RESULTS:
+        return vectors_workflow.RESULTS[vector.op.name](vector, ok)
     args = vector.args
     fields = {name.lower(): value for name, value in ok.items()} if isinstance(ok, dict) else {}
     version = as_integer(fields, "version") or 0
