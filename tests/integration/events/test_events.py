@@ -217,7 +217,7 @@ async def test_a_start_waits_for_an_emit_that_is_slow(node, client, app, monkeyp
             await ctx.sleep(0)
         return (await ctx.start(work)).id
 
-    gateway, late = client.runs._gateway, []
+    gateway, late = node.serve(app)._gateway, []
     write = gateway.write
 
     async def deliver(post):
@@ -231,7 +231,6 @@ async def test_a_start_waits_for_an_emit_that_is_slow(node, client, app, monkeyp
         return write(body, slot)
 
     monkeypatch.setattr(gateway, "write", hold_back)
-    node.serve(app)
     run = client.runs.get(await client.call(restart, timeout=PATIENCE_S))
     await late[0]
     await node.clock.advance(0)
