@@ -19,6 +19,7 @@ EVENT_BYTES_MAX = 512 << 10
 MATCH_BYTES_MAX = 4096
 """A longer value, as JSON, matches nothing."""
 
+_OF_EVENT = b"ev"
 _DATA = b',"data":'
 _write = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -46,8 +47,13 @@ class Event(NamedTuple):
     starts: tuple[Start, ...] = ()
 
     def run_id(self, slot: int, function: str) -> bytes:
-        chance = blake2b(f"{self.id} {function}".encode(), digest_size=8).digest()
-        return new_id(slot, self.time_ms, int.from_bytes(chance))
+        chance = blake2b(f"{self.id} {function}".encode(), digest_size=6).digest()
+        return new_id(slot, self.time_ms, int.from_bytes(_OF_EVENT + chance))
+
+
+def is_of_event(run: bytes) -> bool:
+    """Whether an event has named this run; by chance also true of a few others."""
+    return run[8:10] == _OF_EVENT
 
 
 def event_name(name: str, *, is_pattern: bool = False) -> str:

@@ -13,6 +13,7 @@ from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError, ValidationError
 from flo.functions._arguments import name_of, span_ms
 from flo.functions._branches import current
+from flo.functions._event_records import is_of_event
 from flo.functions._forms import details_of, status_of
 from flo.functions._gateway import BLOCK_MS, Gateway
 from flo.functions._values import UNKNOWN, Codec, text_of
@@ -25,6 +26,8 @@ from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, Order, RunState
 _YOUNG_MS = 60_000
 _ARRIVAL_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
 """Between the looks for a run whose start may still be on its way."""
+_EVENT_PAUSES_S = (*_ARRIVAL_PAUSES_S, *[0.5] * 120)
+"""The start of an event's run also needs an engine, which may have to start first."""
 
 _T = TypeVar("_T")
 
@@ -83,7 +86,8 @@ class Run(Generic[Out]):
             body = wire.RunAwait(self._gateway.namespace, self._run, wait_ms)
             return self._gateway.ask(body, self._slot, wait_ms)
 
-        while (end := await self._found(partial(self._gateway.persist, ask, until))).state is None:
+        persisting = partial(self._gateway.persist, ask, until)
+        while (end := await self._found(persisting, until)).state is None:
             if monotonic() >= until:
                 raise RequestTimeoutError(
                     f"run {self.id} has not ended within the timeout of {timeout}, and goes on:"
@@ -192,8 +196,11 @@ class Run(Generic[Out]):
                 steps = await self._gateway.steps(self._run, found.steps, found.summary.step_count)
                 return found.summary.change, details_of(found, steps)
 
-    async def _found(self, request: Callable[[], Awaitable[_T]]) -> _T:
-        for pause_s in _ARRIVAL_PAUSES_S:
+    async def _found(self, request: Callable[[], Awaitable[_T]], until: float = math.inf) -> _T:
+        pauses = _EVENT_PAUSES_S if is_of_event(self._run) else _ARRIVAL_PAUSES_S
+        for looks, pause_s in enumerate(pauses):
+            if looks >= len(_ARRIVAL_PAUSES_S) and monotonic() >= until:
+                break
             try:
                 return await request()
             except NotFoundError:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from flo import ConflictError, Context, ValidationError
+from flo import ConflictError, Context, NotFoundError, ValidationError
 from flo.engine import followers, followers_events
 from flo.engine.followers import follow
 from flo.engine.followers_events import EventFollower
@@ -92,6 +92,19 @@ async def test_a_follower_that_is_late_changes_nothing(node, client, gateway, ho
     with pytest.raises(ConflictError):
         await late.round()
     assert await client.runs.list() == []
+
+
+async def test_a_handle_waits_for_a_late_follower(node, client, gateway, home, app, monkeypatch):
+    monkeypatch.setattr("flo.functions.run._ARRIVAL_PAUSES_S", ())
+    app.function(name="{t}f", on="go")(lambda: 7)
+    await node.serve(app).announce()
+    run = client.runs.get((await client.emit("go")).runs["{t}f"])
+    with pytest.raises(NotFoundError):
+        await run.result(0)
+    waiting = asyncio.create_task(run.result(PATIENCE_S))
+    await node.clock.advance(0)
+    await drain(EventFollower(gateway, home))
+    assert await waiting == 7
 
 
 @pytest.mark.parametrize(("most", "size"), [(3, 1), (500, 400_000)])
