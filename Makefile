@@ -24,7 +24,7 @@ PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts bench clean
+.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -123,6 +123,9 @@ accounts: $(STAMP) ## the same for queues, streams and groups: every delivery is
 
 run-accounts: $(STAMP) ## the same for durable functions, whose workers fail too (MINUTES=15, SEED=42)
 	@$(BIN)/pytest tests/chaos/test_run_accounts.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
+
+event-accounts: $(STAMP) ## the same for events, schedules and workflows; engines fail and clocks jump too (MINUTES=15, SEED=42)
+	@$(BIN)/pytest tests/chaos/test_event_accounts.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
 
 bench: $(STAMP) ## measure this machine, against a cluster that it starts (ARGS="--help" lists what else there is)
 	@$(BIN)/python -m bench $(or $(ARGS),run)

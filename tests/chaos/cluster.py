@@ -12,6 +12,7 @@ from pathlib import Path
 
 from bench.cluster_view import replicas_of
 from bench.local_cluster import LocalCluster
+from tests.chaos.clocks import Clocks
 from tests.chaos.power import PowerDisk
 from tests.chaos.proxy import Direction, Link
 
@@ -35,9 +36,13 @@ class Stop:
 class ChaosCluster(LocalCluster):
     """Used with `async with`; the links live on the event loop of whoever enters it."""
 
-    def __init__(self, directory: Path, shim: Path | None = None) -> None:
-        """With `shim`, as `power.build_shim` makes it, the power of nodes can be cut."""
+    def __init__(
+        self, directory: Path, shim: Path | None = None, *, has_clocks: bool = False
+    ) -> None:
+        """With `shim`, as `power.build_shim` makes it, the power of nodes can be cut. With
+        `has_clocks`, each node has a wall clock of its own."""
         super().__init__(NODES, PARTITIONS, directory, keep=True)
+        self.clocks = Clocks(self.directory, self.nodes) if has_clocks else None
         self.disks: dict[int, PowerDisk] = {}
         if shim is not None:
             for node in self.client_ports:
@@ -194,4 +199,5 @@ class ChaosCluster(LocalCluster):
 
     def _environment(self, node: int) -> dict[str, str] | None:
         disk = self.disks[node].environment() if self.disks else dict(os.environ)
-        return {**disk, "PYTHONPATH": str(_ROOT)}
+        given = {**disk, "PYTHONPATH": str(_ROOT)}
+        return given if self.clocks is None else self.clocks.environment(node, given)

@@ -12,6 +12,7 @@ from random import Random
 from typing import Protocol
 
 from tests.chaos.cluster import NODES, PARTITIONS, ChaosCluster
+from tests.chaos.engine_faults import ENGINE_FAULTS
 from tests.chaos.faults import FAULTS, POWER_FAULTS, Draw, Fault, PowerCut
 from tests.chaos.power import Loss
 
@@ -130,7 +131,7 @@ def _draw(names: list[str], leaders: dict[int, int], rng: Random) -> dict[str, F
     draw = Draw(rng, sorted(range(1, NODES + 1), key=lambda node: (-leads[node], node)))
     chosen: dict[str, Fault] = {}
     for name in names:
-        fault = (FAULTS | POWER_FAULTS)[name](draw)
+        fault = (FAULTS | POWER_FAULTS | ENGINE_FAULTS)[name](draw)
         if not {node for other in chosen.values() for node in other.busy} & set(fault.busy):
             chosen[name] = fault
     return chosen

@@ -124,7 +124,7 @@ async def run_functions(directory: Path, settings: Settings, say: Say) -> str:
                 faults = partial(run_faults, cluster, customers, settings, rounds, say)
                 with Workers(cluster.endpoints, cluster.directory, rng) as workers:
                     await _load(customers, workers, faults)
-                await eventually("all posts are delivered", partial(_has_no_posts, cluster))
+                await eventually("all posts are delivered", partial(has_no_posts, cluster))
                 effects = await _effects(callers[0].client)
             judge_runs(customers.accounts, workers.executed(), effects)
             await wait_until_level(cluster)
@@ -167,7 +167,7 @@ async def _load(
         workers.check_alive()
 
 
-async def _has_no_posts(cluster: ChaosCluster) -> bool:
+async def has_no_posts(cluster: ChaosCluster) -> bool:
     nodes = [await asyncio.to_thread(replicas_of, port) for port in cluster.client_ports.values()]
     return all(replica["posts"] == 0 for replicas in nodes for replica in replicas)
 

@@ -62,7 +62,7 @@ async def flow(ctx: Context, key: str) -> Result:
             note(result.received, message)
 
 
-async def main(endpoints: str) -> None:
+async def main(endpoints: str, app: App) -> None:
     client = FloClient(endpoints)
     while True:
         try:
@@ -75,4 +75,4 @@ async def main(endpoints: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1]))
+    asyncio.run(main(sys.argv[1], app))

@@ -1,4 +1,4 @@
-"""Worker processes of `run_app`, and what is done to them."""
+"""Worker processes of `run_app` or `event_app`, and what is done to them."""
 
 import asyncio
 import signal
@@ -17,7 +17,8 @@ class Workers:
     """Three processes: one is killed again and again, one is paused, and one must outlast every
     fault of the cluster. Used with `with`."""
 
-    def __init__(self, endpoints: str, directory: Path, rng: Random) -> None:
+    def __init__(self, endpoints: str, directory: Path, rng: Random, app: str = "run_app") -> None:
+        self._module = f"tests.chaos.{app}"
         self._endpoints = endpoints
         self._executed = directory / "executed.txt"
         self._log = directory / "workers.log"
@@ -35,7 +36,7 @@ class Workers:
             process.wait()
 
     def _start(self) -> "subprocess.Popen[bytes]":
-        command = [sys.executable, "-m", "tests.chaos.run_app", self._endpoints]
+        command = [sys.executable, "-m", self._module, self._endpoints]
         with self._executed.open("ab") as executed, self._log.open("ab") as log:
             return subprocess.Popen(command, cwd=_ROOT, stdout=executed, stderr=log)
 
