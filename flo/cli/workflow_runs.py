@@ -123,7 +123,8 @@ async def _show(client: FloClient, settings: Settings, run_id: str, *, wait: boo
         fields = dict.fromkeys(("completed_at", "wait_signal", "output", "error")) | run
         for name in ("input", "output"):
             if name in run:
-                fields |= output.value_fields(fields.pop(name), name)
+                del fields[name]
+                fields |= output.value_fields(run[name], name)
         output.print_json({"search_attributes": {}} | fields)
     else:
         _print_run(run)
