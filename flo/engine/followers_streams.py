@@ -49,6 +49,9 @@ class StreamFollower:
                 return False
         trigger = self._trigger
         has_read = False
+        last_ms = self._gateway.now_ms() + trigger.batch_timeout_ms
+        if self._pending and self._pending[0][2] > last_ms:  # The clock has gone back.
+            self._pending = [(at, part, min(ms, last_ms)) for at, part, ms in self._pending]
         if self._count(trigger, 0, is_at_end=False) == 0:
             if self._pending:
                 left_ms = self._pending[0][2] - self._gateway.now_ms()

@@ -249,6 +249,19 @@ async def test_a_batch_is_full_or_overdue_or_as_large_as_an_input(node, client, 
     assert (await inputs(client, "f"))[2:] == [b'["%b"]' % (b"x" * 600_000)]
 
 
+async def test_a_batch_does_not_wait_for_a_clock_that_went_back(client, gateway, app, monkeypatch):
+    app.function(name="f")(lambda data: None)
+    await client.new_worker(app).announce()
+    trigger = StreamTrigger(b"s", batch_size=3, batch_timeout_ms=3_600_000)
+    await set_stream_trigger(gateway, b"f", trigger)
+    await client.stream.append("s", b"1")
+    follower, now_ms = StreamFollower(gateway, b"f"), gateway.now_ms()
+    for hours, expected in ((0, []), (-5, []), (-4, [b"[1]"])):
+        monkeypatch.setattr(gateway, "now_ms", lambda hours=hours: now_ms + hours * 3_600_000)
+        await drain(follower)
+        assert await inputs(client, "f") == expected
+
+
 async def test_the_registry_starts_and_changes_followers(node, client, gateway, app, following):
     got = asyncio.Queue()
 
