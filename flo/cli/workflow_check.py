@@ -26,7 +26,7 @@ def check(settings: Settings, files: tuple[str, ...]) -> None:
     The exit code is 0 without a mistake, 1 with one, and 2 if a file cannot be read.
 
     \b
-    JSON, for each file: {"file", "mistakes": [{"line", "column", "message"}]}
+    JSON: {"file", "mistakes": [{"line", "column", "message"}]} on a line for each file
 
     \b
     Example: flo workflow check order.yaml

@@ -104,6 +104,7 @@ def test_suggestions_take_and_change_nothing(path: tuple[str, ...]) -> None:
     refused = CliRunner().invoke(main, [*path[:-1], f"{path[-1]}x"], prog_name="flo")
     reads = {"get", "ls", "list", "read", "peek", "exists", "info", "mget", "history", "jget"}
     reads |= {"pending", "groups", "status", "export", "completion", "ttl", "watch", "runs", "show"}
+    reads |= {"check", "definition", "list-definitions", "list-runs"}
     assert refused.exit_code == 2
     _, asked, meant = refused.stderr.partition("Did you mean ")
     if asked:
