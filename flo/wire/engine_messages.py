@@ -5,12 +5,10 @@ The terms are those of `run_messages`; `engine_terms` has the names and stored f
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
+from flo.wire.run_messages import Expected, Note, Post, Task  # noqa: TC001  (mypyc needs them)
 from flo.wire.run_rules import Rules, Settings
-
-if TYPE_CHECKING:
-    from flo.wire.run_messages import Expected, Note, Post, Task
 
 
 class FunctionRule(NamedTuple):

@@ -26,6 +26,7 @@ from flo.wire import (
     StreamItem,
     StreamRead,
 )
+from flo.wire.engine_messages import Match, SystemChange
 from flo.wire.export_messages import ExportRead, ImportRows
 from flo.wire.group_messages import SettledRecord
 from flo.wire.kv_watch_messages import KvPlace, KvWatch
@@ -42,10 +43,11 @@ from flo.wire.queue_messages import (
 )
 from flo.wire.rules import checked
 from flo.wire.run_messages import Expected, Lease, Post, Served, Settings
+from flo.wire.run_rules import Rules
 from flo.wire.worker_messages import WorkerProcess
 from tests.builds import interpreted_only
 from tests.property import test_wire_round_trip, wire_queues, wire_runs, wire_streams
-from tests.unit.wire.vectors_runs import NEW_STEP, NOTE, PUT, RUN, RUNS, SETTINGS, START
+from tests.unit.wire.vectors_runs import NEW_STEP, NOTE, PUT, RULES, RUN, RUNS, SETTINGS, START
 
 VALUE_MAX = 250
 NO_ANNOTATIONS = "it makes values by the annotations of fields, and True is no 1 to it"
@@ -109,11 +111,14 @@ VALUES: dict[object, tuple[object, ...]] = {
     bool: (False, True, 0, 1, None),
     StreamId: IDS,
     Settings: varied(SETTINGS),
+    Rules: varied(RULES),
     tuple[Post, ...]: some((PUT, *varied(START), KvGet(b"default", b"k"), None), 257, 1001),
     **{
         tuple[type(each), ...]: some(varied(each), 257, 1001)
         for each in (Served(b"f"), Lease(RUN, 1), Expected(b"k", 1), NEW_STEP, NOTE)
     },
+    tuple[Match, ...]: some(varied(Match(b"e", b"id", b"7", b"0f")), 1001),
+    tuple[SystemChange, ...]: some(varied(SystemChange(b"k", b"v")), 257),
     GroupMode: (*GroupMode, 3, None),
     Retention: tuple(Retention(*([None] * at), number) for at in range(3) for number in NUMBERS),
     GroupSettings: tuple(

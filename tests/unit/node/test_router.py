@@ -11,6 +11,7 @@ from cluster.primitives.operation import Answer, to_answer
 from cluster.primitives.table import REQUESTS
 from cluster.state.packing import pack
 from flo.wire import action_messages as action
+from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
 from flo.wire.answers import encode_answer
 from flo.wire.export_messages import ExportRead, ImportRows
@@ -231,6 +232,14 @@ BODIES: dict[int, Body] = {
     0xF04A: run.RunList(NS, SLOT, b"f"),
     0xF04B: run.Commit(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04C: run.TxnCommitPosts(NS, 0, ()),
+    0xF070: engine.FunctionRule(NS, SLOT, b"f"),
+    0xF071: engine.EngineTake(NS, SLOT, b"w"),
+    0xF072: engine.RunNotes(NS, RUN),
+    0xF073: engine.EventPaths(NS, SLOT, (b"e",)),
+    0xF074: engine.EventListeners(NS, SLOT, ()),
+    0xF075: engine.RunHear(NS, RUN, None, b"", b""),
+    0xF076: engine.SystemRead(NS, SLOT, b""),
+    0xF077: engine.SystemCommit(NS, SLOT),
 }
 WORKFLOWS = range(0x340, 0x34B)
 """These need an engine, which `test_workflows` plays."""
