@@ -41,8 +41,10 @@ class Workers:
             return subprocess.Popen(command, cwd=_ROOT, stdout=executed, stderr=log)
 
     def check_alive(self) -> None:
-        has_ended = any(each.poll() is not None for each in self._processes)
-        assert not has_ended, f"a worker has ended by itself:\n{self._log.read_text()[-4000:]}"
+        codes = [each.poll() for each in self._processes]
+        assert set(codes) == {None}, (
+            f"a worker has ended by itself, exit codes {codes}:\n{self._log.read_text()[-4000:]}"
+        )
 
     async def keep_killing(self) -> None:
         while True:
