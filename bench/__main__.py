@@ -11,6 +11,7 @@ from bench.commands.redis import redis
 from bench.commands.run import run
 from bench.commands.runs import runs, sleepers
 from bench.commands.scaling import scaling
+from bench.commands.workflows import workflow_costs, workflows
 from bench.counters import counters
 from flo.cli.groups import Group
 
@@ -48,6 +49,8 @@ for _command in (
     http,
     runs,
     sleepers,
+    workflows,
+    workflow_costs,
     counters,
     failover,
     endurance,

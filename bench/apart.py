@@ -41,6 +41,12 @@ def installed_from_npm(*packages: str) -> Path:
     return _installed(f"npm-{_digest(packages)}", [*npm, *packages, "--prefix"]) / "node_modules"
 
 
+def installed_from_conda(package: str) -> Path:
+    """The directory with the programs of a conda-forge package. They must work when moved."""
+    create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "-c"]
+    return _installed(package.replace("=", "-"), [*create, "conda-forge", package, "-p"]) / "bin"
+
+
 def run_apart(paths: Sequence[Path], *arguments: str) -> "subprocess.Popen[str]":
     """Starts Python with imports from `paths` and the standard library only."""
     search = ":".join(map(str, paths))

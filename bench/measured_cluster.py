@@ -4,6 +4,7 @@ from pathlib import Path
 
 from bench.footprint import Memory, disk_mb, memory_of
 from bench.local_cluster import LocalCluster
+from bench.peers.servers import children_of
 
 
 class MeasuredCluster(LocalCluster):
@@ -34,6 +35,14 @@ class MeasuredCluster(LocalCluster):
 
     def memory(self, node: int) -> Memory:
         return memory_of(self.processes[node].pid)
+
+    def engines(self) -> dict[int, float]:
+        """The process ids of the engines, each with its CPU seconds so far."""
+        return children_of([process.pid for process in self.processes.values()])
+
+    def engine_cpu_seconds(self) -> float:
+        """`cpu_seconds` does not include them."""
+        return sum(self.engines().values())
 
     def disk_mb(self, node: int) -> dict[str, float]:
         """See `footprint.disk_mb`."""

@@ -124,6 +124,12 @@ class Servers:
         return self.directory / f"{label}.log"
 
 
+def children_of(parents: list[int]) -> dict[int, float]:
+    """The processes that these have started, each with its CPU seconds so far."""
+    children = [each for each in _family(parents) if each.pid not in parents and not each.zombie]
+    return {each.pid: each.cpu_ticks / _CLOCK_TICKS for each in children}
+
+
 def _family(roots: list[int]) -> Iterator[_Process]:
     """These processes, their children, and theirs."""
     everybody = [process for process in map(_look, _pids()) if process is not None]

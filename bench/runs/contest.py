@@ -4,7 +4,7 @@ import json
 import signal
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import product
 
 from bench.apart import NotInstalledError
@@ -32,11 +32,17 @@ class RunsPlan:
     place: Place
     searches: bool = False
     """Each row takes the tuning that was fastest in a trial of one window."""
+    steps: dict[str, int] = field(default_factory=dict[str, int])
+    """The workloads that are counted in steps, and how many a unit has."""
 
 
 def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[str, object]]:
     """Prints a table and returns its rows. `complain` gets the errors of other systems."""
-    cases = list(product(plan.workloads, plan.outstanding, plan.systems))
+    cases = [
+        (workload, outstanding, name)
+        for workload, outstanding, name in product(plan.workloads, plan.outstanding, plan.systems)
+        if workload in (plan.systems[name].workloads or plan.workloads)
+    ]
     progress = Progress(len(cases))
     rows: list[dict[str, object]] = []
     ours: dict[str, float] = {}
@@ -62,7 +68,7 @@ def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[
         rows.append(
             {"system": name, "workload": workload, "outstanding": outstanding, **found, **details}
         )
-    print("\nserver, worker, caller: CPU ms per unit; others: cores that anything else used")
+    print("\nserver to caller: CPU ms per done; others: cores that anything else used")
     notes = {f"{row['system']}: {row['about']}" for row in rows}
     notes |= {"{system}: {workload} at {outstanding}: {tuning}".format_map(row) for row in rows}
     print("\n".join(sorted(notes)))
@@ -100,13 +106,14 @@ def _measure(
         for pause_s in (plan.window.warmup_s, *[plan.window.seconds] * plan.repetitions):
             time.sleep(pause_s)
             used = (backend.cpu_seconds(), workers.cpu_seconds(), caller.cpu_seconds())
-            looks.append(figures.Look(time.monotonic(), *used, machine_cpu_seconds()))
+            rest = (machine_cpu_seconds(), backend.engine_cpu_seconds())
+            looks.append(figures.Look(time.monotonic(), *used, *rest))
         caller.finish("caller", signal.SIGTERM)
         outcome = json.loads((caller.directory / OUTCOME_FILE).read_text())
     spans, stored = outcome["spans"], outcome["stored"]
     if stored != len(spans):
         raise RuntimeError(f"the caller counted {len(spans):,} completions, the server {stored:,}")
-    windows = figures.windows(looks, spans)
+    windows = figures.windows(looks, spans, plan.steps.get(workload, 1))
     return figures.medians(windows), {
         "ops_s_reps": [round(each["ops_s"]) for each in windows],
         "completed": len(spans),

@@ -2,16 +2,17 @@
 
 import signal
 import threading
+from collections.abc import Callable
 from functools import partial
 from importlib import import_module
 
 from bench.runs import program
 
-_NAME = "bench"
+NAME = "bench"
 """Of the application, its version, its queue and its workflow."""
 
 
-class _Program:
+class Program:
     def __init__(self, given: program.Assignment) -> None:
         self._given = given
         self._module = import_module("dbos")
@@ -22,8 +23,8 @@ class _Program:
         given, dbos = self._given, self._dbos
         self._instance = dbos(
             config={
-                "name": _NAME,
-                "application_version": _NAME,
+                "name": NAME,
+                "application_version": NAME,
                 "executor_id": given.name,
                 "system_database_url": given.address,
                 "sys_db_pool_size": int(given.tuning["connections"]),
@@ -31,24 +32,33 @@ class _Program:
                 "log_level": "WARNING",
             }
         )
-        step = dbos.step(name="echo")(lambda ticket: ticket)
+        steps = self._steps()
 
         def workflow(ticket: str) -> str:
-            for number in range(program.STEPS if given.workload == "function" else 0):
-                ticket = step(ticket)
-                if number == program.STEPS // 2:
-                    dbos.sleep(program.SLEEP_S)
-            self._running.ticket = ticket
+            self._running.ticket = ticket = steps(ticket)
             return ticket
 
-        self._workflow = dbos.workflow(name=_NAME)(workflow)
+        self._workflow = dbos.workflow(name=NAME)(workflow)
         dbos.launch()
+
+    def _steps(self) -> Callable[[str], str]:
+        """Registers what the workflow calls, and returns its body."""
+        step = self._dbos.step(name="echo")(lambda ticket: ticket)
+
+        def steps(ticket: str) -> str:
+            for number in range(program.STEPS if self._given.workload == "function" else 0):
+                ticket = step(ticket)
+                if number == program.STEPS // 2:
+                    self._dbos.sleep(program.SLEEP_S)
+            return ticket
+
+        return steps
 
     def work(self) -> None:
         self._launch()
         if self._given.workload != "call":
             self._notify_of_completions()
-        self._dbos.register_queue(_NAME, polling_interval_sec=float(self._given.tuning["poll_s"]))
+        self._dbos.register_queue(NAME, polling_interval_sec=float(self._given.tuning["poll_s"]))
         program.say_ready()
         signal.pause()
 
@@ -71,13 +81,13 @@ class _Program:
     def _enqueue(self, tally: program.Tally) -> None:
         given = self._given
         client = self._module.DBOSClient(system_database_url=given.address)
-        start = partial(client.enqueue, {"queue_name": _NAME, "workflow_name": _NAME})
+        start = partial(client.enqueue, {"queue_name": NAME, "workflow_name": NAME})
         if given.workload == "call":
             poll_s = float(given.tuning["result_poll_s"])
             tally.drive(start, lambda handle: handle.get_result(polling_interval_sec=poll_s))
         else:
             tally.drive(start, tally.receive)
-        tally.save(len(client.list_workflows(status="SUCCESS")))
+        tally.save(len(client.list_workflows(name=NAME, status="SUCCESS")))
         client.destroy()
 
     def _run_here(self, tally: program.Tally) -> None:
@@ -88,10 +98,10 @@ class _Program:
         else:
             start = partial(self._dbos.start_workflow, self._workflow)
             tally.drive(start, lambda handle: handle.get_result())
-        tally.save(len(self._dbos.list_workflows(status="SUCCESS")))
+        tally.save(len(self._dbos.list_workflows(name=NAME, status="SUCCESS")))
         self._dbos.destroy()
 
 
 if __name__ == "__main__":
     _given = program.assignment()
-    (_Program.work if _given.role == "worker" else _Program.call)(_Program(_given))
+    (Program.work if _given.role == "worker" else Program.call)(Program(_given))

@@ -12,6 +12,7 @@ _COLUMNS = {
     "p50_ms": "p50 ms",
     "p99_ms": "p99 ms",
     "server_cpu_ms": "server",
+    "engine_cpu_ms": "engine",
     "worker_cpu_ms": "worker",
     "caller_cpu_ms": "caller",
     "other_cores": "others",
@@ -26,29 +27,40 @@ class Look(NamedTuple):
     worker: float
     caller: float
     machine: float
+    engine: float = 0.0
 
 
-def windows(looks: Sequence[Look], spans: Sequence[Sequence[float]]) -> list[dict[str, float]]:
-    """The figures between each two looks; `spans` has the start and the end of each unit."""
-    return [_window(first, last, spans) for first, last in pairwise(looks)]
+def windows(
+    looks: Sequence[Look], spans: Sequence[Sequence[float]], steps: int = 1
+) -> list[dict[str, float]]:
+    """The figures between each two looks; `spans` has the start and the end of each unit.
+
+    For the rate and the CPU time, a unit counts as `steps`.
+    """
+    return [_window(first, last, spans, steps) for first, last in pairwise(looks)]
 
 
-def _window(first: Look, last: Look, spans: Sequence[Sequence[float]]) -> dict[str, float]:
+def _window(
+    first: Look, last: Look, spans: Sequence[Sequence[float]], steps: int
+) -> dict[str, float]:
     inside = [(start, end) for start, end in spans if end > first.at and start < last.at]
     if not inside:
         raise RuntimeError("no work was under way in a window: give more --seconds")
     # Slow systems complete in bursts, so a unit on an edge counts with the part that is inside.
     done = sum((min(end, last.at) - max(start, first.at)) / (end - start) for start, end in inside)
+    done *= steps
     sample = Sample(latencies=[end - start for start, end in inside])
     used = Look(*(after - before for before, after in zip(first, last, strict=True)))
+    ours = used.server + used.engine + used.worker + used.caller
     return {
         "ops_s": done / used.at,
         "p50_ms": sample.percentile_ms(50),
         "p99_ms": sample.percentile_ms(99),
         "server_cpu_ms": 1000 * used.server / done,
+        "engine_cpu_ms": 1000 * used.engine / done,
         "worker_cpu_ms": 1000 * used.worker / done,
         "caller_cpu_ms": 1000 * used.caller / done,
-        "other_cores": max(0, used.machine - used.server - used.worker - used.caller) / used.at,
+        "other_cores": max(0, used.machine - ours) / used.at,
     }
 
 

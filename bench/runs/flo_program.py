@@ -2,7 +2,8 @@
 
 import asyncio
 import signal
-from collections.abc import Awaitable
+from collections.abc import AsyncGenerator, Awaitable
+from contextlib import asynccontextmanager, closing
 from datetime import UTC, datetime
 
 import uvloop
@@ -56,7 +57,7 @@ def counts(endpoints: str, partitions: int, function: str) -> tuple[int, ...]:
     return page.functions[0].counts
 
 
-def _notify_of_completions(client: FloClient, port: int) -> None:
+def notify_of_completions(client: FloClient, port: int) -> None:
     """Wraps a private method, as the API has no hook for the answer to a report."""
     gateway = client.runs._gateway
     write, notify = gateway.write, program.notifier(port)
@@ -76,10 +77,15 @@ def _notify_of_completions(client: FloClient, port: int) -> None:
 
 async def _work(client: FloClient, given: program.Assignment) -> None:
     if given.workload in ("job", "function"):
-        _notify_of_completions(client, given.port)
-    app = app_of(given.workload, float(given.tuning.get("due_s", 0)))
+        notify_of_completions(client, given.port)
+    await serve(client, app_of(given.workload, float(given.tuning.get("due_s", 0))), given)
+
+
+async def serve(client: FloClient, app: App, given: program.Assignment) -> None:
+    """Runs a worker until SIGTERM."""
     async with client.new_worker(app, concurrency=int(given.tuning["concurrency"])) as worker:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.stop)
+        await worker.announce()
         program.say_ready()
         await worker.start()
 
@@ -92,21 +98,27 @@ class _Tickets(asyncio.DatagramProtocol):
         self.queue.put_nowait(data)
 
 
+@asynccontextmanager
+async def tickets_of(tally: program.Tally) -> AsyncGenerator[asyncio.Queue[bytes]]:
+    """The tickets that workers send."""
+    loop = asyncio.get_running_loop()
+    transport, tickets = await loop.create_datagram_endpoint(_Tickets, sock=tally.socket)
+    with closing(transport):
+        yield tickets.queue
+
+
 async def _call(client: FloClient, given: program.Assignment) -> None:
     function = app_of(given.workload).functions[given.workload]
-    tally, loop = program.Tally(given), asyncio.get_running_loop()
-    transport, tickets = await loop.create_datagram_endpoint(_Tickets, sock=tally.socket)
+    tally = program.Tally(given)
 
-    async def lane() -> None:
-        while tally.goes_on:
-            if given.workload == "call":
-                tally.add(await client.call(function, program.new_ticket()))
-            else:
-                await client.start(function, program.new_ticket())
-                tally.add(await tickets.queue.get())
+    async def unit(ticket: str) -> str | bytes:
+        if given.workload == "call":
+            return await client.call(function, ticket)
+        await client.start(function, ticket)
+        return await tickets.get()
 
-    await asyncio.gather(*(lane() for _ in range(given.outstanding)))
-    transport.close()
+    async with tickets_of(tally) as tickets:
+        await tally.drive_async(unit)
     partitions = client.runs._gateway.partition_count
     tally.save(counts(given.address, partitions, given.workload)[RunState.COMPLETED])
 

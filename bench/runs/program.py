@@ -5,13 +5,14 @@ that result, the worker sends it to the caller as a datagram. So the caller of a
 of them outstanding without asking the server, which would turn the job into a call.
 """
 
+import asyncio
 import json
 import signal
 import socket
 import sys
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -102,6 +103,17 @@ class Tally:
         with ThreadPoolExecutor(threads) as pool:
             list(pool.map(loop, range(threads)))
 
-    def save(self, stored: float) -> None:
-        """Writes start and end of each unit, and the server's count of completed ones."""
+    async def drive_async(self, unit: Callable[[str], Awaitable[str | bytes]]) -> None:
+        """Runs an asyncio client. `unit` starts one, and returns the ticket of a completed one."""
+
+        async def lane() -> None:
+            while self.goes_on:
+                self.add(await unit(new_ticket()))
+
+        await asyncio.gather(*(lane() for _ in range(self._given.outstanding)))
+
+    def save(self, stored: float | None = None) -> None:
+        """Writes start and end of each unit, and the server's count of completed ones. That is not
+        needed if each ticket was the server's answer."""
+        stored = len(self._spans) if stored is None else stored
         Path(OUTCOME_FILE).write_text(json.dumps({"spans": self._spans, "stored": stored}))

@@ -8,19 +8,19 @@ from contextlib import contextmanager
 
 import uvloop
 
-from bench.cluster_view import replicas_of, wait_until_settled
+from bench.cluster_view import wait_until_settled
 from bench.measured_cluster import MeasuredCluster
 from bench.peers.servers import Servers
 from bench.progress import Progress
 from bench.runs.flo_program import NAMESPACE, app_of, counts
-from bench.runs.program import PATIENCE_S, Assignment
+from bench.runs.program import Assignment
 from bench.runs.systems import SYSTEMS
+from bench.runs.watching import disk_growth, entries, until_none
 from flo import FloClient
 from flo.wire.run_terms import RunState
 
 _FUNCTION = "sleeper"
 _OUTSTANDING = 256
-_POLL_S = 0.05
 _SLEEP_PER_START = 5
 _SPARE_S = 10.0
 """The time to fall asleep is estimated generously, from the time that the starts took."""
@@ -87,7 +87,7 @@ class _Sleepers:
             doing("waiting for the due time")
             # As late as possible, since replicas store their changes only every few seconds.
             time.sleep(max(0, self._due_s - time.time() - 1))
-            found |= self._disk(empty)
+            found |= disk_growth(cluster, empty, count)
             time.sleep(max(0, self._due_s - time.time()))
             found["woken_s"] = self._until_none(RunState.WAITING) - self._due_s
             others = [state for state in RunState if state != RunState.COMPLETED]
@@ -121,35 +121,10 @@ class _Sleepers:
         return counts(self._cluster.endpoints, self._cluster.partitions, _FUNCTION)
 
     def _until_none(self, *states: RunState) -> float:
-        """Waits until no run is in these states; returns the unix time."""
-        seen, changed = self._counts(), time.monotonic()
-        while any(seen[state] for state in states):
-            time.sleep(_POLL_S)
-            if (now := self._counts()) != seen:
-                seen, changed = now, time.monotonic()
-            elif time.monotonic() - changed > PATIENCE_S:
-                by_state = {state.name.lower(): seen[state] for state in RunState}
-                raise RuntimeError(f"no run has changed for {PATIENCE_S:.0f} s: {by_state}")
-        return time.time()
+        return until_none(self._cluster, _FUNCTION, *states)
 
     def _idle(self) -> int:
         """The entries that all partitions commit in an idle window."""
-        before = self._entries()
+        before = entries(self._cluster)
         time.sleep(self._idle_s)
-        return self._entries() - before
-
-    def _entries(self) -> int:
-        latest = [0] * self._cluster.partitions
-        for port in self._cluster.client_ports.values():
-            for each in replicas_of(port):
-                latest[each["partition"]] = max(latest[each["partition"]], each["commit_index"])
-        return sum(latest)
-
-    def _disk(self, empty: dict[int, dict[str, float]]) -> dict[str, float]:
-        """The growth of the node with the largest state, per run."""
-        full = {node: self._cluster.disk_mb(node) for node in empty}
-        node = max(full, key=lambda each: full[each]["state"])
-        return {
-            f"{kind}_bytes": round((mb - empty[node][kind]) * 1_000_000 / self._count)
-            for kind, mb in full[node].items()
-        }
+        return entries(self._cluster) - before

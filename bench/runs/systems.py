@@ -41,6 +41,7 @@ class Backend(NamedTuple):
     address: str
     about: str
     cpu_seconds: Callable[[], float]
+    engine_cpu_seconds: Callable[[], float] = float
 
 
 class System(NamedTuple):
@@ -52,6 +53,8 @@ class System(NamedTuple):
     """For 1 outstanding, and for more. Without `workers`, the caller does the work."""
     variants: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
     """Changes of the tuning that may be faster on a machine, for 1 outstanding and for more."""
+    workloads: tuple[str, ...] = ()
+    """Those that it takes part in, if not all."""
 
     def tunings(self, outstanding: int) -> list[dict[str, str]]:
         """The usual tuning, then its variants."""
@@ -77,7 +80,7 @@ def _flo(place: Place) -> Generator[Backend]:
     with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
         uvloop.run(wait_until_settled(cluster))
         about = f"Flo {__version__}, nodes: {nodes}; a write is synced by a majority"
-        yield Backend(cluster.endpoints, about, cluster.cpu_seconds)
+        yield Backend(cluster.endpoints, about, cluster.cpu_seconds, cluster.engine_cpu_seconds)
 
 
 @contextmanager

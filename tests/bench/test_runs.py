@@ -44,6 +44,7 @@ def test_a_unit_on_the_edge_of_a_window_counts_in_part() -> None:
         "p50_ms": 2000,
         "p99_ms": 2000,
         "server_cpu_ms": 250,
+        "engine_cpu_ms": 0,
         "worker_cpu_ms": 500,
         "caller_cpu_ms": 750,
         "other_cores": 0.5,

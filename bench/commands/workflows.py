@@ -1,0 +1,128 @@
+"""`python -m bench workflows` and `workflow-costs`."""
+
+from pathlib import Path
+from typing import Unpack
+
+import click
+import uvloop
+
+from bench.commands.contests import Given, contest_options, hold_contest
+from bench.commands.options import chosen, cluster_of, cluster_options, keep
+from bench.progress import Progress
+from bench.window import Window
+from bench.workflows import deploys, waiting
+from bench.workflows.systems import SYSTEMS
+from bench.workflows.workloads import STEPS_BY_WORKLOAD, WORKLOADS
+
+_PARTS = ("waiting", "deploys")
+
+
+@click.command("workflows")
+@contest_options(SYSTEMS, WORKLOADS, Window(2.0, 1.0))
+def workflows(**given: Unpack[Given]) -> None:
+    """Measure workflow steps and events beside DBOS, Temporal and Restate.
+
+    \b
+    steps   a workflow of ten actions, which have the workflow's home
+    apart   the same with actions in another home
+    local   ten steps inside one function, each stored before the next
+    event   an event that starts a run, until that run is completed
+
+    The first three count steps; their latency is that of all ten. The other systems are single
+    nodes, and are installed apart the first time. DBOS needs initdb and postgres on the PATH,
+    Temporal needs micromamba, and Restate npm.
+    """
+    if given["partitions"] == 1 and "apart" in given["workloads"]:
+        raise click.UsageError(
+            "'apart' needs two homes: give more --partitions, or other --workloads"
+        )
+    if "restate" in given["systems"] and any("restate.workers=" in each for each in given["tune"]):
+        raise click.BadParameter("Restate calls one worker: leave it out", param_hint="--tune")
+    hold_contest(SYSTEMS, given, STEPS_BY_WORKLOAD)
+
+
+@click.command("workflow-costs")
+@click.option(
+    "--parts",
+    default="all",
+    metavar="NAME,...",
+    callback=chosen(_PARTS),
+    help=f"Some of {', '.join(_PARTS)}.",
+)
+@click.option(
+    "--count",
+    type=click.IntRange(1, 10_000_000),
+    default=100_000,
+    metavar="N",
+    help="Waiting workflows.",
+)
+@click.option(
+    "--idle",
+    type=click.FloatRange(0.1, 3600),
+    default=15.0,
+    metavar="S",
+    help="Seconds of an idle window, without these workflows and with them.",
+)
+@click.option(
+    "--kib",
+    type=click.IntRange(1, 300),
+    default=250,
+    metavar="N",
+    help="The size of a deployed file, 1 to 300.",
+)
+@click.option(
+    "--rate", type=click.IntRange(200, 100_000), default=1000, metavar="N", help="Puts a second."
+)
+@click.option(
+    "--seconds",
+    type=click.FloatRange(0.1, 600),
+    default=3.0,
+    metavar="S",
+    help="Of a window of puts.",
+)
+@click.option(
+    "--rounds",
+    type=click.IntRange(1, 100),
+    default=6,
+    metavar="N",
+    help="Windows with deployments, each after one without.",
+)
+@cluster_options
+def workflow_costs(
+    *,
+    parts: tuple[str, ...],
+    count: int,
+    idle: float,
+    kib: int,
+    rate: int,
+    seconds: float,
+    rounds: int,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure what waiting workflows and deployments cost.
+
+    \b
+    waiting   log entries, CPU time, memory and disk space of an idle cluster
+    deploys   the latency of puts while large files are deployed, and without
+    """
+    rows: list[dict[str, object]] = []
+    for part in parts:
+        progress = Progress(waiting.PHASES if part == "waiting" else rounds)
+        with cluster_of(nodes, partitions, directory, setting) as cluster:
+            try:
+                if part == "waiting":
+                    idling = waiting.run_waiting(cluster, count, idle, progress.doing)
+                    row, text = {"part": part, **idling}, waiting.table(idling)
+                else:
+                    plan = deploys.DeployPlan(kib << 10, rate, seconds, rounds)
+                    puts = uvloop.run(deploys.run_deploys(cluster, plan, progress.doing))
+                    row, text = {"part": part, **puts}, deploys.table(puts)
+            finally:
+                progress.clear()
+        click.echo(f"\n{text}" if rows else text)
+        rows.append(row)
+    keep(json, rows)

@@ -1,0 +1,1 @@
+"""Measures workflows and events, of Flo and of other workflow systems."""
