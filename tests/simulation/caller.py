@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from cluster.gate.ask import Ask, Asker
 from flo.wire import messages as wire
+from flo.wire.engine_messages import EngineTake, SystemRead
 from flo.wire.group_messages import GroupRead
 from flo.wire.queue_messages import QueueDequeue
 from flo.wire.run_messages import RunAwait, RunTake
@@ -39,7 +40,7 @@ _NOT_NOW = frozenset(
 )
 """Refusals that faults explain. Any other one is a bug."""
 
-_WAITING = (QueueDequeue, StreamRead, GroupRead, RunTake, RunAwait)
+_WAITING = (QueueDequeue, StreamRead, GroupRead, RunTake, RunAwait, EngineTake, SystemRead)
 
 
 @dataclass

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from tests.simulation.accounts import Account
 from tests.simulation.caller import Session
 from tests.simulation.clients import History, Worker
+from tests.simulation.event_crowd import EventCrowd
 from tests.simulation.queue_clients import QueueClient, QueueDrain
 from tests.simulation.queue_judge import judge_queue
 from tests.simulation.redis_crowd import RedisCrowd
@@ -30,7 +31,7 @@ class Crowd:
     """The clients of a plan by their numbers.
 
     0 to 4 use keys, 5 and 6 a queue, 7 and 8 a stream, 9 and 10 transactions. 0 and 1 share a
-    session, so do 5, 7 and 9; 2, 8 and 10 have their own. Plans with runs or Redis have others.
+    session, so do 5, 7 and 9; 2, 8 and 10 have their own. Other kinds of plans have others.
     """
 
     def __init__(self, world: World, plan: Plan) -> None:
@@ -56,6 +57,9 @@ class Crowd:
         self.redis = RedisCrowd(world, self._rng) if plan.has_redis else None
         if self.redis is not None:
             everybody = list(self.redis.everybody)
+        self.events = EventCrowd(world, self._rng) if plan.has_events else None
+        if self.events is not None:
+            everybody = list(self.events.everybody)
         self.clients = {number: everybody[number] for number in plan.workers}
         self.txn_last = self._txn_client(_LAST, None)
         """Reads the keys of the transactions after the faults."""
@@ -76,6 +80,8 @@ class Crowd:
         """Creates the clients that empty the queue and the group, and finish the runs."""
         self._queue_drain = QueueDrain(self._world, self._rng(_LAST), None, self.queue)
         self._stream_drain = StreamDrain(self._world, self._rng(_LAST), None, self.stream)
+        if self.events is not None:
+            self.events.end_faults()
         return [self._queue_drain, self._stream_drain, *(self.runs.drains() if self.runs else ())]
 
     def tell_drains(self) -> None:
@@ -99,6 +105,7 @@ class Crowd:
         """Everything that clients observed."""
         calls = [f"{each.start} {each.end} {each.key} {each}" for each in self.history.all()]
         calls += self.runs.ledger.trace if self.runs else []
+        calls += self.events.ledger.trace if self.events else []
         for database in self.redis.databases if self.redis else ():
             calls += database.trace
         return calls + self.queue.trace + self.stream.trace

@@ -19,6 +19,9 @@ from cluster.storage.wal_format import segment_sequence, unpack_segment_header
 P = ParamSpec("P")
 T = TypeVar("T")
 
+RIGHT_OFFSET_MS = 1_700_000_000_000
+"""That of a wall clock which has not jumped."""
+
 
 class SimClock:
     """Advances only on request, except for a tick at each reading."""
@@ -36,7 +39,7 @@ class NodeClock:
 
     def __init__(self, world: SimClock) -> None:
         self.monotonic = world.monotonic
-        self.wall_offset_ms = 1_700_000_000_000
+        self.wall_offset_ms = RIGHT_OFFSET_MS
 
     def wall_ms(self) -> int:
         return self.wall_offset_ms + int(self.monotonic() * 1000)

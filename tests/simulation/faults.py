@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cluster.raft.types import NodeId
 from cluster.storage.memory_files import Crash, Operation
-from tests.simulation.devices import flip_bit
+from tests.simulation.devices import RIGHT_OFFSET_MS, flip_bit
 from tests.simulation.node import SimNode
 from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
@@ -205,6 +205,19 @@ def _wall_clock_leaps(world: World) -> None:
     world.clock_leaps += 1
 
 
+def _wall_clock_is_an_hour_off(world: World) -> None:
+    hours = world.rng.choice((-1, 1, 1))
+    _victim(world).clock.wall_offset_ms = RIGHT_OFFSET_MS + hours * 3_600_000
+    world.faults["clock an hour ahead" if hours > 0 else "clock an hour behind"] += 1
+    world.clock_leaps += 1
+
+
+def set_clocks_right(world: World) -> None:
+    for node in world.nodes.values():
+        node.clock.wall_offset_ms = RIGHT_OFFSET_MS
+    world.clock_leaps += 1
+
+
 def _everybody_sleeps(world: World) -> None:
     """All timers expire at once afterwards, so all nodes campaign."""
     world.clock.now += world.rng.uniform(0.5, 2.0)
@@ -328,5 +341,10 @@ FAULTS = [
     Fault("release changed", 8, _change_release),
 ]
 FAULTS_OF_RUNS = [*FAULTS, Fault("outage", 5, _outage)]
-assert sum(fault.weight for fault in FAULTS_OF_RUNS) < 1000
-BY_NAME = {fault.name: fault for fault in FAULTS_OF_RUNS}
+FAULTS_OF_EVENTS = [
+    *FAULTS_OF_RUNS,
+    Fault("clock an hour off", 2, _wall_clock_is_an_hour_off, is_mild=True),
+    Fault("clocks set right", 3, set_clocks_right, is_mild=True),
+]
+assert sum(fault.weight for fault in FAULTS_OF_EVENTS) < 1000
+BY_NAME = {fault.name: fault for fault in FAULTS_OF_EVENTS}

@@ -14,7 +14,14 @@ from tests.simulation.shrink import Failure, Shrinker
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / ".simulation"
 _SHOWN = 30
-_SIMULATED = ("cluster", "flo/wire", "tests/simulation", "tests/histories")
+_SIMULATED = (
+    "cluster",
+    "flo/wire",
+    "flo/engine",
+    "flo/functions",
+    "tests/simulation",
+    "tests/histories",
+)
 
 
 def keep(plan: Plan, failure: Failure, *, budget_s: float, folder: Path = FOLDER) -> str:
@@ -46,6 +53,7 @@ def kept(folder: Path = FOLDER) -> Iterator[tuple[Path, Plan]]:
 def _store(plan: Plan, failure: Failure, folder: Path) -> Path:
     """One file per seed, size and kind of clients, which smaller plans overwrite."""
     kind = "-runs" if plan.has_runs else "-redis" if plan.has_redis else ""
+    kind += "-events" if plan.has_events else ""
     path = folder / "failing" / f"{plan.seed}-{plan.nodes}{kind}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_suffix(f".{os.getpid()}")

@@ -8,7 +8,7 @@ from random import Random
 from typing import NamedTuple, NotRequired, TypedDict, cast
 
 from cluster.raft.types import NodeId
-from tests.simulation.faults import FAULTS, FAULTS_OF_RUNS
+from tests.simulation.faults import FAULTS, FAULTS_OF_EVENTS, FAULTS_OF_RUNS
 
 STEPS = 800
 WORKERS = 11
@@ -51,10 +51,16 @@ class Plan:
     """Its clients are those of `RunCrowd`."""
     has_redis: bool = False
     """Its clients are those of `RedisCrowd`."""
+    has_events: bool = False
+    """Its clients are the programs of `EventCrowd`."""
+
+    @property
+    def has_posts(self) -> bool:
+        return self.has_runs or self.has_events
 
     @property
     def layout(self) -> tuple[tuple[NodeId, ...], ...]:
-        return (_LAYOUTS_OF_RUNS if self.has_runs else LAYOUTS)[self.nodes]
+        return (_LAYOUTS_OF_RUNS if self.has_posts else LAYOUTS)[self.nodes]
 
     def up_to(self, steps: int) -> "Plan":
         """The same plan with fewer steps."""
@@ -69,26 +75,36 @@ class Plan:
         kinds = {each.fault for each in self.events}
         return (
             f"seed {self.seed}, {self.nodes} nodes, {len(self.workers)} clients"
-            f"{' of runs' if self.has_runs else ''}{' of Redis' if self.has_redis else ''},"
+            f"{' of runs' if self.has_runs else ''}{' of Redis' if self.has_redis else ''}"
+            f"{' of events' if self.has_events else ''},"
             f" {self.steps} steps, {len(self.events)} faults of {len(kinds)} kinds"
         )
 
 
 def plan_of(
-    seed: int, nodes: int, *, steps: int = STEPS, has_runs: bool = False, has_redis: bool = False
+    seed: int,
+    nodes: int,
+    *,
+    steps: int = STEPS,
+    has_runs: bool = False,
+    has_redis: bool = False,
+    has_events: bool = False,
 ) -> Plan:
     """The plan of a seed."""
     rng = Random(f"{seed} faults {nodes}")
     faults, calm = (FAULTS_OF_RUNS, rng.choice(_CALM)) if has_runs else (FAULTS, 1)
     if has_redis:
         calm = rng.choice(_CALM) // 2
+    if has_events:
+        faults, calm = FAULTS_OF_EVENTS, rng.choice(_CALM)
     ends = list(accumulate(each.weight * (calm if each.is_mild else 1) for each in faults))
     events: list[Event] = []
     for step in range(steps):
         place = bisect_right(ends, int(rng.random() * 1000 * calm))
         if place < len(faults):
             events.append(Event(step, faults[place].name, rng.getrandbits(_SEED_BITS)))
-    return Plan(seed, nodes, steps, events=tuple(events), has_runs=has_runs, has_redis=has_redis)
+    plan = Plan(seed, nodes, steps, events=tuple(events))
+    return replace(plan, has_runs=has_runs, has_redis=has_redis, has_events=has_events)
 
 
 class _Fields(TypedDict):
@@ -99,6 +115,7 @@ class _Fields(TypedDict):
     events: list[tuple[int, str, int]]
     has_runs: NotRequired[bool]
     has_redis: NotRequired[bool]
+    has_events: NotRequired[bool]
 
 
 def to_text(plan: Plan, error: str) -> str:
@@ -114,5 +131,5 @@ def from_text(text: str) -> Plan:
     fields = cast(_Fields, json.loads(text))
     events = tuple(Event(*each) for each in fields["events"])
     workers = tuple(fields["workers"])
-    kinds = fields.get("has_runs", False), fields.get("has_redis", False)
+    kinds = [fields.get(each, False) for each in ("has_runs", "has_redis", "has_events")]
     return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events, *kinds)

@@ -2,6 +2,7 @@
 checks."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -41,7 +42,7 @@ class Run:
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         setup = replace(
-            WITH_RUNS if plan.has_runs else WITH_REDIS if plan.has_redis else RARE_THINGS,
+            WITH_RUNS if plan.has_posts else WITH_REDIS if plan.has_redis else RARE_THINGS,
             level_wait_s=(0.0, 0.5, 2.0)[plan.seed % 3],
             is_new_cluster=plan.seed % 2 == 0,
             release=NEXT if plan.seed % 5 < 2 else PRESENT,
@@ -54,7 +55,7 @@ class Run:
             setup=setup,
         )
         self.world.on_crash = self._crashed
-        self.world.link_room = _LINK_ROOM * (len(plan.layout) if plan.has_runs else 1)
+        self.world.link_room = _LINK_ROOM * (len(plan.layout) if plan.has_posts else 1)
         self.crowd = Crowd(self.world, plan)
         self.history = self.crowd.history
         self.workers: list[Actor] = list(self.crowd.clients.values())
@@ -67,6 +68,10 @@ class Run:
     def execute(self) -> None:
         """Runs the plan. Raises AssertionError, Violation, or an error of the code if a check
         fails."""
+        with self.crowd.events.small_limits() if self.crowd.events else nullcontext():
+            self._execute()
+
+    def _execute(self) -> None:
         world = self.world
         for pair in world.pairs:
             world.connect(*pair)
@@ -89,6 +94,8 @@ class Run:
             self.crowd.runs.judge(self._until)
         if self.crowd.redis is not None:
             self.crowd.redis.judge(self._until)
+        if self.crowd.events is not None:
+            self.crowd.events.judge(self._until)
         self._judge()
 
     def _step(self) -> None:
