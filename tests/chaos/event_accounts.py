@@ -72,7 +72,8 @@ async def run_events(
     check_logs(cluster.directory)
     for node in cluster.nodes:
         _check_states(cluster.directory / f"node-{node}")
-    rounds.check_enough()
+    # A run of a few minutes may draw only faults of engines and clocks, which depose nobody.
+    rounds.check_enough(needs_new_leader=False)
     lines += [f"calls without an answer: {customers.unanswered}, workers: {dict(workers.faults)}"]
     heading = f"seed {settings.seed}: events, schedules and workflows add up"
     return "\n".join([heading, *(f"  {line}" for line in lines), *rounds.lines()])

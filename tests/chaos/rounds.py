@@ -79,11 +79,11 @@ class Rounds:
             *(f"  {name:28}{count}" for name, count in sorted(self.faults.items())),
         ]
 
-    def check_enough(self) -> None:
+    def check_enough(self, *, needs_new_leader: bool = True) -> None:
         """Raises TooLittle unless enough happened for a verdict to mean something."""
         if not self.faults:
             raise TooLittle("there was no fault")
-        if not self.replaced:
+        if needs_new_leader and not self.replaced:
             raise TooLittle("no fault made a leader lose its place")
         if self.lost and not any(loss.undone_sectors for loss in self.lost):
             raise TooLittle("no write was lost with the power")

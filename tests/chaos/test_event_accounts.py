@@ -13,14 +13,14 @@ from tests.histories.events import BEGIN, END, judge_book, judge_lanes, judge_st
 from tests.histories.explain import Violation
 
 FIXED_SEED = 1
-NAMES = ("kill a node", "all clocks an hour ahead", "all clocks seconds behind")
+NAMES = ("terminate a node", "all clocks an hour ahead", "all clocks seconds behind")
 
 
 @pytest.mark.early
 @pytest.mark.timeout(300)
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.0), names=NAMES)
-    # A worker that fails holds up its runs for a lease, which this test has no time for.
+    # A killed worker or engine holds up its runs for a lease, which this test has no time for.
     say(await run_events(tmp_path, settings, say, workers_fail=False))
 
 
