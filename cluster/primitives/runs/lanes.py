@@ -16,6 +16,7 @@ from cluster.primitives.runs.record import BEFORE, DELAYED, INSIDE, PACED, QUEUE
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
+from flo.wire.limits import TTL_MS_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -85,7 +86,7 @@ def advance(context: Context, run: Run) -> None:
     if lane.pending == run.id:
         lane.pending, lane.first_ms = b"", 0
     if run.gate == BEFORE and rules.throttle_ms:
-        due_ms = max(now_ms, lane.next_ms)
+        due_ms = min(max(now_ms, lane.next_ms), now_ms + TTL_MS_MAX)
         lane.next_ms = due_ms + rules.throttle_ms
     if due_ms > now_ms:
         run.gate = PACED

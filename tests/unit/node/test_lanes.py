@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from flo.wire import run_messages as wire
+from flo.wire.limits import TTL_MS_MAX
 from flo.wire.run_terms import Next, Order, RunState
 from tests.unit.node.run_kit import NS, sleep
 
@@ -81,6 +82,14 @@ def test_a_throttle_spaces_runs_and_drops_none(runs):
         assert task.run == run
         runs.report(task, Next.COMPLETE)
         runs.advance(1)
+
+
+def test_a_throttle_gives_no_time_beyond_the_longest_delay(runs):
+    """Such times would add up until no timer can hold them."""
+    runs.rule(throttle_ms=TTL_MS_MAX)
+    for _ in range(5):
+        runs.start()
+    assert max(run.due_ms - run.created_ms for run in runs.audit()) == TTL_MS_MAX
 
 
 @pytest.mark.parametrize("seed", range(8))
