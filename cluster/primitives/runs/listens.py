@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.runs import rows
 from cluster.primitives.runs.inputs import value_at
+from cluster.primitives.runs.record import Run, read_run
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 from flo.wire.engine_terms import AFTER_MARK, POSITION_BYTES_MAX, Listen, decode_listen, marked
@@ -19,12 +20,13 @@ from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.runs.record import Run
     from cluster.primitives.view import Result, View
     from cluster.state.store import ReadTransaction, WriteTransaction
     from flo.wire.run_rules import Rules
 
 CANCELS: Final = 0xFFFF
+CUTS_MAX = 4000
+"""The runs of a page are cancelled in one entry, so it ends when they have so many open waits."""
 _LISTENS: Final = Table.LISTENS
 _PATH_END: Final = 32
 _VALUE_END: Final = 48
@@ -118,14 +120,17 @@ def read_listeners(view: View, args: Sequence[Any]) -> Result:
     namespace, matches, limit = args
     found: list[tuple[int, bytes, int | None]] = []
     starts: dict[bytes, bytes] = {}
+    cuts = 0
     for number, (event, path, value, position) in enumerate(matches):
         head = _event_head(namespace, event) + _digest(path) + _digest(value)
         for key, _ in view.txn.scan(_LISTENS, starts.get(head, head)):
             if not key.startswith(head) or not counts(key, position):
                 break
-            if len(found) == limit:
+            if len(found) == limit or cuts >= CUTS_MAX:
                 return 0, found, True
-            step = rows.step_of(key)
-            found.append((number, key[-18:-2], None if step == CANCELS else step))
+            run_id, step = key[-18:-2], rows.step_of(key)
+            found.append((number, run_id, None if step == CANCELS else step))
+            run = read_run(view.txn, run_id) if step == CANCELS else None
+            cuts += 0 if run is None else run.waits
             starts[head] = key + b"\x00"
     return 0, found, False

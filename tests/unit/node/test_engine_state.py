@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.primitives.runs import listens
 from cluster.primitives.runs.system import needs_engine
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as wire
@@ -132,6 +133,15 @@ def test_an_event_cancels_the_runs_with_its_value(runs):
     assert listeners(runs, (b"stop", b"id", b'"a"', b"05")).listeners == ()
     assert listeners(runs, (b"stop", b"id", b'"a"', b"06")).listeners == ((0, run, None),)
     assert runs.ask(engine.RunHear(NS, run, None, b"06", b"why")) == (True, RunState.CANCELLED)
+
+
+def test_a_page_of_listeners_ends_when_their_cancels_have_many_waits_to_cut(runs, monkeypatch):
+    monkeypatch.setattr(listens, "CUTS_MAX", 5)
+    runs.rule(cancel_on=(CancelOn(b"stop"),))
+    for _ in range(3):
+        runs.report(runs.held(), steps=(receive(b"m"),) * 3)
+    page = listeners(runs, (b"stop", b"", b"", b"06"))
+    assert (len(page.listeners), page.more) == (2, True)
 
 
 def test_too_many_paths_fail_the_run(runs):
