@@ -57,12 +57,16 @@ def _fields(packed: bytes) -> tuple[object, ...]:
         return ()
 
 
+def _text(field: object) -> str:
+    return field if isinstance(field, str) else ""
+
+
 def standing_of(memo: bytes) -> Standing | None:
     """It leaves out the interpreter's state."""
     fields = _fields(memo)
     if len(fields) < len(Standing._fields):
         return None
-    version, step, signal, attributes = [str(fields[at]) for at in (1, 2, 4, 5)]
+    version, step, signal, attributes = [_text(fields[at]) for at in (1, 2, 4, 5)]
     return Standing(0, version, step, fields[3] is True, signal, attributes, b"")
 
 
@@ -71,7 +75,7 @@ def _version_of(fields: tuple[object, ...]) -> Version | None:
         return None
     if not in_range(fields[0], 1, U32_MAX) or not in_range(fields[3], 0, I64_MAX):
         return None
-    return Version(int(str(fields[0])), str(fields[1]), str(fields[2]), int(str(fields[3])))
+    return Version(int(str(fields[0])), _text(fields[1]), _text(fields[2]), int(str(fields[3])))
 
 
 def stored_version(packed: bytes) -> Version | None:

@@ -228,6 +228,13 @@ def test_every_end_is_in_the_history(node, limit):
     assert (node.show(failed).status, node.show(failed).error) == (4, b"too large")
 
 
+def test_a_memo_that_is_nested_deeply_breaks_no_read(node):
+    run = node.begin()
+    node.serve(Next.WAIT, memo=b"\x97\x01" + b"\x91" * 1000 + b"\x00\xa0\xc2\xa0\xa0\xa0")
+    assert node.listed() == [run]
+    assert node.show(run).version == b"v1"
+
+
 def test_runs_of_actions_are_not_those_of_workflows(node):
     run = node.invoke()
     for kind in (wire.WorkflowStatus, wire.WorkflowCancel, wire.WorkflowHistory):
