@@ -90,6 +90,7 @@ class EventLog:
         self._kept_ms: int | None = None
         self._followed_ms: dict[int, int] = {}
         self.has_emitted = False
+        """A refused emit does not count: below level 9 no worker takes a run with a mark."""
 
     async def end(self) -> bytes:
         """The position behind all events so far."""
@@ -145,15 +146,17 @@ class EventLog:
                 expected[key], writes = 0, (SystemChange(key, answer, KEY_KEEP_MS),)
             with suppress(ConflictError):
                 await system.commit(gateway, slot, expected, writes, (self.append_of(event),))
+                self.has_emitted = True
                 return emitted
             if event.key is not None and (row := await system.get(gateway, slot, key)):
                 first, runs = json.loads(row.value)
+                self.has_emitted = True
                 return Emitted(first, runs, existed=True)
             triggers = await self._read_triggers()
 
     async def triggers(self) -> Triggers:
         """Prepares an emit, and returns the present triggers."""
-        gateway, self.has_emitted = self._gateway, True
+        gateway = self._gateway
         if self._is_recent(self._kept_ms):
             return await self._read_triggers()
         # Now and then, since an append makes a deleted stream anew, without limits.

@@ -130,6 +130,7 @@ class Journal:
         while self.has_news:
             emits = any(entry.letter and entry.letter.event for _, entry in self._unsent)
             triggers = await insist(gateway.events.triggers) if emits else None
+            gateway.events.has_emitted |= emits
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
             steps, letters, room = self._next_batch(triggers)
             is_last = not self.has_news and len(ending.output) <= room

@@ -8,8 +8,10 @@ import pytest
 
 import flo.sync
 from cluster.testing import ClockedNode
-from flo import App, Context, NonRetryableError, StepError
+from flo import App, Context, FloError, NonRetryableError, StepError
+from flo.functions import _system
 from flo.functions._reasons import reasons
+from flo.wire.run_ids import parse_id
 from flo.wire.run_messages import FunctionDefine, RunGet, RunStart
 from flo.wire.stream_messages import StreamAppend
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
@@ -87,6 +89,22 @@ async def test_a_plain_function_needs_no_new_request(client, app, monkeypatch):
     await client.start(plain)
     await client.start("f")
     assert list(map(type, sent)) == [FunctionDefine, RunStart, RunStart]
+
+
+async def test_a_refused_emit_puts_no_mark_on_later_starts(client, app, monkeypatch):
+    """Before the upgrade a mark counts as a label, so no worker would take the run."""
+
+    async def refuse(*_):
+        raise FloError("this is available after the upgrade")
+
+    app.function(name="f")(lambda: None)
+    await client.new_worker(app).announce()
+    monkeypatch.setattr(_system, "commit", refuse)
+    with pytest.raises(FloError, match="upgrade"):
+        await client.emit("a")
+    gateway, run = client.runs._gateway, await client.start("f")
+    body = RunGet(gateway.namespace, parse_id(run.id), whole=True)
+    assert (await gateway.ask(body, gateway.home(b"f"))).labels == ()
 
 
 async def test_a_schedule_of_the_decorator_runs_with_the_moved_clock(node, app):
