@@ -114,8 +114,12 @@ class _Workflow:
             old, guard = await self._head()
             if old is None or old.disabled == disabled:
                 return old is not None
+            head = old._replace(disabled=disabled)
+            if disabled and (program := await self._program(head)):
+                # First, since a start that the function refuses would use up its record.
+                await set_stream_trigger(self._gateway, self._function, _trigger(program, head))
             with suppress(ConflictError):
-                await self._commit(old._replace(disabled=disabled), guard, ())
+                await self._commit(head, guard, ())
                 return True
 
     async def set_starters(self) -> None:
@@ -125,13 +129,17 @@ class _Workflow:
             head, guard = await self._head()
             if head is None or guard == followed:
                 return
-            row = await system.get(gateway, self._slot, program_key(self._name, head.newest.serial))
-            if row is None:
+            program = await self._program(head)
+            if program is None:
                 return
-            program = (await asyncio.to_thread(unpack_program, row.value))[0]
             await set_schedule(gateway, self._function, _schedule(program, head))
             await set_stream_trigger(gateway, self._function, _trigger(program, head))
             followed = guard
+
+    async def _program(self, head: _Head) -> Program | None:
+        key = program_key(self._name, head.newest.serial)
+        row = await system.get(self._gateway, self._slot, key)
+        return None if row is None else (await asyncio.to_thread(unpack_program, row.value))[0]
 
     async def _head(self) -> tuple[_Head | None, int]:
         row = await system.get(self._gateway, self._slot, self._key)

@@ -9,6 +9,7 @@ import pytest
 from cluster.testing import ClockedNode
 from flo import App, FloError, NonRetryableError, NotFoundError
 from flo.engine.work import Work
+from flo.engine.workflows.deploy import _Workflow
 from flo.engine.workflows.interpreter import Interpreter
 from flo.functions import _system
 from flo.functions._schedules import Place
@@ -149,6 +150,18 @@ async def test_a_deployment_keeps_the_switch_and_moves_schedule_and_trigger(node
     assert await inputs() == [b"7", b"{}"]
     await deploy(client, "start: {sleep: 0}", version="3")
     assert (await Place(gateway, b"@workflow/w").read())[0] is None
+
+
+async def test_no_record_is_lost_while_a_workflow_is_being_disabled(node):
+    client = node.client()
+    await deploy(client, f"start: {{sleep: 0, {DONE}}}\ntrigger: {{stream: s}}")
+    # The engine has got this far, and dies.
+    await _Workflow(client.runs._gateway, b"w").switch(disabled=True)
+    await client.stream.append("s", b"7")
+    await node.clock.advance(0)
+    await client.workflow.enable("w")
+    await node.clock.advance(0)
+    assert len((await client.workflow.runs()).runs) == 1
 
 
 async def test_mistakes_are_refused_and_change_nothing(client):
