@@ -10,7 +10,7 @@ from flo.engine.workflows.state import FanState
 from flo.engine.workflows.turn import BROKEN, SUCCESS, Result, StepError, Turn, is_failure
 from flo.engine.workflows.values import Values, decoded, encoded, too_large
 from flo.wire import run_messages as wire
-from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, Next, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, Next, StepStatus
 
 _ITEM: Template = [["item", 0]]
 _GAP = 64
@@ -120,7 +120,8 @@ class FanOut:
         while len(fan.calls) < step["concurrency"] and (fan.again or fan.begun < len(items)):
             index, tries, first_ms = fan.again[-1] if fan.again else (fan.begun, 0, 0)
             data = await self._values.render(template, (index, items[index]))
-            if turn.posts and turn.nbytes + len(data) > DATA_BYTES_MAX // 2:
+            is_large = turn.nbytes + len(data) > DATA_BYTES_MAX // 2
+            if (turn.posts and is_large) or len(turn.steps) >= ITEMS_MAX:
                 turn.next = Next.RELEASE
                 return
             delay_ms = turn.backoff_ms(rule, tries - 1) if rule and tries else 0

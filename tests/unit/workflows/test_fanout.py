@@ -69,3 +69,12 @@ def test_results_are_limited_only_if_a_path_needs_them():
     large = b"1" + b" " * 9 + b"x" * 600_000
     assert b"the list of results" in fanned([1, 2]).complete(large).complete(large).output
     assert fanned([1, 2], output="").complete(large).complete(large).next == Next.COMPLETE
+
+
+def test_a_full_window_fits_behind_a_result_that_was_kept_as_a_step():
+    each = "run: '@actions/a', concurrency: 1000, for_each"
+    first = f"{{{each}: $.input, transitions: {{success: b}}}}"
+    run = start(f"start: {first}\nsteps: {{b: {{{each}: $.steps.start.output}}}}", [1] * 1000)
+    for number in range(1000):
+        echo(run, number)
+    assert len(run.open) == 1000
