@@ -123,6 +123,8 @@ class Upgrade:
 
     def refuse_new(self, partition: LevelledPartition, command: Command) -> Result | None:
         """The refusal of a command that the partition's level does not allow yet; else None."""
+        if partition.replica.level >= self._newest:
+            return None
         needed = level_of(command)
         if needed <= partition.replica.level:
             return None

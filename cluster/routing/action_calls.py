@@ -24,7 +24,6 @@ from flo.wire.action_messages import (
     Invoked,
 )
 from flo.wire.action_runs import (
-    check_action,
     define_of,
     entry_of,
     excess_of,
@@ -105,7 +104,6 @@ class ActionCalls:
         return _Plan(shapes.DEFINE, define_of(body, slot), _done)
 
     def _delete(self, body: ActionDelete) -> _Plan:
-        check_action(body.action)
         slot = self._relay.slot_of(body.namespace, body.action)
         define = FunctionDefine(body.namespace, slot, body.action, int(Define.DELETE))
         return _Plan(shapes.DEFINE, define, _done)

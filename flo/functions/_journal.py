@@ -60,6 +60,7 @@ class Journal:
     def __init__(self, host: Host, task: wire.Task) -> None:
         self._host = host
         self._task = task
+        self.outcome = b""
         self._reports = 0
         self._turn = task.order
         self._numbered = task.step_count
@@ -251,6 +252,7 @@ class Journal:
             self._host.worker,
             int(ending.next),
             ending.output,
+            self.outcome if ending.next is Next.COMPLETE else b"",
             amount=ending.amount,
             steps=tuple(steps),
             abandoned=tuple(abandoned),

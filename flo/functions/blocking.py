@@ -376,6 +376,15 @@ class Context:
         """
         self._wait(self._wrapped.checkpoint)
 
+    def set_outcome(self, outcome: str) -> None:
+        """Names how the run completes, in place of `success`. A workflow branches on it.
+
+        Example:
+            def review(ctx: Context, amount: int) -> None:
+                ctx.set_outcome("approved" if amount < 100 else "rejected")
+        """
+        self._wrapped.set_outcome(outcome)
+
     def _ask(self, request: Callable[[], _T]) -> _T:
         replay = self._wrapped._replay
         replay.branch()

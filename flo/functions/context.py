@@ -418,6 +418,15 @@ class Context:
         """
         return steps.checkpoint(self._replay, self._place(StepKind.VALUE, "checkpoint"))
 
+    def set_outcome(self, outcome: str) -> None:
+        """Names how the run completes, in place of `success`. A workflow branches on it.
+
+        Example:
+            async def review(ctx: Context, amount: int) -> None:
+                ctx.set_outcome("approved" if amount < 100 else "rejected")
+        """
+        self._replay.journal.outcome = name_of("outcome", outcome)
+
     def _place(self, kind: StepKind, name: str) -> steps.Place:
         return steps.place_of(self._replay, kind, self._rules.name or name)
 

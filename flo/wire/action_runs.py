@@ -39,16 +39,7 @@ def is_of_engine(function: bytes) -> bool:
     return function == DEPLOY or function.startswith((WORKFLOW, SCHEDULE))
 
 
-def check_action(name: bytes) -> None:
-    """Raises `ProtocolError` for the name of a function that the engine serves."""
-    if is_of_engine(name):
-        shown = name.decode(errors="replace")
-        remedy = "use `flo workflow` or `flo schedule`, or choose another name"
-        raise refused(Reason.MALFORMED, f"{shown!r} is no name for an action: {remedy}")
-
-
 def define_of(request: ActionRegister, slot: int) -> FunctionDefine:
-    check_action(request.action)
     settings = Settings(max(1, request.attempts), request.timeout_ms)
     description = request.description.decode(errors="replace")
     about = json.dumps({"description": description}).encode() if description else b""
@@ -67,7 +58,6 @@ def entry_of(function: FunctionInfo) -> ActionEntry:
 def start_of(request: ActionInvoke, slot: int, now_ms: int, chance: int) -> RunStart:
     """`chance` are 64 random bits. Raises `ProtocolError`."""
     namespace, action, key = request.namespace, request.action, request.idempotency_key
-    check_action(action)
     run = derived_id(slot, namespace, action, key) if key else new_id(slot, now_ms, chance)
     labels = wanted_labels(request.labels)
     return RunStart(

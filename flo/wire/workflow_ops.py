@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 SCAN: Final = 0xF078
 
 _NAME, _U64 = Blob(0, WORKFLOW_NAME_BYTES_MAX), Int(0, U64_MAX)
-SCAN_SHAPE: Final = Record(
+SCAN_SHAPE: Final[Record] = Record(
     wire.WorkflowScan,
     LIST.shapes[0],
     LIST.shapes[1],
@@ -34,7 +34,9 @@ SCAN_SHAPE: Final = Record(
     Blob(0, workflow.KEY_BYTES_MAX),
     Int(1, ITEMS_MAX),
 )
-SCANNED_SHAPE: Final = Answer(wire.ScannedRuns, runs=Many(Answer(wire.ScannedRun), ITEMS_MAX + 1))
+SCANNED_SHAPE: Final[Answer] = Answer(
+    wire.ScannedRuns, runs=Many(Answer(wire.ScannedRun), ITEMS_MAX + 1)
+)
 
 _CHANGE, _READ = Traits("write", "action", False), Traits("read", "action", True)
 _RUN_CHANGE, _RUN_READ = Traits("write", "run", False), Traits("read", "run", True)

@@ -15,7 +15,7 @@ import pytest
 from bench.local_cluster import LocalCluster, free_ports
 from flo import FloClient, NotFoundError
 from flo.wire.engine_messages import FunctionRule
-from flo.wire.run_messages import FunctionDefine, RunList, RunOrder, Settings
+from flo.wire.run_messages import RunList, RunOrder, Settings
 from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
@@ -154,5 +154,5 @@ async def _delete_function(gateway, partition: int, name: bytes, rules) -> None:
             if run.ended_ms:
                 await gateway.write(RunOrder(where[0], run.run, Order.RETRY, 0), partition)
             await gateway.write(RunOrder(where[0], run.run, Order.CANCEL), partition)
-    await gateway.write(FunctionDefine(*where, Define.DELETE), partition)
+    await gateway.write(brief._replace(mode=Define.DELETE), partition)
     await asyncio.sleep(0.002)

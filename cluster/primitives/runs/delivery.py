@@ -17,6 +17,8 @@ from cluster.state.fields import Commands, Number
 from cluster.state.store import Table
 from flo.wire import run_ops
 from flo.wire import run_shapes as shapes
+from flo.wire.engine_messages import FunctionRule
+from flo.wire.engine_terms import MARK
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.run_messages import RunOrder
 from flo.wire.run_terms import ITEMS_MAX, StepStatus
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
 
 _RECORDS_MAX: Final = 10_000
 _ORDERS_MAX: Final = 8
-"""An order may rewrite all steps of its run."""
+"""An order may rewrite all steps of its run, and new rules may let in a thousand runs."""
 _CONDITIONS: Final = ("if_absent", "if_present", "cas", "txn")
 
 _WRITES: Final = {
@@ -60,6 +62,7 @@ _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.DATA, shapes.ANY_NAME),
     layouts.FORGET: (_TO[0], shapes.ANY_NAME, shapes.RUN),
 }
+_STARTS: Final = (run_ops.START, layouts.START_CHILD)
 _OF_ENGINE: Final = frozenset((run_ops.RULE, run_ops.HEAR, layouts.FORGET))
 POSTS: Final[Commands] = Commands(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
@@ -97,7 +100,7 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
         if refusal is not None:
             return refusal
         records += len(getattr(request, "records", ()))
-    orders_made = sum([isinstance(request, RunOrder) for request in requests])
+    orders_made = sum([isinstance(request, RunOrder | FunctionRule) for request in requests])
     if orders_made > _ORDERS_MAX:
         return out_of_range(f"posts with {orders_made} orders: at most {_ORDERS_MAX}")
     if records > _RECORDS_MAX:
@@ -116,7 +119,19 @@ def to_posts(requests: tuple[Any, ...]) -> tuple[Fields, ...]:
 
 def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
-    return ENGINE if any(post[0] in _OF_ENGINE for post in command[-1]) else RUNS
+    for post in command[-1]:
+        if post[0] in _OF_ENGINE or (post[0] in _STARTS and _has_marks(post[7])):
+            return ENGINE
+    return RUNS
+
+
+def level_of_start(command: Fields) -> int:
+    return ENGINE if _has_marks(command[10]) else RUNS
+
+
+def _has_marks(labels: tuple[bytes, ...]) -> bool:
+    """Lower levels would take a mark for a label, which no worker has."""
+    return any(each.startswith(MARK) for each in labels)
 
 
 def commit_system(context: Context, command: Fields) -> Result:
@@ -142,7 +157,8 @@ def carry_out(context: Context) -> None:
     here = context.posts.here
     while here:
         post = here.popleft()
-        if post[0] == layouts.LEAVE and context.posts.room <= 0:
+        cancels = post[0] == layouts.LEAVE or (post[0] == run_ops.HEAR and post[3] is None)
+        if cancels and context.posts.room <= 0:
             context.posts.add(context, post, can_wait=True)
         else:
             _HANDLERS[post[0]](context, (post[0], 0, 0, 0, *post[1:]))

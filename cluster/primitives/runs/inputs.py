@@ -17,4 +17,8 @@ def value_at(data: bytes, path: bytes) -> bytes | None:
         return None
     if text is None or text[:1] in b"n[{":
         return None
-    return json.dumps(json.loads(text)).encode() if text[:1] == b'"' else text
+    if text[:1] == b'"':
+        return json.dumps(json.loads(text)).encode()
+    # Python's limit on the digits of an integer is a setting, so none is converted.
+    is_float = text[:1] not in b"tf" and not text.lstrip(b"-").isdigit()
+    return json.dumps(float(text)).encode() if is_float else text

@@ -177,7 +177,7 @@ _ORDER_COST = 128 << 10
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
     _operation(ops.START, shapes.START, shapes.STARTED, _with_posts(starting.start))._replace(
-        announces=_started_topic
+        announces=_started_topic, needs=delivery.level_of_start
     ),
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
         empty=wire.Tasks(()),

@@ -31,7 +31,8 @@ ID_TAKEN: Final[Result] = (
 )
 OTHER_SERVER: Final[Result] = (
     int(Reason.CONDITION_FAILED),
-    b"a function of workers and one of the engine cannot have the same name: choose another one",
+    b"an action and a workflow or schedule cannot have one name: choose another one, or use"
+    b" `flo workflow` or `flo schedule`",
 )
 
 

@@ -38,6 +38,8 @@ def _define(context: Context, namespace: bytes, definition: Fields, rules: Rules
     name, mode, settings, about = definition
     full = function_key(namespace, name)
     function = context.functions.get(context.txn, full)
+    if function is not None and function.rules.engine != rules.engine:
+        return refusals.OTHER_SERVER
     if mode == Define.DELETE:
         if function is None or function.deleted:
             return refusals.no_function(name, b"check its name and namespace")
@@ -51,8 +53,6 @@ def _define(context: Context, namespace: bytes, definition: Fields, rules: Rules
         context.functions.create(context.txn, full, function)
         if rules.engine:
             system.call_engine(context.txn)
-    elif function.rules.engine != rules.engine:
-        return refusals.OTHER_SERVER
     elif mode == Define.REPLACE or function.deleted:
         function.settings, function.about, function.deleted = Settings(*settings), about, False
         limit, function.rules = function.rules.concurrency, rules

@@ -7,7 +7,7 @@ import msgpack
 import pytest
 
 from cluster.testing import ClockedNode
-from flo import App, FloError, NonRetryableError, NotFoundError
+from flo import App, Context, FloError, NonRetryableError, NotFoundError
 from flo.engine.work import Work
 from flo.engine.workflows.deploy import _Workflow
 from flo.engine.workflows.interpreter import Interpreter
@@ -44,6 +44,12 @@ async def client(node):
         if len(tries) == 1:
             raise NonRetryableError("not yet")
         return len(tries)
+
+    @app.function(name="review")
+    def review(ctx: Context, amount: int) -> int:
+        ctx.set_outcome("approved" if amount < 100 else "rejected")
+        ctx.sleep(0)
+        return amount
 
     async with client.new_worker(app, concurrency=50) as worker:
         serving = asyncio.create_task(worker.start())
@@ -94,6 +100,14 @@ output: [$.flo.run_id, $.steps.start.output, $.steps.child.output]
     assert (status["version"], json.loads(status["output"])) == ("1", ["order-7", 2, 42])
     kinds = {each.type for each in (await client.workflow.events("order-7")).events}
     assert {"step_retry", "signal_matched", "action_not_found", "action_disabled"} <= kinds
+
+
+async def test_a_function_chooses_the_transition(client):
+    ways = "transitions: {approved: flo.Completed, rejected: flo.Cancelled}"
+    await deploy(client, f"start: {{run: '@actions/review', {ways}}}")
+    runs = [await client.workflow.start("w", amount) for amount in ("7", "700")]
+    ends = [(await client.workflow.wait(run))["status"] for run in runs]
+    assert ends == ["completed", "cancelled"]
 
 
 async def test_a_fan_out_over_a_thousand_items(client):

@@ -1,9 +1,14 @@
 """What partitions keep for the engine: its runs, its keys, and who listens to events."""
 
+import json
+
 import pytest
 
-from cluster.primitives.runs import listens
+from cluster import levels
+from cluster.primitives.runs import inputs, listens, posts
+from cluster.primitives.runs.delivery import to_posts
 from cluster.primitives.runs.system import needs_engine
+from cluster.primitives.table import level_of
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as wire
 from flo.wire.engine_terms import (
@@ -14,10 +19,12 @@ from flo.wire.engine_terms import (
     encode_listen,
     mark,
     name_key,
+    value_at,
 )
 from flo.wire.routing import partition_of
+from flo.wire.run_ops import COMMIT
 from flo.wire.run_rules import CancelOn, Rules
-from flo.wire.run_terms import PATHS_MAX, Next, RunState, StepKind, StepStatus
+from flo.wire.run_terms import PATHS_MAX, Define, Next, RunState, StepKind, StepStatus
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS, done, receive
 
@@ -149,3 +156,33 @@ def test_too_many_paths_fail_the_run(runs):
     waits = tuple(event(b"e", b"", b"p%d" % number, b"1") for number in range(PATHS_MAX + 1))
     assert "different paths" in runs.report(task, steps=waits).message
     assert runs.state(task.run) == RunState.FAILED
+
+
+@pytest.mark.parametrize("text", ["1.50", "1e3", "-7", "true", '"\\u00e9"', "null", "[1]"])
+def test_inputs_and_events_have_the_same_values(text):
+    data = '{"a": {"b": %s}}' % text  # noqa: UP031
+    assert inputs.value_at(data.encode(), b"a.b") == value_at(json.loads(data), b"a.b")
+
+
+def test_a_mark_needs_the_level_that_knows_it(runs):
+    for labels, level in (((b"gpu=true",), levels.RUNS), ((mark(AFTER_MARK, "0"),), levels.ENGINE)):
+        (post,) = to_posts((runs.starting(labels=labels),))
+        assert level_of((post[0], 0, 0, 0, *post[1:])) == level
+        assert level_of((COMMIT, 0, 0, 0, 0, (), (), (post,))) == level
+
+
+def test_cancels_that_an_entry_has_no_room_for_come_by_post(runs, monkeypatch):
+    runs.rule(cancel_on=(CancelOn(b"stop"),))
+    started = [runs.start() for _ in range(8)]
+    monkeypatch.setattr(posts, "ENTRY_ROOM", 4096)
+    cancels = tuple(engine.RunHear(NS, run, None, b"01", b"why") for run in started)
+    runs.ask(engine.SystemCommit(NS, 1, posts=cancels))
+    runs.advance(1)
+    assert {runs.state(run) for run in started} == {RunState.CANCELLED}
+
+
+def test_an_action_cannot_delete_a_function_of_the_engine(runs):
+    runs.rule(b"w", engine=True)
+    assert (
+        runs.ask(wire.FunctionDefine(NS, 1, b"w", Define.DELETE)).reason == Reason.CONDITION_FAILED
+    )

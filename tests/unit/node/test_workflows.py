@@ -245,9 +245,8 @@ def test_runs_of_actions_are_not_those_of_workflows(node):
 def test_workflows_are_no_actions(node):
     listed = node.ask(action.ActionList(NS), action.ActionPage).actions
     assert sorted(each.name for each in listed) == sorted(HOMES)
-    for name in (function_name(W), function_name(b"new"), DEPLOY):
-        for kind in (action.ActionRegister, action.ActionDelete):
-            assert node.refused(kind(NS, name)) is Reason.MALFORMED
+    for kind in (action.ActionRegister, action.ActionDelete):
+        assert node.refused(kind(NS, function_name(W))) is Reason.CONDITION_FAILED
     run = node.begin()
     child = RunStart(NS, new_id(home(HOMES[0]), 1, 1), HOMES[0], b"")
     node.serve(Next.COMPLETE, posts=(child,))
@@ -295,11 +294,13 @@ def test_pages_over_partitions(node):
 def test_a_read_is_bounded_and_a_listing_goes_on_behind_it(node):
     names = [b"{x}%03d" % number for number in range(workflow_scan.WORKFLOWS_MAX + 2)]
     slot, ids = home(b"{x}"), []
-    posts = [FunctionRule(NS, slot, function_name(name), rules=Rules(True)) for name in names]
+    posts = []
+    for name in names:
+        node.run(FunctionRule(NS, slot, function_name(name), rules=Rules(True)))
     for number in range(600):
         ids.append(new_id(slot, 1, number))
         data = b"needle" if number % 290 == 0 else b""
-        posts.append(RunStart(NS, ids[-1], posts[number % len(names)].function, data))
+        posts.append(RunStart(NS, ids[-1], function_name(names[number % len(names)]), data))
     node.run(SystemCommit(NS, slot, (), (), tuple(posts)))
     scanned = node.ask(wire.WorkflowScan(NS, slot, search=b"absent"), wire.ScannedRuns)
     assert [each.status for each in scanned.runs] == [None]
