@@ -113,7 +113,7 @@ async def _call(client: FloClient, given: program.Assignment) -> None:
 
     async def unit(ticket: str) -> str | bytes:
         if given.workload == "call":
-            return await client.call(function, ticket)
+            return str(await client.call(function, ticket))
         await client.start(function, ticket)
         return await tickets.get()
 

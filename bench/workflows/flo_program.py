@@ -64,9 +64,9 @@ async def _work(client: FloClient, given: program.Assignment, name: str) -> None
 async def _call(client: FloClient, given: program.Assignment, name: str) -> None:
     tally = program.Tally(given)
 
-    async def emit(ticket: str) -> bytes:
+    async def emit(ticket: str) -> str:
         await client.emit(_EVENT, ticket)
-        return await tickets.get()
+        return (await tickets.get()).decode()
 
     async def call(ticket: str) -> str:
         return str(await client.call(name, ticket))
