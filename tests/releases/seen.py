@@ -29,6 +29,11 @@ async def seen(
     if "spread" in namespaces:  # Since 0.6.0.
         for space in ("redis0", "redis1", "redis2"):
             found[f"{space} database"] = [each async for each in client.export(space)]
+    if "engine" in namespaces:  # Since 0.7.0.
+        found["engine export"] = [each async for each in client.export("engine")]
+        found["engine workflow"] = plain(
+            await client.with_namespace("engine").workflow.status("waiting")
+        )
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
@@ -114,6 +119,8 @@ def plain(value: object) -> object:
         return str(value)
     if is_dataclass(value):
         return {each.name: plain(getattr(value, each.name)) for each in fields(value)}
+    if isinstance(value, dict):
+        return {name: plain(each) for name, each in value.items()}
     if isinstance(value, list | tuple):
         return [plain(each) for each in value]
     if isinstance(value, Enum):

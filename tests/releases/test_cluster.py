@@ -41,6 +41,8 @@ async def test_a_cluster_goes_on_with_all_that_it_had(tmp_path, monkeypatch):
                 await traffic.more(200)
                 await traffic.stop()
                 found = await seen(client, kept.told["namespaces"], [])
+                if "engine" in kept.told["namespaces"]:
+                    await use_the_engine(client.with_namespace("engine"), kept.told)
             await check_account(cluster, traffic.account)
             assert not lacking(lasting(kept.seen), lasting(found))
             await check_replicas_agree(cluster)
@@ -69,6 +71,22 @@ async def use_queues_and_streams(client):
         async with client.kv.transaction("{new}") as txn:
             await txn.incr("{new}total", number)
     assert (await client.stream.group_read("events", "billing", "new")).records
+
+
+async def use_the_engine(client, told):
+    """A workflow goes on with its own version, and an event ends a wait."""
+    await client.workflow.signal("waiting", "approval", b'"now"')
+    ended = await client.workflow.wait("waiting", timeout_ms=60_000)
+    assert (ended["version"], json.loads(ended["output"])) == (
+        "1",
+        {"doubled": [2, 4], "by": "now"},
+    )
+    await client.emit("paid", {"id": 1})
+
+    async def is_heard():
+        return (await client.runs.get(told["collecting"]).status()).state != "waiting"
+
+    await eventually("the event ends the wait", is_heard)
 
 
 def lasting(found):

@@ -11,17 +11,20 @@ from tests.releases.kept import Kept, tables_of
 
 def test_states_and_logs_lead_to_the_bytes_that_the_release_had(kept: Kept) -> None:
     for node in kept.nodes:
-        with_states, differing = _at_the_end(kept, node)
+        # A node that stops hands over, so its states may end at entries without a known digest.
+        with_states, differing = _at_the_end(kept, node, needs_digest=False)
         assert not differing
         # Now from the snapshots, and without one from the first entry.
         shutil.rmtree(kept.folder / f"node-{node}" / "state")
-        from_the_log, differing = _at_the_end(kept, node)
+        from_the_log, differing = _at_the_end(kept, node, needs_digest=True)
         changed = {table[:2] for table in from_the_log ^ with_states}
         assert not changed, "these tables are stored in another way"
         assert not differing
 
 
-def _at_the_end(kept: Kept, node: int) -> tuple[set[tuple[int, str, str]], list[str]]:
+def _at_the_end(
+    kept: Kept, node: int, *, needs_digest: bool
+) -> tuple[set[tuple[int, str, str]], list[str]]:
     """The tables of all partitions when the whole log is applied, and where a state was another one
     than what the release told on the way."""
     tables, differing = set(), []
@@ -31,7 +34,7 @@ def _at_the_end(kept: Kept, node: int) -> tuple[set[tuple[int, str, str]], list[
         for partition, digests in enumerate(kept.digests):
             replica, last = data.replicas[partition], data.wal.group(partition).last_index
             told = [index for index in digests if replica.applied_index <= index <= last]
-            assert told, f"partition {partition} does not pass an entry of which a digest is known"
+            assert told or not needs_digest, f"partition {partition} passes no known digest"
             for index in told:
                 _apply(data, partition, index)
                 if replica.digest() != digests[index]:
