@@ -16,6 +16,7 @@ from flo.functions._steps import Rules, is_cancelled, is_permanent, limited, ove
 from flo.functions._values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
+from flo.wire.engine_terms import WORKFLOW
 from flo.wire.run_ids import format_id
 from flo.wire.run_messages import Task
 from flo.wire.run_terms import Next, StepKind
@@ -77,7 +78,10 @@ class Attempt:
     async def _call(self) -> Ending:
         function = self._function
         try:
-            result = await self._begin(function._arguments(self.task.input))
+            of_workflow = self.task.parent_function.startswith(WORKFLOW)
+            result = await self._begin(
+                function._arguments(self.task.input, of_workflow=of_workflow)
+            )
             what = f"the result of {function.name}"
             return Ending(Next.COMPLETE, function._result.encode(result, what))
         except (Exception, SystemExit, asyncio.CancelledError) as error:

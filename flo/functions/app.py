@@ -116,11 +116,11 @@ class Function(Generic[In, Out]):
             return b"null"
         return self._input.encode(value, f"the input of {self.name}")
 
-    def _arguments(self, data: bytes) -> tuple[object, ...]:
+    def _arguments(self, data: bytes, *, of_workflow: bool = False) -> tuple[object, ...]:
         if data in (b"", b"null") and not self._needs_input:
             return ()
-        if self._on and self._parameter is None:
-            return ()  # It does not care for the event's data.
+        if (self._on or of_workflow) and self._parameter is None:
+            return ()  # An event or a step passes its data unasked.
         value = self._input.decode(data, f"the input of {self.name}")
         return () if self._parameter is None else (value,)
 

@@ -56,15 +56,26 @@ def run_due(context: Context, run_id: bytes) -> None:
     delivery.carry_out(context)
 
 
-def _with_posts(handler: Callable[[Context, Fields], Result]) -> Callable[..., Result]:
-    """A handler that may leave posts behind."""
+def _with_posts(context: Context, result: Result) -> Result:
+    """Carries out the posts that a handler has left behind."""
+    delivery.carry_out(context)
+    return result
 
-    def run(context: Context, command: Fields) -> Result:
-        result = handler(context, command)
-        delivery.carry_out(context)
-        return result
 
-    return run
+def _start(context: Context, command: Fields) -> Result:
+    return _with_posts(context, starting.start(context, command))
+
+
+def _report(context: Context, command: Fields) -> Result:
+    return _with_posts(context, reporting.report(context, command))
+
+
+def _order(context: Context, command: Fields) -> Result:
+    return _with_posts(context, orders.order(context, command))
+
+
+def _hear(context: Context, command: Fields) -> Result:
+    return _with_posts(context, messages.hear(context, command))
 
 
 class _Translation:
@@ -176,7 +187,7 @@ _ORDER_COST = 128 << 10
 
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
-    _operation(ops.START, shapes.START, shapes.STARTED, _with_posts(starting.start))._replace(
+    _operation(ops.START, shapes.START, shapes.STARTED, _start)._replace(
         announces=_started_topic, needs=delivery.level_of_start
     ),
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
@@ -186,7 +197,7 @@ RUN_OPERATIONS = (
         rows_at=7,
         expand=taking.expand,
     ),
-    _operation(ops.REPORT, shapes.REPORT, shapes.REPORTED, _with_posts(reporting.report))._replace(
+    _operation(ops.REPORT, shapes.REPORT, shapes.REPORTED, _report)._replace(
         layout=(*shapes.REPORT.shapes[:-1], delivery.POSTS),
         arguments=_report_arguments,
         early=_refuse_report,
@@ -196,9 +207,7 @@ RUN_OPERATIONS = (
     ),
     _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, taking.touch)._replace(rows_at=6),
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
-    _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _with_posts(orders.order))._replace(
-        cost_bytes=_ORDER_COST
-    ),
+    _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(cost_bytes=_ORDER_COST),
     Operation(
         DELIVER,
         "write",
@@ -235,7 +244,7 @@ _OF_ENGINE = (
         rows_at=6,
         expand=taking.expand,
     ),
-    _operation(ops.HEAR, shapes.HEAR, shapes.ORDERED, _with_posts(messages.hear)),
+    _operation(ops.HEAR, shapes.HEAR, shapes.ORDERED, _hear),
     _operation(
         ops.SYSTEM_COMMIT, shapes.SYSTEM_COMMIT, shapes.COMMITTED, delivery.commit_system
     )._replace(

@@ -163,7 +163,8 @@ async def repeating(
     """Makes a call again and again during the block, whatever it answers; yields the tasks."""
 
     async def repeat() -> None:
-        while True:
+        # In Python 3.11, `wait_for` can swallow a cancellation, and redis-py uses it.
+        while not asyncio.current_task().cancelling():
             with suppress(FloError):
                 await call()
             await asyncio.sleep(0.005)

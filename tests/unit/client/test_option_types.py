@@ -69,6 +69,20 @@ CALLS: dict[str, Call] = {
     "WorkerListOptions": lambda client, given: client.worker.list(given),
     "WorkerRegisterOptions": lambda client, given: client.worker.register("w", [], given),
     "WorkerTouchOptions": lambda client, given: client.worker.touch("w", "a", "r", given),
+    "WorkflowCancelOptions": lambda client, given: client.workflow.cancel("r", None, given),
+    "WorkflowCreateOptions": lambda client, given: client.workflow.create("w", "", given),
+    "WorkflowDisableOptions": lambda client, given: client.workflow.disable("w", given),
+    "WorkflowEnableOptions": lambda client, given: client.workflow.enable("w", given),
+    "WorkflowGetDefinitionOptions": lambda client, given: client.workflow.get_definition(
+        "w", given
+    ),
+    "WorkflowHistoryOptions": lambda client, given: client.workflow.history("r", given),
+    "WorkflowListDefinitionsOptions": lambda client, given: client.workflow.list_definitions(given),
+    "WorkflowListRunsOptions": lambda client, given: client.workflow.list_runs(given),
+    "WorkflowSignalOptions": lambda client, given: client.workflow.signal("r", "s", None, given),
+    "WorkflowStartOptions": lambda client, given: client.workflow.start("w", None, given),
+    "WorkflowStatusOptions": lambda client, given: client.workflow.status("r", given),
+    "WorkflowSyncOptions": lambda client, given: client.workflow.sync("name: w\nversion: 1", given),
 }
 WORKERS = {"ActionWorkerOptions", "QueueWorkerOptions", "StreamWorkerOptions"}
 
