@@ -18,6 +18,7 @@ from flo.wire.limits import U32_MAX
 from flo.wire.messages import Body, Result
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
+from flo.wire.rules import checked
 from flo.wire.run_ids import ID_BYTES, slot_of_id
 from flo.wire.status import Ran, Reason
 from flo.wire.workflow_runs import id_in, name_value
@@ -40,9 +41,8 @@ class Requests:
     async def send(self, body: Body, timeout_ms: Duration | None) -> Result:
         """Sends a request to the leader that does most of its work."""
         op, caller = OP_OF_REQUEST[type(body)], self.caller()
-        assert op.v1 is not None
         try:
-            op.v1.decode_request(op.v1.encode_request(body), 0)
+            checked(body, 0)
         except ProtocolError as error:
             raise ValidationError(error.refusal.message) from None
         except LocalProtocolError as error:

@@ -11,6 +11,7 @@ from flo._checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._arguments import name_of
+from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._options import (
     Cancellers,
     Debounce,

@@ -9,6 +9,7 @@ from cluster.primitives.runs import inputs, listens, posts
 from cluster.primitives.runs.delivery import to_posts
 from cluster.primitives.runs.system import needs_engine
 from cluster.primitives.table import level_of
+from cluster.state.store import Table
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as wire
 from flo.wire.engine_terms import (
@@ -178,6 +179,7 @@ def test_cancels_that_an_entry_has_no_room_for_come_by_post(runs, monkeypatch):
     cancels = tuple(engine.RunHear(NS, run, None, b"01", b"why") for run in started)
     runs.ask(engine.SystemCommit(NS, 1, posts=cancels))
     runs.advance(1)
+    assert runs.partition(1).look(lambda txn: txn.get(Table.META, b"in\x00\x01")), "no delivery"
     assert {runs.state(run) for run in started} == {RunState.CANCELLED}
 
 
