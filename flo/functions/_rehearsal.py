@@ -277,6 +277,8 @@ class Rehearsal(Gateway):
     def _take(self, run: Played) -> asyncio.Task[None]:
         run.state, run.shown, run.watched = RunState.HELD, run.order, None
         task = wire.Task._make([0] * len(wire.Task._fields))._replace(
+            parent=b"",
+            parent_function=b"",
             run=run.start.run,
             input=run.start.input,
             version=run.start.version,
