@@ -1,0 +1,1 @@
+"""Ironflow's HTTP API, which the engine serves; `DESIGN.md` is the map."""

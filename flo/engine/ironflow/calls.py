@@ -1,0 +1,104 @@
+"""What a handler of the API gets and gives. Handlers know neither HTTP nor protobuf.
+
+A message of Connect is a `Message` with the field names in snake case. A field that the request
+lacks is absent, and one of a reply that is None is left out. Integers are `int`, a timestamp is unix
+milliseconds, a duration milliseconds, and an enum its short name in lower case (`"completed"`).
+A payload `x` and its twin `x_value` are the one field `x`, with any JSON value.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+
+from flo.functions._gateway import Gateway
+
+Message: TypeAlias = dict[str, Any]
+Part = TypeVar("Part")
+
+
+class ApiError(Exception):
+    """An answer that refuses a call. `code` is one of Connect, and gives the HTTP status unless
+    `status` does. `name` replaces the message in the field `error` of REST."""
+
+    def __init__(self, code: str, message: str, *, status: int = 0, name: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+        self.message = message
+        self.status = status
+        self.name = name
+
+
+def invalid(message: str) -> ApiError:
+    return ApiError("invalid_argument", message)
+
+
+def not_found(message: str) -> ApiError:
+    return ApiError("not_found", message)
+
+
+class Site(Protocol):
+    """What all calls of one engine share."""
+
+    def part(self, make: "Callable[[Site], Part]") -> Part:
+        """The one object that `make` gives for this engine; for state in memory."""
+        ...
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Runs work beside the calls, until it ends or the engine stops."""
+        ...
+
+
+class Call(NamedTuple):
+    """The handler of a call is cancelled when its client goes away."""
+
+    site: Site
+    gateway: Gateway
+    """That of the environment's namespace."""
+    headers: Mapping[str, str]
+    """With names in lower case."""
+    path: Mapping[str, str]
+    """The decoded parts that the route's pattern names."""
+    query: Mapping[str, str]
+    body: bytes
+    """Of a REST call, already inflated."""
+
+    @property
+    def environment_id(self) -> str:
+        return "env_" + self.gateway.namespace.decode()
+
+
+class Reply(NamedTuple):
+    """Of a REST call. The body is sent as JSON, and None as no body."""
+
+    body: object = None
+    status: int = 200
+    headers: tuple[tuple[str, str], ...] = ()
+
+
+class Rpc(NamedTuple):
+    method: str
+    """Such as "IronflowService/GetRun"."""
+    handle: Callable[[Call, Message], Awaitable[Message]]
+
+
+class ServerStream(NamedTuple):
+    method: str
+    handle: Callable[[Call, Message], AsyncIterator[Message]]
+
+
+class Rest(NamedTuple):
+    verb: str
+    pattern: str
+    """Such as "/api/v1/config/{name}". A last part `{name*}` may contain slashes."""
+    handle: Callable[[Call], Awaitable[Reply]]
+
+
+class Watch(NamedTuple):
+    """A WebSocket on which only the server speaks. The handler checks the call and notes where the
+    changes begin; the handshake ends after that, and each item is then sent as JSON."""
+
+    pattern: str
+    handle: Callable[[Call], Awaitable[AsyncIterator[object]]]
+
+
+Route: TypeAlias = Rpc | ServerStream | Rest | Watch
+"""A module of handlers lists its own as `ROUTES`."""
