@@ -13,6 +13,7 @@ from flo._export_documents import describe, to_rows
 from flo._export_fields import Malformed
 from flo.exceptions import ValidationError
 from flo.export_types import PROBLEMS_MAX, ImportResult
+from flo.functions._endpoints import endpoint_key
 from flo.functions._events import CURSOR
 from flo.functions._following import Followed
 from flo.functions._triggers import trigger_key
@@ -119,8 +120,9 @@ class _Import:
             await self._lanes[self._home_of(row)].add((0, row))
         else:
             self._cursors.append(row)
-        if key == (trigger_key(home) if home else CURSOR):
-            entry = Followed(namespace, home or b"").key
+        is_endpoint = bool(home and key == endpoint_key(home))
+        if is_endpoint or key == (trigger_key(home) if home else CURSOR):
+            entry = Followed(namespace, home or b"", is_endpoint).key
             self._registry.append((row[0], ENGINE, entry, 0, value if home else b""))
 
     async def _add_function(self, row: Row) -> None:

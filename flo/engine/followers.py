@@ -76,7 +76,7 @@ async def _keep(gateway_of: GatewayOf, partition: int, followed: Followed) -> No
                 while True:
                     await follower.round(BLOCK_MS)
 
-    namespace, function = (each.decode(errors="replace") for each in followed)
+    namespace, function = (each.decode(errors="replace") for each in followed[:2])
     what = f"the trigger of {function!r}" if function else "the events"
     await _repeat(f"{what} of namespace {namespace!r} in partition {partition}", rounds)
 

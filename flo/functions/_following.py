@@ -1,7 +1,8 @@
 """What followers and their clients share: positions in streams, and the registry of a partition.
 
-An entry of the registry says that the partition follows the events of a namespace, or the stream
-trigger of a function. The entries of all namespaces are system keys of `ENGINE`, without a home.
+An entry of the registry says that the partition follows the events of a namespace or the stream
+trigger of a function, or that it serves the endpoint of a function. The entries of all namespaces
+are system keys of `ENGINE`, without a home.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 REGISTRY = system_key(b"", b"follow/")
 """Begins the keys of the entries. It is a key too, which each change writes: so a wait for the
 first page notices changes of the others."""
+_ENDPOINT = b".push"
+"""Engines before endpoints take a key with this end for no entry."""
 
 
 def position_of(record: StreamId) -> bytes:
@@ -52,18 +55,20 @@ class Followed(NamedTuple):
 
     namespace: bytes
     function: bytes = b""
+    is_endpoint: bool = False
 
     @property
     def key(self) -> bytes:
         # In digits, since a name may contain a slash.
-        return REGISTRY + f"{self.namespace.hex()}.{self.function.hex()}".encode()
+        key = REGISTRY + f"{self.namespace.hex()}.{self.function.hex()}".encode()
+        return key + _ENDPOINT if self.is_endpoint else key
 
 
 def followed_by(key: bytes) -> Followed | None:
     """None for a key that is no entry."""
     try:
-        namespace, function = key.removeprefix(REGISTRY).decode().split(".")
-        return Followed(bytes.fromhex(namespace), bytes.fromhex(function))
+        namespace, function = key.removeprefix(REGISTRY).removesuffix(_ENDPOINT).decode().split(".")
+        return Followed(bytes.fromhex(namespace), bytes.fromhex(function), key.endswith(_ENDPOINT))
     except ValueError:
         return None
 
