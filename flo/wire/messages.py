@@ -38,6 +38,7 @@ from flo.wire.kv_watch_messages import (
 from flo.wire.queue_messages import QueueBody, QueueResult
 from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
 from flo.wire.run_messages import RunBody, RunResult
+from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.stream_messages import StreamBody, StreamResult
 from flo.wire.worker_messages import WorkerBody, WorkerPage, WorkerState
 from flo.wire.workflow_messages import WorkflowAnswer, WorkflowBody
@@ -318,6 +319,8 @@ Body: TypeAlias = (
     | ActionBody
     | WorkerBody
     | WorkflowBody
+    | SecretSeal
+    | SecretOpen
     | PartitionTableRequest
     | OpenSession
     | CancelWait
@@ -353,6 +356,7 @@ Result: TypeAlias = (
     | WorkerState
     | WorkerPage
     | WorkflowAnswer
+    | SecretBytes
     | PartitionTable
     | SessionOpened
     | ClusterStatus

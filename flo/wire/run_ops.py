@@ -14,7 +14,7 @@ from flo.wire.codec import Codec
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.limits import check_length, check_namespace
 from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
-from flo.wire.op import TXN_END, Op, Traits, messages, row
+from flo.wire.op import NODE, TXN_END, Op, Traits, messages, row
 from flo.wire.payload import Payload, join_payload, split_payload
 from flo.wire.queue_messages import QueueEnqueue
 from flo.wire.run_terms import REPORT_BYTES_MAX
@@ -47,6 +47,8 @@ EVENT_LISTENERS: Final = 0xF074
 HEAR: Final = 0xF075
 SYSTEM_READ: Final = 0xF076
 SYSTEM_COMMIT: Final = 0xF077
+SECRET_SEAL: Final = 0xF080
+SECRET_OPEN: Final = 0xF081
 
 
 class _Packed:
@@ -112,6 +114,8 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(HEAR, "run.hear", _RUN_WRITE, shapes.HEAR, shapes.ORDERED),
     packed_row(SYSTEM_READ, "engine.read", SLOT_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS),
     packed_row(SYSTEM_COMMIT, "engine.commit", SLOT_WRITE, shapes.SYSTEM_COMMIT, shapes.COMMITTED),
+    packed_row(SECRET_SEAL, "secret.seal", NODE, shapes.SECRET_SEAL, shapes.SECRET_BYTES),
+    packed_row(SECRET_OPEN, "secret.open", NODE, shapes.SECRET_OPEN, shapes.SECRET_BYTES),
 )
 
 _NESTED: Final[dict[object, tuple[int, Any]]] = {

@@ -21,6 +21,13 @@ from flo.wire.limits import (
 )
 from flo.wire.run_ids import ID_BYTES
 from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.secret_messages import (
+    SECRET_BYTES_MAX,
+    SECRET_NAME_BYTES_MAX,
+    SecretBytes,
+    SecretOpen,
+    SecretSeal,
+)
 from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Maybe, Record, Shape
 
 FLAG: Final = Bool()
@@ -128,6 +135,9 @@ SYSTEM_COMMIT: Final = Record(
     Many(Record(engine.SystemChange, SYSTEM_KEY, Maybe(DATA), _MS), _CHANGES_MAX),
     _POSTS,
 )
+_SECRET_NAME = Blob(1, SECRET_NAME_BYTES_MAX)
+SECRET_SEAL: Final = Record(SecretSeal, _NAMESPACE, _SECRET_NAME, Blob(0, SECRET_BYTES_MAX))
+SECRET_OPEN: Final = Record(SecretOpen, _NAMESPACE, _SECRET_NAME, DATA)
 
 
 def _all(shape: Shape) -> Many:
@@ -163,3 +173,4 @@ NOTE_PAGE: Final = Answer(engine.NotePage, notes=_all(Answer(run.Note)))
 PATHS: Final = Answer(engine.Paths, paths=_all(_PLAIN))
 LISTENERS: Final = Answer(engine.Listeners, listeners=_all(Answer(engine.Listener)))
 SYSTEM_ROWS: Final = Answer(engine.SystemRows, rows=_all(Answer(engine.SystemRow)))
+SECRET_BYTES: Final = Answer(SecretBytes)
