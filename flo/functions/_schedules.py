@@ -36,7 +36,8 @@ _PRIORITY = 200
 
 
 class Schedule(NamedTuple):
-    """When a function is started: by `cron` in `timezone`, or every `interval_ms`."""
+    """When a function is started: by `cron` in `timezone`, or every `interval_ms`.
+    `cron` has one rule, or several that are separated by `;`."""
 
     cron: str = ""
     interval_ms: int = 0
@@ -139,11 +140,15 @@ def check_schedule(schedule: Schedule) -> None:
         within("interval in milliseconds", schedule.interval_ms, INTERVAL_MS_MIN, TTL_MS_MAX)
         if schedule.timezone != "UTC":
             raise ValidationError("an interval has no timezone: leave it out, or give a cron rule")
-    # Any date will do, since the calendar repeats. This one is in 2026.
-    elif slots_of(schedule).after(1_770_000_000_000) is None:
-        raise ValidationError(
-            f"cron rule {schedule.cron!r} never fires: no date has its day, month and day of week"
-        )
+        return
+    from flo.functions._slots import Cron
+
+    for rule in Cron(schedule.cron, schedule.timezone).rules:
+        # Any date will do, since the calendar repeats. This one is in 2026.
+        if rule.after(1_770_000_000_000) is None:
+            raise ValidationError(
+                f"cron rule {rule.text!r} never fires: no date has its day, month and day of week"
+            )
 
 
 def schedule_of(every: Duration, timezone: str | None = None) -> Schedule:

@@ -14,6 +14,7 @@ from cronsim import CronSim, CronSimError
 from flo.exceptions import ValidationError
 
 RULE_LENGTH_MAX = 255
+RULES_MAX = 8
 
 _ALIASES = {
     "@hourly": "0 * * * *",
@@ -54,9 +55,30 @@ class Interval:
 
 
 class Cron:
+    """Rules in a time zone, separated by `;`: the slots of them all. Raises ValidationError."""
+
+    def __init__(self, rules: str, timezone: str) -> None:
+        count = rules.count(";") + 1
+        if count > RULES_MAX:
+            raise ValidationError(f"{count} cron rules in one schedule: at most {RULES_MAX}")
+        self.rules = [Rule(rule, timezone) for rule in rules.split(";")]
+
+    def after(self, ms: int) -> int | None:
+        """The first slot later than `ms`."""
+        slots = [rule.after(ms) for rule in self.rules]
+        return min([slot for slot in slots if slot is not None], default=None)
+
+    def latest(self, ms: int) -> int | None:
+        """The last slot not later than `ms`."""
+        slots = [rule.latest(ms) for rule in self.rules]
+        return max([slot for slot in slots if slot is not None], default=None)
+
+
+class Rule:
     """A rule of five fields in a time zone. Raises ValidationError."""
 
     def __init__(self, rule: str, timezone: str) -> None:
+        self.text = rule.strip()
         self._rule = _checked(rule)
         self._zone = _zone_of(timezone)
         minute, hour = self._rule.split()[:2]

@@ -181,7 +181,7 @@ def test_late_tasks_do_not_move_an_interval():
 
 def test_the_last_slot_of_a_year_is_found_without_walking_through_it(monkeypatch):
     walls = []
-    moments_of = Cron._moments_of
+    moments_of = _slots.Rule._moments_of
     monkeypatch.setattr(_slots.Cron, "_moments_of", lambda *a: walls.append(a) or moments_of(*a))
     assert Served(timezone="Europe/Berlin").minutes(1, 525_600, 525_600) == [1, 525_600]
     assert len(walls) < 20
@@ -246,3 +246,24 @@ def test_an_operator_overrules_the_definition():
     assert changed(resumed, paused, 3) == resumed
     assert not resumed.paused
     assert changed(changed(resumed, running, 3), paused, 4).paused
+
+
+def test_several_rules_have_the_slots_of_all_and_a_shared_one_once():
+    found = slots("0 9,18 * * *; 0 18 * * *;@daily", "UTC", "2027-01-04T12:00Z", 4)
+    assert found == ["04 18:00+0000", "05 00:00+0000", "05 09:00+0000", "05 18:00+0000"]
+    assert schedule_of("@daily;@hourly").cron == "@daily;@hourly"
+    check_schedule(Schedule(cron=";".join(["@daily"] * 8)))
+
+
+@pytest.mark.parametrize(
+    ("rules", "message"),
+    [
+        (";".join(["@daily"] * 9), "9 cron rules in one schedule: at most 8"),
+        ("@daily;", "give five fields"),
+        ("@daily; 61 * * * *", "bad minute"),
+        ("@daily; 0 0 */20 * 1#5", r"'0 0 \*/20 \* 1#5' never fires"),
+    ],
+)
+def test_each_of_several_rules_is_checked(rules, message):
+    with pytest.raises(ValidationError, match=message):
+        check_schedule(Schedule(cron=rules))
