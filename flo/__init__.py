@@ -110,6 +110,7 @@ from flo.exceptions import (
 from flo.export_types import ImportResult
 from flo.functions.app import App, Function
 from flo.functions.context import Context
+from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.outbox import Outbox
 from flo.functions.run import Run
 from flo.functions.run_types import Emitted, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
@@ -283,6 +284,7 @@ __all__ = [
     "FloClient",
     "FloError",
     "Function",
+    "FunctionEndpoint",
     "FunctionInfo",
     "FunctionWorker",
     "GenericServerError",

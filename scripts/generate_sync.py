@@ -63,7 +63,7 @@ ANY_THREAD = {
 }
 """Plain methods that any thread may call; others are called in the loop's thread."""
 
-NO_TWIN = {"new_action_worker", "new_queue_worker", "new_stream_worker"}
+NO_TWIN = {"new_action_worker", "new_endpoint", "new_queue_worker", "new_stream_worker"}
 """Methods that give something which only works in an event loop."""
 
 REWRITES = (

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+from flo.functions._endpoints import set_endpoint
 from flo.functions._events import Trigger
 from flo.functions._gateway import Gateway
 from flo.functions._schedules import set_schedule
@@ -11,6 +12,17 @@ from flo.functions._values import UNKNOWN
 from flo.functions.app import Function
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import Define
+
+
+async def announce_all(gateway: Gateway, functions: Sequence[Function[Any, Any]]) -> None:
+    """`define` and `announce` in all partitions."""
+
+    async def tell(partition: int) -> None:
+        here = [each for each in functions if partition in gateway.partitions_of(each)]
+        await define(gateway, here, partition)
+        await announce(gateway, here, partition)
+
+    await asyncio.gather(*map(tell, range(gateway.partition_count)))
 
 
 async def define(gateway: Gateway, functions: Sequence[Function[Any, Any]], partition: int) -> None:
@@ -44,6 +56,8 @@ async def _define(gateway: Gateway, function: Function[Any, Any], partition: int
             await gateway.events.announce({function.name: None})
         if about.get("every") and function._schedule is None:
             await set_schedule(gateway, function._encoded_name, None)
+        if about.get("push") and not UNKNOWN.decode(function._about, "about").get("push"):
+            await set_endpoint(gateway, function._encoded_name, None)
     await gateway.define(function, Define.REPLACE, partition)
 
 

@@ -1,18 +1,22 @@
 """The part of a client that starts runs, emits events, and makes workers."""
 
 from collections.abc import Mapping
-from typing import Any, overload
+from typing import TYPE_CHECKING, Any, cast, overload
 
 from flo.argument_types import Duration
 from flo.functions._arguments import span_ms
 from flo.functions._event_records import new_event
 from flo.functions._gateway import result_codec
 from flo.functions.app import App, Function, In, Out
+from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.run import Run
 from flo.functions.run_types import Emitted
 from flo.functions.runs import RunOperations
 from flo.functions.worker import FunctionWorker
 from flo.wire.run_terms import DEFAULT_PRIORITY
+
+if TYPE_CHECKING:
+    from flo.client import FloClient
 
 
 class FunctionCalls:
@@ -159,3 +163,20 @@ class FunctionCalls:
         return FunctionWorker(
             self.runs._gateway, app, concurrency=concurrency, labels=labels, worker_id=worker_id
         )
+
+    def new_endpoint(
+        self, app: App, *, url: str, signing_key: str | None = None, unsigned: bool = False
+    ) -> FunctionEndpoint:
+        """An ASGI application that serves the functions of an app in place of a worker.
+
+        url: where the nodes reach it.
+        signing_key: the value of the namespace's secret IRONFLOW_SIGNING_KEY, which signs calls.
+        unsigned: serves calls without a signature, in place of `signing_key`.
+
+        Raises ValidationError.
+
+        Example:
+            endpoint = client.new_endpoint(app, url="https://shop.example/flo", signing_key="key")
+            # uvicorn shop:endpoint
+        """
+        return FunctionEndpoint(cast("FloClient", self), app, url, signing_key, unsigned)

@@ -1,6 +1,5 @@
 """The worker of an app."""
 
-import asyncio
 import json
 import secrets
 import socket
@@ -15,6 +14,15 @@ from flo.functions.app import App
 from flo.wire.run_terms import WORKER_LABELS_MAX
 
 CONCURRENCY_MAX = 10_000
+
+
+def check_app(app: App) -> None:
+    if not isinstance(app, App):
+        raise ValidationError(f"app of {app!r}: give a flo.App")
+    if not app.functions:
+        raise ValidationError("the app has no functions: add one with @app.function")
+    for function in app.functions.values():
+        _ = function._input, function._result  # Refuses their annotations before any run.
 
 
 class FunctionWorker(BaseWorker):
@@ -39,12 +47,7 @@ class FunctionWorker(BaseWorker):
         worker_id: str | None,
     ) -> None:
         super().__init__()
-        if not isinstance(app, App):
-            raise ValidationError(f"app of {app!r}: give a flo.App")
-        if not app.functions:
-            raise ValidationError("the app has no functions: add one with @app.function")
-        for function in app.functions.values():
-            _ = function._input, function._result  # Refuses their annotations before any run.
+        check_app(app)
         if worker_id is None:
             worker_id = f"{socket.gethostname()}-{secrets.token_hex(4)}"
         self._gateway = gateway
@@ -67,16 +70,9 @@ class FunctionWorker(BaseWorker):
         Example:
             await client.new_worker(app).announce()
         """
-        from flo.functions._announcing import announce, define
+        from flo.functions._announcing import announce_all
 
-        gateway, functions = self._gateway, self._app.functions.values()
-
-        async def tell(partition: int) -> None:
-            here = [each for each in functions if partition in gateway.partitions_of(each)]
-            await define(gateway, here, partition)
-            await announce(gateway, here, partition)
-
-        await asyncio.gather(*map(tell, range(gateway.partition_count)))
+        await announce_all(self._gateway, list(self._app.functions.values()))
 
     def _new_crew(self) -> Shift:
         # Imported late: most programs only start runs.

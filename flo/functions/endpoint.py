@@ -1,0 +1,128 @@
+"""The endpoint of an app: an ASGI application to which the engine posts tasks."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, MutableMapping
+from contextlib import asynccontextmanager
+from copy import copy
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from flo.exceptions import FloError, ValidationError
+from flo.functions._endpoints import FLO, Endpoint, check_url, set_endpoint
+from flo.functions.app import App, Function
+from flo.functions.worker import check_app
+
+if TYPE_CHECKING:
+    from flo.client import FloClient
+    from flo.functions._route import Route
+
+Message: TypeAlias = MutableMapping[str, Any]
+Receive: TypeAlias = Callable[[], Awaitable[Message]]
+Send: TypeAlias = Callable[[Message], Awaitable[None]]
+
+
+class FunctionEndpoint:
+    """An ASGI application that serves the functions of an app, from `client.new_endpoint`.
+
+    It opens its client if that is not open.
+
+    Example:
+        endpoint = client.new_endpoint(app, url="http://localhost:8000", signing_key="change me")
+        print(callable(endpoint))  # True
+    """
+
+    def __init__(
+        self, client: "FloClient", app: App, url: str, signing_key: str | None, unsigned: bool
+    ) -> None:
+        check_app(app)
+        check_url(url)
+        if not (signing_key is None if unsigned else signing_key and isinstance(signing_key, str)):
+            raise ValidationError(
+                "give either signing_key=, the text that `flo secret set IRONFLOW_SIGNING_KEY` has"
+                " stored, or unsigned=True to serve calls from anyone"
+            )
+        self._client = client
+        self._app = app
+        self._url = url
+        self._signing_key = signing_key
+        self._route: Route | None = None
+        self._has_opened = False
+
+    async def announce(self) -> None:
+        """Defines the functions in the cluster, with their triggers, schedules and this URL.
+
+        From then on the engine posts their tasks, until a worker starts that has them.
+
+        Example:
+            idle = App("idle")
+            idle.function(name="nothing")(lambda: None)
+            await client.new_endpoint(idle, url="http://localhost:8000", unsigned=True).announce()
+        """
+        from flo.functions._announcing import announce_all
+
+        await self._open()
+        gateway, functions = self._client.runs._gateway, self._app.functions.values()
+        await announce_all(gateway, [_as_pushed(each) for each in functions])
+        for each in functions:
+            endpoint = Endpoint(self._url, FLO, each._settings.task_ms, each.version, each._spread)
+            await set_endpoint(gateway, each._encoded_name, endpoint)
+
+    @asynccontextmanager
+    async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
+        """Announces at the beginning, and at the end closes what the endpoint has opened.
+
+        A web server does this itself. Give it to a framework that has the endpoint as a route.
+
+        Example:
+            idle = App("idle")
+            idle.function(name="nothing")(lambda: None)
+            endpoint = client.new_endpoint(idle, url="http://localhost:8000", unsigned=True)
+            async with endpoint.lifespan():
+                pass  # as in FastAPI(lifespan=endpoint.lifespan)
+        """
+        try:
+            await self.announce()
+            yield
+        finally:
+            route, self._route = self._route, None
+            if route is not None:
+                route.close()
+            if self._has_opened:
+                self._has_opened = False
+                await self._client._origin.close()
+
+    async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":
+            await self._live(receive, send)
+        elif scope["type"] == "http":
+            if self._route is None:
+                # Imported late: most programs only start runs.
+                from flo.functions._route import Route
+
+                gateway = self._client.runs._gateway
+                self._route = Route(gateway, self._app, self._signing_key, self._open)
+            await self._route.answer(scope, receive, send)
+        else:
+            await send({"type": "websocket.close"})
+
+    async def _open(self) -> None:
+        if self._client._origin._link is None:
+            self._has_opened = True
+            await self._client._origin.connect()
+
+    async def _live(self, receive: Receive, send: Send) -> None:
+        await receive()
+        try:
+            async with self.lifespan():
+                await send({"type": "lifespan.startup.complete"})
+                await receive()
+        except FloError as error:
+            message = f"the functions were not announced: {error}"
+            await send({"type": "lifespan.startup.failed", "message": message})
+        else:
+            await send({"type": "lifespan.shutdown.complete"})
+
+
+def _as_pushed(function: Function[Any, Any]) -> Function[Any, Any]:
+    """Its definition tells a later worker that there is an endpoint to withdraw."""
+    pushed = copy(function)
+    pushed._about = function._about.removesuffix(b"}") + b', "push": true}'
+    return pushed
