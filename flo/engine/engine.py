@@ -11,6 +11,7 @@ from flo._persistence import PAUSES
 from flo.client import FloClient
 from flo.engine import handlers
 from flo.engine.crew import Crew
+from flo.engine.push.pusher import Pusher
 from flo.exceptions import FloError
 from flo.functions._gateway import Gateway
 from flo.retry import RetryPolicy
@@ -41,8 +42,13 @@ class Engine:
         self._tasks: set[asyncio.Task[None]] = set()
         self._failure: asyncio.Future[BaseException] = self._loop.create_future()
         self._is_stopping = False
-        self.loading = 0
-        """Followers whose code is being loaded."""
+        self._pusher = Pusher(worker)
+        self._loading = 0
+
+    @property
+    def loading(self) -> int:
+        """Followers and endpoints whose code is being loaded."""
+        return self._loading + self._pusher.loading
 
     def assign(self, partitions: tuple[int, ...], suspected: tuple[int, ...] = ()) -> None:
         """Serves `partitions` from now on. Those in `suspected` may have suspects."""
@@ -67,7 +73,7 @@ class Engine:
         try:
             raise await asyncio.shield(self._failure)
         finally:
-            await self._stop()
+            await asyncio.gather(self._stop(), self._pusher.stop(FINISH_S))
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = self._loop.create_task(work, name="flo engine")
@@ -109,7 +115,7 @@ class Engine:
         while True:
             began = self._loop.time()
             try:
-                await (await self._load_follow())(self._gateway_of, partition)
+                await (await self._load_follow())(self._gateway_of, partition, self._pusher.serve)
             except Exception as error:
                 is_bug = not isinstance(error, FloError)
                 message = "the followers of partition %d start again: %s"
@@ -118,11 +124,11 @@ class Engine:
             await asyncio.sleep(_FOLLOWER_PAUSES.pause_s(failures))
 
     async def _load_follow(self) -> handlers.Follow:
-        self.loading += 1
+        self._loading += 1
         try:
             return await handlers.load_follow()
         finally:
-            self.loading -= 1
+            self._loading -= 1
 
     async def _stop(self) -> None:
         self._is_stopping = True

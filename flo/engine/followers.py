@@ -4,27 +4,27 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeAlias
+from functools import partial
 
 from flo._persistence import PAUSES
 from flo.engine.followers_events import EventFollower
 from flo.engine.followers_streams import StreamFollower
+from flo.engine.handlers import GatewayOf, Push
 from flo.exceptions import ConflictError, FloError
 from flo.functions import _system as system
 from flo.functions._following import REGISTRY, Followed, followed_by
-from flo.functions._gateway import BLOCK_MS, Gateway
+from flo.functions._gateway import BLOCK_MS
 from flo.wire.engine_messages import SystemRead, SystemRows
 from flo.wire.engine_terms import ENGINE
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import ITEMS_MAX
 
-GatewayOf: TypeAlias = Callable[[bytes], Gateway]
-
 _logger = logging.getLogger("flo.engine")
 
 
-async def follow(gateway_of: GatewayOf, partition: int) -> None:
-    """Runs until it is cancelled. Several may run for one partition at once."""
+async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None) -> None:
+    """Runs until it is cancelled. Several may run for one partition at once. Without `push` it
+    serves no endpoints."""
     tasks: dict[tuple[Followed, int], asyncio.Task[None]] = {}
 
     async def watch() -> None:
@@ -38,7 +38,7 @@ async def follow(gateway_of: GatewayOf, partition: int) -> None:
             for entry in tasks.keys() - entries:
                 tasks.pop(entry).cancel()
             for entry in entries - tasks.keys():
-                tasks[entry] = group.create_task(_keep(gateway_of, partition, entry[0]))
+                tasks[entry] = group.create_task(_keep(gateway_of, partition, entry[0], push))
             body = body._replace(seen=page.digest, wait_ms=BLOCK_MS)
 
     async with asyncio.TaskGroup() as group:
@@ -68,7 +68,9 @@ def _follower(
     return EventFollower(gateway, partition)
 
 
-async def _keep(gateway_of: GatewayOf, partition: int, followed: Followed) -> None:
+async def _keep(
+    gateway_of: GatewayOf, partition: int, followed: Followed, push: Push | None
+) -> None:
     async def rounds() -> None:
         while True:
             follower = _follower(gateway_of, partition, followed)
@@ -77,8 +79,13 @@ async def _keep(gateway_of: GatewayOf, partition: int, followed: Followed) -> No
                     await follower.round(BLOCK_MS)
 
     namespace, function = (each.decode(errors="replace") for each in followed[:2])
-    what = f"the trigger of {function!r}" if function else "the events"
-    await _repeat(f"{what} of namespace {namespace!r} in partition {partition}", rounds)
+    where = f"of namespace {namespace!r} in partition {partition}"
+    if not followed.is_endpoint:
+        what = f"the trigger of {function!r}" if function else "the events"
+        await _repeat(f"{what} {where}", rounds)
+    elif push is not None:
+        serve = partial(push, gateway_of(followed.namespace), followed.function)
+        await _repeat(f"the endpoint of {function!r} {where}", serve)
 
 
 async def _repeat(what: str, work: Callable[[], Awaitable[None]]) -> None:

@@ -11,7 +11,9 @@ from flo.functions._values import text_of
 from flo.wire.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 
 GatewayOf: TypeAlias = Callable[[bytes], Gateway]
-Follow: TypeAlias = Callable[[GatewayOf, int], Awaitable[None]]
+Push: TypeAlias = Callable[[Gateway, bytes], Awaitable[None]]
+"""Serves the endpoint of a function until it is cancelled."""
+Follow: TypeAlias = Callable[[GatewayOf, int, Push], Awaitable[None]]
 
 
 async def _import(name: str) -> None:

@@ -17,7 +17,7 @@ def following(monkeypatch):
     """Pairs of a node and a partition whose followers it runs."""
     found = set()
 
-    async def follow(_gateway_of, partition):
+    async def follow(_gateway_of, partition, _push):
         place = ACTING.get(), partition
         found.add(place)
         try:

@@ -110,7 +110,7 @@ async def test_a_long_task_keeps_its_lease_until_its_run_is_cancelled(node, monk
 async def test_followers_run_in_each_partition_and_start_again(node, monkeypatch):
     begun = []
 
-    async def follow(gateway_of, partition):
+    async def follow(gateway_of, partition, _push):
         begun.append(partition)
         assert gateway_of(b"shop").namespace == b"shop"
         if begun.count(partition) == 1:
@@ -141,7 +141,7 @@ async def test_the_moved_clock_waits_for_the_engine(node, monkeypatch):
 async def test_the_moved_clock_waits_for_followers(node, monkeypatch):
     finished = []
 
-    async def follow(gateway_of, partition):
+    async def follow(gateway_of, partition, _push):
         gateway = gateway_of(b"shop")
         for _ in range(100):
             await gateway.write(wire.RunTouch(b"shop", partition, b"w", ()), partition)

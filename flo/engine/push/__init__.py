@@ -1,0 +1,1 @@
+"""Push mode: the engine takes the runs of functions with endpoints, and posts their tasks."""
