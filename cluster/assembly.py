@@ -12,6 +12,7 @@ from random import Random
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.clock import Pauses
+from cluster.control.keyring import Keyring
 from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
 from cluster.gate.admission import Admission
@@ -32,6 +33,7 @@ from cluster.routing.forwarding import Forwarding
 from cluster.routing.leadership import Leadership
 from cluster.routing.router import Router
 from cluster.routing.scan_cursors import ScanCursors
+from cluster.routing.secret_calls import Cipher
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
@@ -141,6 +143,7 @@ class Assembly:
         group_config: GroupConfig | None = None,
         transfer_config: TransferConfig | None = None,
         levels: Sequence[Level] = LEVELS,
+        keyring: Keyring | None = None,
     ) -> None:
         """Raises InvariantBrokenError if the data of a partition is inconsistent."""
         self._config = config
@@ -159,7 +162,7 @@ class Assembly:
         self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
         self.partitions: dict[int, Partition] = {}
         self._assemble(levels)
-        self._serve()
+        self._serve(keyring or Keyring())
 
     def _assemble(self, levels: Sequence[Level]) -> None:
         """Creates the partitions and their background work."""
@@ -203,7 +206,7 @@ class Assembly:
             config.node_id, self.partitions, devices.network, clock, self.request_turn
         )
 
-    def _serve(self) -> None:
+    def _serve(self, keyring: Keyring) -> None:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
         admission = Admission(config.limits)
@@ -255,6 +258,7 @@ class Assembly:
             rng=devices.rng,
             limits=config.limits,
             admission=admission,
+            cipher=Cipher(keyring, devices.executor, devices.call_soon_threadsafe),
         )
 
     def _partition(self, number: int) -> Partition:

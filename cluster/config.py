@@ -16,6 +16,7 @@ from cluster.addresses import (
 from cluster.errors import ConfigError as ConfigError
 from cluster.http_config import HttpConfig
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
+from cluster.peers.secret import checked_key
 from cluster.storage.wal_config import WalConfig
 from flo._sites import is_host_name
 from flo.wire.limits import NAMESPACE_BYTES_MAX
@@ -121,6 +122,8 @@ class NodeConfig:
     partition_count: fixed when the cluster is founded.
     replication: replicas of each partition; 3, or the number of nodes if less.
     secret: what all nodes of the cluster share; without it only local peers are accepted.
+    encryption_key: what encrypts the secrets of functions, in place of `secret`; the same on all
+        nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt.
     advertise: where clients reach this node; by default where it listens, or, when that is
         every interface, the host of its own peer address.
     request_timeout_ms: how long a request of a client that names no deadline is tried. The
@@ -146,6 +149,7 @@ class NodeConfig:
     partition_count: int
     replication: int
     secret: bytes | None = field(repr=False)
+    encryption_key: bytes | None = field(repr=False)
     advertise: Address | None
     request_timeout_ms: int
     level_wait_s: float
@@ -168,6 +172,7 @@ class NodeConfig:
         partition_count: int = 8,
         replication: int | None = None,
         secret: bytes | str | None = None,
+        encryption_key: bytes | str | None = None,
         advertise: Address | str | None = None,
         request_timeout_ms: int = 4_500,
         level_wait_s: float = 3_600.0,
@@ -197,6 +202,7 @@ class NodeConfig:
             "partition_count": partition_count,
             "replication": min(_REPLICATION, len(found)) if replication is None else replication,
             "secret": secret.encode() if isinstance(secret, str) else secret,
+            "encryption_key": checked_key(encryption_key),
             "advertise": None if advertise is None else _address("advertise", advertise),
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,

@@ -1,6 +1,7 @@
 """The data directory of a node: opens its parts in order and closes them in reverse.
 
 founding.json, peers.json    the node's identity, and the peers it knows
+keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 initialized                  the write-ahead log has existed: if it is missing, data is lost
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN
@@ -18,6 +19,7 @@ import lmdb
 from cluster.clock import SystemClock
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
+from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
 from cluster.errors import DataDamagedError, StartError
 from cluster.levels import NEWEST
@@ -71,7 +73,9 @@ class NodeData:
         self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // config.partition_count)
         share = _UNSTORED_BYTES_MAX // config.partition_count
         self._unstored_bytes_max = max(_UNSTORED_BYTES_LEAST, share)
+        self.keyring = Keyring(config.secret, config.encryption_key)
         try:
+            self.keyring.keep_in(self._path)
             self.wal = self._open_wal(config)
             numbers = [
                 number

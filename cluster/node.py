@@ -158,7 +158,15 @@ class NodeCore:
             self._loop.call_later,
         )
         try:
-            self._parts = Assembly(config, topology, data, devices, handler, on_failure=self._fail)
+            self._parts = Assembly(
+                config,
+                topology,
+                data,
+                devices,
+                handler,
+                on_failure=self._fail,
+                keyring=data.keyring,
+            )
         except InvariantBrokenError as error:
             raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
         self._chronicle = Chronicle(
@@ -248,6 +256,8 @@ class NodeCore:
         self.monitor.tick(late_s)
         if self.engine is not None and not self._failed:
             self.engine.tick()
+            if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
+                self.router.secrets.wrap_retired()
         self._advice.tell_broken(self.partitions)
         self._chronicle.tick()
         self._send_report()

@@ -117,6 +117,8 @@ from flo.functions.run_types import Emitted, FunctionInfo, RunDetails, RunInfo, 
 from flo.functions.runs import RunOperations
 from flo.functions.schedule_types import ScheduleInfo
 from flo.functions.schedules import ScheduleOperations
+from flo.functions.secret_types import SecretInfo
+from flo.functions.secrets import SecretOperations
 from flo.functions.worker import FunctionWorker
 from flo.kv_txn import Transaction
 from flo.lock import Lock
@@ -370,6 +372,8 @@ __all__ = [
     "ScanResult",
     "ScheduleInfo",
     "ScheduleOperations",
+    "SecretInfo",
+    "SecretOperations",
     "ServerError",
     "StatusCode",
     "StepError",

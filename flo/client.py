@@ -28,6 +28,7 @@ from flo.export_types import ImportResult
 from flo.functions._client import FunctionCalls
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
+from flo.functions.secrets import SecretOperations
 from flo.kv import KVOperations
 from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
@@ -344,6 +345,7 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.stream: StreamOperations = StreamOperations(self._open_caller, namespace)
         self.runs: RunOperations = RunOperations(self._open_caller, namespace)
         self.schedules: ScheduleOperations = ScheduleOperations(self._open_caller, namespace)
+        self.secrets: SecretOperations = SecretOperations(self._open_caller, namespace)
         self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
         self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
         self.workflow: WorkflowOperations = WorkflowOperations(self._open_caller, namespace)

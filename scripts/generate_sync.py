@@ -41,6 +41,7 @@ CLASSES = (
     Row("flo.functions.run", "Run", "flo.sync._run"),
     Row("flo.functions.runs", "RunOperations", "flo.sync._runs"),
     Row("flo.functions.schedules", "ScheduleOperations", "flo.sync._schedules"),
+    Row("flo.functions.secrets", "SecretOperations", "flo.sync._secrets"),
 )
 
 WRITTEN = (Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),)

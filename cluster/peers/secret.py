@@ -6,6 +6,8 @@ import secrets
 from hashlib import blake2b
 from pathlib import Path
 
+from cluster.errors import ConfigError
+
 SECRET_LENGTH_MIN = 32
 _FILE_BYTES_MAX = 4096
 _OTHERS_MAY_READ = 0o044
@@ -17,7 +19,7 @@ class SecretError(Exception):
     """The secret file is unusable; the message gives the reason and a remedy."""
 
 
-def load_secret(path: Path) -> bytes:
+def load_secret(path: Path, what: str = "cluster secret") -> bytes:
     """The secret in `path`, without surrounding white space: at least 32 bytes of text.
 
     Warns when other users may read the file. Raises SecretError.
@@ -27,17 +29,17 @@ def load_secret(path: Path) -> bytes:
             mode = os.fstat(file.fileno()).st_mode
             secret = file.read(_FILE_BYTES_MAX + 1).strip()
     except OSError as error:
-        raise SecretError(f"cannot read the cluster secret {path}: {error.strerror}") from error
+        raise SecretError(f"cannot read the {what} {path}: {error.strerror}") from error
     if len(secret) > _FILE_BYTES_MAX:
-        raise SecretError(f"the cluster secret {path} is longer than {_FILE_BYTES_MAX} bytes")
+        raise SecretError(f"the {what} {path} is longer than {_FILE_BYTES_MAX} bytes")
     if len(secret) < SECRET_LENGTH_MIN:
         raise SecretError(
-            f"the cluster secret {path} has {len(secret)} bytes, at least {SECRET_LENGTH_MIN} are "
+            f"the {what} {path} has {len(secret)} bytes, at least {SECRET_LENGTH_MIN} are "
             "needed: create one with `openssl rand -hex 32`"
         )
     # A warning only: container platforms mount secrets readable for all users of the container.
     if mode & _OTHERS_MAY_READ:
-        _log.warning("other users may read the cluster secret %s: chmod 600 it", path)
+        _log.warning("other users may read the %s %s: chmod 600 it", what, path)
     return secret
 
 
@@ -61,3 +63,21 @@ def secret_fingerprint(secret: bytes | None) -> str:
     if secret is None:
         return ""
     return blake2b(secret, digest_size=8, person=b"flo secret name").hexdigest()
+
+
+def key_lines(encryption_key: bytes) -> list[bytes]:
+    return [line.strip() for line in encryption_key.splitlines() if line.strip()]
+
+
+def checked_key(given: object) -> bytes | None:
+    """The `encryption_key` of a node. Raises ConfigError."""
+    key = given.encode() if isinstance(given, str) else given
+    if key is None:
+        return None
+    if isinstance(key, bytes) and min(map(len, key_lines(key)), default=0) >= SECRET_LENGTH_MIN:
+        return key
+    raise ConfigError(
+        f"each line of the encryption key needs at least {SECRET_LENGTH_MIN} bytes: create one with"
+        " `openssl rand -hex 32`",
+        "encryption_key_file",
+    )

@@ -22,6 +22,7 @@ from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
 from cluster.routing.relay import Blocked, Relay, ignore
 from cluster.routing.scans import Scans
+from cluster.routing.secret_calls import Cipher, SecretCalls
 from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from cluster.routing.workflow_calls import WorkflowCalls
@@ -42,6 +43,7 @@ from flo.wire.queue_messages import QueueList
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of, partition_of_slot
 from flo.wire.run_messages import TxnCommitPosts
+from flo.wire.secret_messages import SecretOpen, SecretSeal
 from flo.wire.status import Refusal
 from flo.wire.stream_messages import StreamList
 from flo.wire.worker_messages import (
@@ -130,6 +132,7 @@ class Router:
         rng: Random,
         limits: "Limits",
         admission: "Admission",
+        cipher: Cipher,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
@@ -146,6 +149,7 @@ class Router:
         relay = Relay(self.run, partition_count, dispatcher.clock)
         workers = WorkerCalls(relay, dispatcher)
         dispatcher.on_tick.append(workers.tick)
+        self.secrets = SecretCalls(relay, dispatcher.timeout_s, cipher)
         self._others: dict[type[wire.Body], Callable[[Ask, DoneCallback], Blocked | None]] = {
             wire.Ping: self._ping,
             WorkerRegister: workers.register,
@@ -155,6 +159,8 @@ class Router:
             WorkerList: workers.page,
             **ActionCalls(relay, workers, rng).handlers(),
             **WorkflowCalls(relay, dispatcher.timeout_s, rng).handlers(),
+            SecretSeal: self.secrets.serve,
+            SecretOpen: self.secrets.serve,
             wire.KvMget: self._mget,
             wire.KvScan: Scans(
                 dispatcher, partition_count, cursors, limits, admission.gathered

@@ -22,14 +22,19 @@ class DataDirectoryError(Exception):
 
 
 def write_sealed(
-    path: Path, content: Mapping[str, object], fsync: Fsync, file_format: int = FIRST_FORMAT
+    path: Path,
+    content: Mapping[str, object],
+    fsync: Fsync,
+    file_format: int = FIRST_FORMAT,
+    *,
+    mode: int = 0o666,
 ) -> None:
     """Replaces a file: temporary file, fsync, rename, fsync of the directory.
 
     Raises DataDirectoryError.
     """
     try:
-        _replace_file(path, _seal(content, file_format), fsync)
+        _replace_file(path, _seal(content, file_format), fsync, mode)
     except OSError as error:
         raise DataDirectoryError(f"cannot write {path}: {error.strerror}") from error
 
@@ -74,9 +79,9 @@ def _damaged(path: Path) -> DataDirectoryError:
     )
 
 
-def _replace_file(path: Path, data: bytes, fsync: Fsync) -> None:
+def _replace_file(path: Path, data: bytes, fsync: Fsync, mode: int) -> None:
     temporary = path.with_name(f"{path.name}.tmp")
-    with temporary.open("wb") as file:
+    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
         file.write(data)
         file.flush()
         fsync(file.fileno())

@@ -121,6 +121,12 @@ def _schedule() -> click.Command:
     return schedule_group
 
 
+def _secret() -> click.Command:
+    from flo.cli.secret import secret_group
+
+    return secret_group
+
+
 def _stream() -> click.Command:
     from flo.cli.stream import streams
 
@@ -160,6 +166,7 @@ main.loaders = {
     "queue": _queue,
     "run": _run,
     "schedule": _schedule,
+    "secret": _secret,
     "stream": _stream,
     "up": _up,
     "worker": _worker,

@@ -108,6 +108,16 @@ _NODE = (
     ),
     Setting(
         "node",
+        "encryption_key_file",
+        Kind.TEXT,
+        None,
+        "File with the key that encrypts the secrets of functions.",
+        unset="from the cluster's secret",
+        flag="--encryption-key-file",
+        metavar="FILE",
+    ),
+    Setting(
+        "node",
         "request_timeout_ms",
         Kind.MILLISECONDS,
         4_500,

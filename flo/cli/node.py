@@ -84,7 +84,9 @@ def node_command(
     as_json = chosen["node.log_format"].value == "json"
     log_to_stderr(as_json=as_json)
     _warn(warnings, as_json=as_json)
-    config = build_config(chosen, secret=_secret(chosen), repair=repair)
+    secret = _secret(chosen, "node.secret_file", "cluster secret")
+    key = _secret(chosen, "node.encryption_key_file", "encryption key")
+    config = build_config(chosen, secret=secret, encryption_key=key, repair=repair)
     from cluster.process import run
 
     if exit_with_parent:
@@ -106,7 +108,11 @@ def _typed(arguments: list[str]) -> str:
 
 
 def build_config(
-    chosen: Configuration, *, secret: bytes | None = None, repair: bool = False
+    chosen: Configuration,
+    *,
+    secret: bytes | None = None,
+    encryption_key: bytes | None = None,
+    repair: bool = False,
 ) -> "NodeConfig":
     """Creates the node's configuration. Raises ConfigurationError if it is invalid."""
     from cluster.config import ConfigError, Limits, NodeConfig
@@ -124,6 +130,7 @@ def build_config(
             **_parameters(chosen, "node"),
             redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
             secret=secret,
+            encryption_key=encryption_key,
             repair=repair,
             limits=limits(**_parameters(chosen, "limits")),
             wal=wal(**_parameters(chosen, "wal")),
@@ -137,6 +144,7 @@ def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
     values = {row.field: chosen[row.place].value for row in settings_of([table])}
     # The node gets the secret itself, not the file, and the log is the process' matter.
     values.pop("secret_file", None)
+    values.pop("encryption_key_file", None)
     values.pop("log_format", None)
     return {name: value for name, value in values.items() if value is not None}
 
@@ -161,16 +169,16 @@ def _effective(chosen: Configuration, config: "NodeConfig") -> dict[str, Value |
     return found
 
 
-def _secret(chosen: Configuration) -> bytes | None:
+def _secret(chosen: Configuration, place: str, what: str) -> bytes | None:
     from cluster.peers.secret import SecretError, load_secret
 
-    path, source = chosen["node.secret_file"]
+    path, source = chosen[place]
     if path is None:
         return None
     try:
-        return load_secret(Path(str(path)))
+        return load_secret(Path(str(path)), what)
     except SecretError as error:
-        click.echo(f"flo: {error} [node.secret_file: {source}]", err=True)
+        click.echo(f"flo: {error} [{place}: {source}]", err=True)
         raise SystemExit(EXIT_FAILED) from error
 
 

@@ -200,7 +200,7 @@ async def _needed(gateway: "Gateway", name: str) -> _Stored:
 async def _commit(gateway: "Gateway", old: _Stored | None, new: _Stored | None) -> bool:
     """Replaces `old` by `new`, which may have another name, and announces it. False if one of the
     two names has changed since it was read."""
-    from flo.functions._topics import announcement
+    from flo.functions._topics import announcement  # Most programs change no secret.
 
     expected: dict[bytes, int] = {}
     changes: dict[str, tuple[str, SecretInfo, bytes | None]] = {}

@@ -25,6 +25,7 @@ from flo.sync._queue import QueueOperations
 from flo.sync._run import Run
 from flo.sync._runs import RunOperations
 from flo.sync._schedules import ScheduleOperations
+from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
 from flo.sync._workflows import WorkflowOperations
@@ -43,6 +44,7 @@ __all__ = [
     "Run",
     "RunOperations",
     "ScheduleOperations",
+    "SecretOperations",
     "StreamOperations",
     "Transaction",
     "WorkerOperations",

@@ -30,6 +30,7 @@ from flo.sync._run import Run
 from flo.sync._runner import Runner
 from flo.sync._runs import RunOperations
 from flo.sync._schedules import ScheduleOperations
+from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._worker import FunctionWorker
 from flo.sync._workflows import WorkflowOperations
@@ -458,6 +459,7 @@ class FloClient:
         self.stream: StreamOperations = StreamOperations(self._wrapped.stream, runner)
         self.runs: RunOperations = RunOperations(self._wrapped.runs, runner)
         self.schedules: ScheduleOperations = ScheduleOperations(self._wrapped.schedules, runner)
+        self.secrets: SecretOperations = SecretOperations(self._wrapped.secrets, runner)
         self.action: ActionOperations = ActionOperations(self._wrapped.action, runner)
         self.worker: WorkerOperations = WorkerOperations(self._wrapped.worker, runner)
         self.workflow: WorkflowOperations = WorkflowOperations(self._wrapped.workflow, runner)

@@ -1,0 +1,149 @@
+"""The keys with which a node encrypts the secrets of functions.
+
+The *current* key is derived from the first line of `encryption_key`, else from the cluster's
+secret, else it is a fixed one. A sealed value names its key, and is never encrypted anew.
+
+The cluster's secret is gone when the operator has replaced it, so `keyring.json` in the data
+directory has the key that was derived from it. A key in this file that is no longer current is
+*retired*. It leaves the file once the partitions have it *wrapped*: sealed with the current key.
+So a key opens what its predecessors have sealed, but not the other way round.
+"""
+
+import hmac
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+from cluster.peers.secret import key_lines
+from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+FILE = "keyring.json"
+
+_FORM = b"\x01"
+_HEAD_BYTES, _NONCE_BYTES, _TAG_BYTES = 9, 12, 16
+"""A sealed value is a head (its form and the id of its key), a nonce, the data and a tag."""
+_NO_NAMESPACE = b""
+"""That of wrapped keys. No request has it, so no client can have one opened."""
+
+
+def _derived(text: bytes) -> bytes:
+    return hmac.digest(b"flo secrets of functions", text, "sha256")
+
+
+def _head_of(key: bytes) -> bytes:
+    return _FORM + hmac.digest(key, b"id", "sha256")[: _HEAD_BYTES - 1]
+
+
+def _bound(head: bytes, namespace: bytes, name: bytes) -> bytes:
+    return head + len(namespace).to_bytes(2) + namespace + name
+
+
+_DEVELOPMENT = _derived(b"")
+
+
+class Keyring:
+    """Call `load_cipher` before anything is sealed or opened."""
+
+    def __init__(self, secret: bytes | None = None, encryption_key: bytes | None = None) -> None:
+        given = [_derived(line) for line in key_lines(encryption_key or b"")]
+        of_cluster = [_derived(secret)] if secret else []
+        keys = [*given, *of_cluster, _DEVELOPMENT]
+        self._current = keys[0]
+        self._keys = {_head_of(key): key for key in keys}
+        self._to_keep = [] if given else of_cluster
+        self._path: Path | None = None
+        self._cipher: type[AESGCM]
+        self._invalid: type[Exception]
+        self.retired: list[bytes] = []
+        """Empty while the current key is the fixed one, which would give them away."""
+
+    def keep_in(self, directory: Path) -> None:
+        """Reads the file, and adds the current key if need be. Raises DataDirectoryError."""
+        path = self._path = directory / FILE
+        kept = _read(path) if path.exists() else []
+        if any(key not in kept for key in self._to_keep):
+            _write(path, [*kept, *self._to_keep])
+        self._keys |= {_head_of(key): key for key in kept}
+        if self._current != _DEVELOPMENT:
+            self.retired = [key for key in kept if key != self._current]
+
+    def drop_retired(self) -> None:
+        """Removes them from the file. Blocks; raises DataDirectoryError."""
+        assert self._path is not None
+        _write(self._path, self._to_keep)
+
+    def load_cipher(self) -> None:
+        """Blocks for long, so only nodes with secrets pay for it. Raises ImportError."""
+        from cryptography.exceptions import InvalidTag
+        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+        self._cipher, self._invalid = AESGCM, InvalidTag
+
+    def seal(self, namespace: bytes, name: bytes, value: bytes) -> bytes:
+        head, nonce = _head_of(self._current), os.urandom(_NONCE_BYTES)
+        cipher = self._cipher(self._current)
+        return head + nonce + cipher.encrypt(nonce, value, _bound(head, namespace, name))
+
+    def lacks_key_of(self, sealed: bytes) -> bool:
+        return _is_whole(sealed) and sealed[:_HEAD_BYTES] not in self._keys
+
+    def open(self, namespace: bytes, name: bytes, sealed: bytes) -> bytes | None:
+        """None without its key, or if it was changed or sealed under another name."""
+        head, rest = sealed[:_HEAD_BYTES], sealed[_HEAD_BYTES:]
+        if not _is_whole(sealed) or head not in self._keys:
+            return None
+        nonce, data = rest[:_NONCE_BYTES], rest[_NONCE_BYTES:]
+        try:
+            return self._cipher(self._keys[head]).decrypt(
+                nonce, data, _bound(head, namespace, name)
+            )
+        except self._invalid:
+            return None
+
+    def wrap(self, key: bytes) -> tuple[bytes, bytes]:
+        """A name for this pair of keys, and the wrapped key."""
+        name = b"/".join(_head_of(each)[1:].hex().encode() for each in (key, self._current))
+        return name, self.seal(_NO_NAMESPACE, b"", key)
+
+    def learn(self, wrapped: Iterable[bytes]) -> None:
+        """Adds the keys that the known ones lead to, in memory."""
+        by_head: dict[bytes, list[bytes]] = {}
+        for each in wrapped:
+            by_head.setdefault(each[:_HEAD_BYTES], []).append(each)
+        heads = list(self._keys)
+        while heads:
+            for each in by_head.pop(heads.pop(), ()):
+                key = self.open(_NO_NAMESPACE, b"", each)
+                if key is not None and len(key) == len(self._current):
+                    self._keys[_head_of(key)] = key
+                    heads.append(_head_of(key))
+
+
+def _is_whole(sealed: bytes) -> bool:
+    return sealed.startswith(_FORM) and len(sealed) >= _HEAD_BYTES + _NONCE_BYTES + _TAG_BYTES
+
+
+def _read(path: Path) -> list[bytes]:
+    try:
+        return [bytes.fromhex(key) for key in cast("list[str]", read_sealed(path)["keys"])]
+    except DataDirectoryError as error:
+        raise DataDirectoryError(
+            f"{path} is damaged or cannot be read: copy it from another node, or delete it. If the"
+            " cluster's secret has changed, it may have the only key to the secrets of functions"
+        ) from error
+
+
+def _write(path: Path, keys: list[bytes]) -> None:
+    if keys:
+        write_sealed(path, {"keys": [key.hex() for key in keys]}, os.fsync, mode=0o600)
+        return
+    try:
+        # A crash may have left the second one.
+        for each in (path, path.with_name(f"{FILE}.tmp")):
+            each.unlink(missing_ok=True)
+    except OSError as error:
+        raise DataDirectoryError(f"cannot delete {path}: {error.strerror}") from error

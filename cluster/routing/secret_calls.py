@@ -1,0 +1,172 @@
+"""Seals and opens the secrets of functions on this node, so no value reaches a log or a peer.
+
+Wrapped keys (`cluster/control/keyring.py`) are system keys of `ENGINE`.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.gate.ask import Ask, Asker
+from cluster.routing.scripts import Performance, ask
+from cluster.storage.sealed_files import DataDirectoryError
+from flo.wire.engine_messages import SystemChange, SystemCommit, SystemRead, SystemRows
+from flo.wire.engine_terms import ENGINE, system_key
+from flo.wire.messages import Done, Ping
+from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.secret_messages import SECRETS, SecretBytes, SecretOpen, SecretSeal
+from flo.wire.status import Ran, Reason, Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from concurrent.futures import Executor
+
+    from cluster.control.keyring import Keyring
+    from cluster.primitives.operation import Answer, DoneCallback
+    from cluster.routing.relay import Relay
+    from cluster.routing.scripts import Script
+
+logger = logging.getLogger("flo.node")
+
+_WRAPPED: Final = system_key(SECRETS, b"key/")
+_AGAIN_S: Final = 2.0
+
+
+class Cipher:
+    """The keyring, with what of its work is too slow for the event loop."""
+
+    def __init__(
+        self,
+        keyring: Keyring,
+        executor: Executor,
+        call_soon_threadsafe: Callable[[Callable[[], None]], object],
+    ) -> None:
+        self.keyring = keyring
+        self.trouble = ""
+        """Why the library could not be loaded."""
+        self._executor = executor
+        self._call_soon_threadsafe = call_soon_threadsafe
+        self._is_loaded = False
+        self._waiting: list[Callable[[], None]] = []
+
+    def when_loaded(self, then: Callable[[], None]) -> None:
+        if self._is_loaded:
+            then()
+            return
+        self._waiting.append(then)
+        if len(self._waiting) == 1:
+            self._executor.submit(self._load)
+
+    def drop_retired(self) -> None:
+        self.keyring.retired = []
+        self._executor.submit(self._drop)
+
+    def _load(self) -> None:
+        try:
+            self.keyring.load_cipher()
+        except Exception as error:
+            self.trouble = repr(error)
+        self._call_soon_threadsafe(self._loaded)
+
+    def _loaded(self) -> None:
+        waiting, self._waiting, self._is_loaded = self._waiting, [], True
+        for then in waiting:
+            then()
+
+    def _drop(self) -> None:
+        try:
+            self.keyring.drop_retired()
+        except DataDirectoryError as error:
+            logger.error("former keys of secrets stay until the next start: %s", error)
+        else:
+            logger.info("the former keys of secrets are now stored under the current key")
+
+
+class SecretCalls:
+    def __init__(self, relay: Relay, timeout_s: float, cipher: Cipher) -> None:
+        """`timeout_s` is the time of a request that names none."""
+        self._relay = relay
+        self._timeout_s = timeout_s
+        self._cipher = cipher
+        self._keyring = cipher.keyring
+        self._slot = relay.slot_of(ENGINE, SECRETS)
+        self._is_wrapping = False
+        self._wrap_at = 0.0
+
+    def serve(self, asked: Ask, done: DoneCallback) -> None:
+        self.wrap_retired()
+        self._perform(asked, self._answer(cast("SecretSeal | SecretOpen", asked.body)), done)
+
+    def wrap_retired(self) -> None:
+        """Moves retired keys from the node's file to the partitions; call it until that is done.
+
+        This writes system keys, and so starts an engine. A node without secrets should not call it.
+        """
+        if not self._keyring.retired or self._is_wrapping:
+            return
+        if self._relay.clock.monotonic() >= self._wrap_at:
+            self._is_wrapping = True
+            self._perform(Ask(Ping(), None, Asker()), self._wrap(), self._wrapped)
+
+    def _perform(self, asked: Ask, script: Script[Answer], done: DoneCallback) -> None:
+        self._cipher.when_loaded(partial(self._begin, asked, script, done))
+
+    def _begin(self, asked: Ask, script: Script[Answer], done: DoneCallback) -> None:
+        trouble = self._cipher.trouble
+        if trouble:
+            remedy = "`pip install cryptography`, and start the node again"
+            done(_failure(f"the node cannot load its cipher ({trouble}): {remedy}"))
+        else:
+            Performance(self._relay, asked, self._timeout_s, done).begin(script)
+
+    def _answer(self, body: SecretSeal | SecretOpen) -> Script[Answer]:
+        if type(body) is SecretSeal:
+            return SecretBytes(self._keyring.seal(body[0], body[1], body[2]))
+        return (yield from self._open(cast(SecretOpen, body)))
+
+    def _open(self, body: SecretOpen) -> Script[Answer]:
+        keyring = self._keyring
+        if keyring.lacks_key_of(body.sealed):
+            yield from self._learn()
+        value = keyring.open(body.namespace, body.name, body.sealed)
+        if value is not None:
+            return SecretBytes(value)
+        secret = f"the secret {body.name.decode(errors='replace')!r}"
+        if keyring.lacks_key_of(body.sealed):
+            return _failure(
+                f"the node lacks the key of {secret}: add the key file or cluster secret under"
+                " which it was set as a line to --encryption-key-file on all nodes, or set it again"
+            )
+        return _failure(f"{secret} is damaged, or was set under another name: set it again")
+
+    def _learn(self) -> Script[None]:
+        wrapped: list[bytes] = []
+        after, more = b"", True
+        while more:
+            request = SystemRead(ENGINE, self._slot, _WRAPPED, after, ITEMS_MAX)
+            page: SystemRows = yield from ask(request)
+            for row in page.rows:
+                wrapped.append(row.value)
+                after = row.key
+            more = page.more and len(page.rows) > 0
+        self._keyring.learn(wrapped)
+
+    def _wrap(self) -> Script[Answer]:
+        for key in self._keyring.retired:
+            name, wrapped = self._keyring.wrap(key)
+            writes = (SystemChange(_WRAPPED + name, wrapped),)
+            yield from ask(SystemCommit(ENGINE, self._slot, (), writes))
+        return Done()
+
+    def _wrapped(self, answer: Answer) -> None:
+        self._is_wrapping = False
+        if isinstance(answer, Refusal):
+            self._wrap_at = self._relay.clock.monotonic() + _AGAIN_S
+        else:
+            self._cipher.drop_retired()
+
+
+def _failure(message: str) -> Refusal:
+    return Refusal(Reason.UNCLASSIFIED, Ran.NO, message)
