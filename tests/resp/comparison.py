@@ -115,15 +115,32 @@ def _exchange(clients: list[Connection], steps: Sequence[Step]) -> Iterator[tupl
 def _finish_scan(client: Connection, command: Command, page: Reply) -> Reply:
     """Follows the cursor, and returns all that was found in sorted order."""
     place = _CURSOR_PLACES[command[0].upper()]
-    width = 1 if command[0].upper() == b"SCAN" else 2
     found: set[bytes] = set()
     while True:
         cursor, elements = page.items
-        raws = [each.raw for each in elements.items]
-        found.update(b"".join(raws[at : at + width]) for at in range(0, len(raws), width))
+        found |= _scanned(command, page)
         if cursor.text == b"0":
             return Reply(page.kind + cursor.raw + elements.kind + b"".join(sorted(found)))
         page = client.call("", *command[:place], cursor.text, *command[place + 1 :])
+
+
+def _scanned(command: Command, page: Reply) -> set[bytes]:
+    """The keys of a page, or its members with their scores."""
+    width = 1 if command[0].upper() == b"SCAN" else 2
+    raws = [each.raw for each in page.items[1].items]
+    return {b"".join(raws[at : at + width]) for at in range(0, len(raws), width)}
+
+
+def _pages_agree(command: Command, *pages: Reply) -> bool:
+    """For first pages in a transaction, where no cursor can be followed.
+
+    Redis ends a page early, even an empty one, if earlier keys have left its hash table sparse.
+    So only a page whose cursor is 0 must have all that the other has.
+    """
+    found = set().union(*(_scanned(command, page) for page in pages))
+    kinds = {tuple(each.kind for each in page.items) for page in pages}
+    whole = [page for page in pages if page.items[0].text == b"0"]
+    return len(kinds) == 1 and all(_scanned(command, page) == found for page in whole)
 
 
 def _unpack_transactions(replies: Iterator[tuple[Step, Reply]]) -> Iterator[tuple[Command, Reply]]:
@@ -162,6 +179,8 @@ def _is_equivalent(command: Command, redis: Reply, flo: Reply, elapsed_ms: float
         return False
     if name == b"KEYS":
         return sorted(redis.items) == sorted(flo.items)
+    if name in _CURSOR_PLACES and redis.items and flo.items:
+        return _pages_agree(command, redis, flo)
     if name in (b"RANDOMKEY", b"ZRANDMEMBER", b"HELLO", b"TIME"):
         return _shape(redis) == _shape(flo)
     if name in _UNITS_MS:

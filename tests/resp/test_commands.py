@@ -22,6 +22,7 @@ SCRIPTS = (
     "OBJECT ENCODING a; MEMORY USAGE a",
     "SET a 1; COPY a b DB 0; COPY a b DB 16; COPY a b DB x; COPY a b DB",
     "ZADD z 1 a 2 b; MULTI; SELECT 0; SCAN 0; ZSCAN z 0; TIME; EXEC",
+    "MSET a 1 b 2 c 3; MULTI; SCAN 0 COUNT 100000; EXEC",
     "SET a 1; WATCH a; SET a 2; SET a 1; MULTI; EXEC",
     "WATCH a; SET a 1; DEL a; MULTI; EXEC; WATCH a; MULTI; EXEC",
     "WATCH a; SET a 1; FLUSHDB; MULTI; EXEC; WATCH a; FLUSHDB; MULTI; EXEC",
@@ -47,6 +48,12 @@ def table_of(client):
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_same_replies(ports, protocol, script):
     Comparison(ports, protocol).check([Step(0, words(each)) for each in script.split(";")])
+
+
+def test_a_scan_in_a_transaction_may_end_early_in_a_sparse_table(ports):
+    keys = [f"k{each}" for each in range(2000)]
+    script = [f"MSET {' 1 '.join(keys)} 1", "MULTI", f"DEL {' '.join(keys[1:])}", "SCAN 0", "EXEC"]
+    Comparison(ports, 2).check([Step(0, words(each)) for each in script])
 
 
 def test_every_command_is_tested(flo):
