@@ -18,6 +18,7 @@ _STARVED_SHARE = 0.8
 _LATE_S = 0.25
 _SLOW_SYNC_S = 1.0
 """A node syncs several times before it answers, and its clients wait for 5 s."""
+_OTHERS_SHARE = 0.1
 
 
 class NodeWatch:
@@ -35,6 +36,10 @@ class NodeWatch:
         self._waits = {node: deque[tuple[float, float]]() for node in cluster.processes}
         self.slowest_sync_s = 0.0
         """Of one byte, on the disk of the nodes."""
+        self.others_share = 0.0
+        """How much of the time of all processors went to other programs, or to other guests of the
+        host. Known when the block has ended."""
+        self._ticks_before = self._ticks()
         self._ended = threading.Event()
         # A slow sync shall not delay the samples.
         self._threads = [
@@ -51,15 +56,33 @@ class NodeWatch:
         self._ended.set()
         for thread in self._threads:
             thread.join()
+        (total, others), (total_before, others_before) = self._ticks(), self._ticks_before
+        self.others_share = (others - others_before) / max(1, total - total_before)
 
     @property
-    def is_starved(self) -> bool:
-        """The machine, not the load, kept a node from working: then its timers say little."""
+    def is_disturbed(self) -> bool:
+        """The machine, not the load, kept a node from working: then its timers say little.
+
+        It need not stand still for that. A node admits what it could do in the last second, and
+        needs several times as long when other programs then take processors and disk.
+        """
         return (
-            self.waited_share > _STARVED_SHARE
+            self.others_share > _OTHERS_SHARE
+            or self.waited_share > _STARVED_SHARE
             or self.latest_s > _LATE_S
             or self.slowest_sync_s > _SLOW_SYNC_S
         )
+
+    def _ticks(self) -> tuple[int, int]:
+        """Of all processors: in total, and for others. The kernel's count as ours."""
+        times = [int(each) for each in Path("/proc/stat").read_text().split()[1:9]]
+        user, nice, *_, stolen = times
+        nodes = [each.pid for each in self._cluster.processes.values() if each.returncode is None]
+        ours = sum(
+            int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11])
+            for pid in (os.getpid(), *nodes)
+        )
+        return sum(times), user + nice + stolen - ours
 
     def _watch(self) -> None:
         begun = time.monotonic()

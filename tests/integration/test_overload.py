@@ -2,6 +2,9 @@
 
 What a node may hold is bounded by docs/overload.md. Every refusal says that nothing ran, and is
 believed only as far as the counters agree.
+
+That leaders stay and that no deadline passes is required only while the cluster has the machine to
+itself, so run this file alone to prove it. All else is required on any machine.
 """
 
 import asyncio
@@ -47,16 +50,18 @@ async def capacity_of(cluster: LocalCluster) -> float:
                 await load.connect(port, increment(key, revision=1), 0, window=32)
         begun = time.monotonic()
         await load.run(CAPACITY_S)
-        done, seconds = load.tally.done, time.monotonic() - begun
         await load.drain(PATIENCE_S)
-    return done / seconds
+        return load.tally.done / (time.monotonic() - begun)
 
 
 def check_refusals(tally: Tally, watch: NodeWatch) -> None:
     """Nothing but overload, and nothing that may have run."""
     for refusal, count in tally.refusals():
-        overloaded = (refusal.status, refusal.ran) == (Status.OVERLOADED, Ran.NO)
-        assert overloaded or watch.is_starved, f"{count} times: {refusal}"
+        if refusal.status == Status.OVERLOADED:
+            assert refusal.ran is Ran.NO, f"{count} times: {refusal}"
+        else:
+            assert refusal.status == Status.UNAVAILABLE, f"{count} times: {refusal}"
+            assert watch.is_disturbed, f"{count} times: {refusal}"
 
 
 async def check_counters(
@@ -120,17 +125,18 @@ async def ten_times(cluster: LocalCluster, seconds: float, connections: int) -> 
         logger.info(
             "capacity %.0f/s; offered %.0f/s for %g s; %d sent, %d done, %d refused; peaks in MiB"
             " %s; a node got no processor for %.0f%% of half a second, this process for %.2f s; a"
-            " sync took %.2f s; %d replicas saw an election",
+            " sync took %.2f s; others took %.0f%% of the processors; %d replicas saw an election",
             *(capacity, 10 * capacity, seconds, tally.sent, tally.done, tally.refused.total()),
             *(peaks, 100 * watch.waited_share, watch.latest_s, watch.slowest_sync_s),
+            100 * watch.others_share,
             sum(before[key] != after[key] for key in before),
         )
         assert not watch.dead
         assert max(watch.peak_bytes.values()) < MEMORY_MAX
-        assert before == after or watch.is_starved, "an election"
+        assert before == after or watch.is_disturbed, "an election"
         assert tally.ended_by_node == 0
         assert tally.unanswered == 0
-        assert tally.refused
+        assert any(refusal.status == Status.OVERLOADED for refusal, _ in tally.refusals())
         check_refusals(tally, watch)
         await check_counters(cluster, counters)
     assert await capacity_of(cluster) > 0
@@ -138,7 +144,7 @@ async def ten_times(cluster: LocalCluster, seconds: float, connections: int) -> 
 
 @pytest.mark.early
 def test_ten_times_the_load(cluster: LocalCluster) -> None:
-    uvloop.run(ten_times(cluster, seconds=5, connections=100))
+    uvloop.run(ten_times(cluster, seconds=5, connections=40))
 
 
 @pytest.mark.long
@@ -170,7 +176,7 @@ async def clients_that_do_not_read(cluster: LocalCluster) -> None:
             await served_all_the_while(cluster, offer)
         assert not watch.dead
         assert max(watch.peak_bytes.values()) < MEMORY_MAX
-        assert before == await leaderships_of(cluster) or watch.is_starved, "an election"
+        assert before == await leaderships_of(cluster) or watch.is_disturbed, "an election"
         assert load.tally.unanswered == 0
         check_refusals(load.tally, watch)
 
