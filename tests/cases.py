@@ -11,7 +11,7 @@ _DEFAULT_EXAMPLES = 100
 
 
 def examples(count: int) -> int:
-    """For a test that wants another number than the default: `make unit` tries fewer of all."""
+    """For a test that wants another number than the default: `count` with `--long`, else fewer."""
     return max(1, count * settings.default.max_examples // _DEFAULT_EXAMPLES)
 
 

@@ -4,6 +4,7 @@ import gc
 import logging
 import signal
 from collections.abc import Iterator
+from secrets import randbits
 from typing import cast
 
 import pytest
@@ -14,13 +15,16 @@ from tests.old_release import before_runs, old_release
 
 __all__ = ["before_runs", "old_release"]
 
-# Fresh examples, also where CI is set and Hypothesis would try the same every time: they find more.
+# With --long: fresh examples, also where CI is set and Hypothesis would try the same every time.
 # However long one takes: nothing is timed in a test, and a machine may stand still for seconds.
 settings.register_profile(
-    "flo",
+    "long",
     parent=settings.get_profile("default"),
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
+)
+settings.register_profile(
+    "flo", parent=settings.get_profile("long"), max_examples=25, derandomize=True
 )
 settings.load_profile("flo")
 # What `make unit` has time for.
@@ -36,9 +40,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--seeds",
         type=int,
-        default=30,
+        default=None,
         metavar="N",
-        help="how many fresh seeds to simulate (default 30)",
+        help="how many fresh seeds to simulate (default: 30 with --long, else none)",
     )
     group.addoption(
         "--seed", type=int, default=None, metavar="N", help="simulate just this seed, again"
@@ -47,6 +51,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--minutes", type=float, default=15, metavar="N", help="how long the long chaos run lasts"
     )
     parser.addoption("--long", action="store_true", help="also run the tests marked long")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--long") and not config.getoption("--hypothesis-profile"):
+        settings.load_profile("long")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -70,6 +79,16 @@ def only_seed(request: pytest.FixtureRequest) -> int | None:
     """The one seed to simulate, if the command line names one."""
     seed: int | None = request.config.getoption("--seed")
     return seed
+
+
+@pytest.fixture
+def fresh_or_named_seed(request: pytest.FixtureRequest, only_seed: int | None) -> int:
+    """That of `--seed`, or a fresh one with `--long`. Without either the test is skipped."""
+    if only_seed is not None:
+        return only_seed
+    if not request.config.getoption("--long"):
+        pytest.skip("runs with --seed or --long")
+    return randbits(48)
 
 
 @pytest.fixture

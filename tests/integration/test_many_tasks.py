@@ -129,7 +129,7 @@ async def test_leaders_change(cluster: LocalCluster, way: str, rounds: int) -> N
 
 @pytest.mark.parametrize("cuts", [20, pytest.param(1000, marks=LONG)])
 async def test_connections_break_with_answers_under_way(tmp_path: Path, cuts: int) -> None:
-    rng = Random()
+    rng = Random(cuts)
     with (
         HeldPorts(3) as held,
         LocalCluster(

@@ -10,11 +10,13 @@ from tests.resp.connection import words
 from tests.resp.scenarios import Scenario, Step
 
 
-@pytest.mark.parametrize("seeds", [5, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    ("fixed", "fresh"), [(4, 0), pytest.param(100, 100, marks=pytest.mark.long)]
+)
 @pytest.mark.parametrize("is_spread", [False, True], ids=("numbered", "spread"))
-def test_same_replies(ports, protocol, is_spread, seeds, only_seed):
-    """So many fixed seeds and as many fresh ones, each of about 420 commands."""
-    chosen = [*range(seeds), *(randbits(48) for _ in range(seeds))]
+def test_same_replies(ports, protocol, is_spread, fixed, fresh, only_seed):
+    """Each seed has about 420 commands."""
+    chosen = [*range(fixed), *(randbits(48) for _ in range(fresh))]
     for seed in chosen if only_seed is None else [only_seed]:
         steps = Scenario(seed, protocol, is_spread=is_spread).steps
         Comparison(ports, protocol, is_spread).check(steps, f"pytest tests/resp --seed {seed}")

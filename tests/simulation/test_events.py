@@ -2,7 +2,6 @@
 
 import re
 from collections import Counter
-from secrets import randbits
 
 import pytest
 
@@ -63,10 +62,8 @@ def test_fixed_seeds_meet_every_case(seeds, wanted) -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_fresh_or_named_seed(size: int, only_seed: int | None, pytestconfig) -> None:
-    if only_seed is None and not pytestconfig.getoption("--long"):
-        pytest.skip("runs with --seed or --long")
-    run(plan_of(randbits(48) if only_seed is None else only_seed, size, has_events=True))
+def test_fresh_or_named_seed(size: int, fresh_or_named_seed: int) -> None:
+    run(plan_of(fresh_or_named_seed, size, has_events=True))
 
 
 def test_stored_plan_replays_exactly() -> None:

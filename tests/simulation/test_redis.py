@@ -1,7 +1,6 @@
 """Random plans with clients of Redis databases."""
 
 from collections import Counter
-from secrets import randbits
 
 import pytest
 
@@ -43,8 +42,8 @@ def test_fixed_seeds_meet_every_case() -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_fresh_or_named_seed(size: int, only_seed: int | None) -> None:
-    run(plan_of(randbits(48) if only_seed is None else only_seed, size, has_redis=True))
+def test_fresh_or_named_seed(size: int, fresh_or_named_seed: int) -> None:
+    run(plan_of(fresh_or_named_seed, size, has_redis=True))
 
 
 def test_stored_plan_replays_exactly() -> None:

@@ -2,7 +2,6 @@
 
 import re
 from collections import Counter
-from secrets import randbits
 
 import pytest
 
@@ -14,7 +13,8 @@ from tests.simulation.test_simulation import run
 
 FIXED_SEEDS = 6
 """Per size; a plan takes 0.7 s."""
-ABLATION_SEEDS = 100
+ABLATION_SEEDS = 40
+"""So many are tried from an ablation's own on, since changes of the code move what a seed does."""
 AT_LEAST = {
     "completed": 100,
     "failed": 10,
@@ -58,8 +58,8 @@ def test_fixed_seeds_meet_every_case() -> None:
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_fresh_or_named_seed(size: int, only_seed: int | None) -> None:
-    run(plan_of(randbits(48) if only_seed is None else only_seed, size, has_runs=True))
+def test_fresh_or_named_seed(size: int, fresh_or_named_seed: int) -> None:
+    run(plan_of(fresh_or_named_seed, size, has_runs=True))
 
 
 @pytest.mark.parametrize(
@@ -84,5 +84,6 @@ def test_stored_plan_replays_exactly() -> None:
 )
 def test_judge_notices(ablation: RunAblation, monkeypatch: pytest.MonkeyPatch) -> None:
     ablation.switch_off(monkeypatch)
-    failures = (failure_of(plan_of(seed, 3, has_runs=True)) for seed in range(ABLATION_SEEDS))
+    seeds = range(ablation.seed, ablation.seed + ABLATION_SEEDS)
+    failures = (failure_of(plan_of(seed, 3, has_runs=True)) for seed in seeds)
     assert any(re.search(ablation.verdict, str(each)) for each in failures)

@@ -22,9 +22,13 @@ FIXED_SEEDS = 100
 """Per size, with those; a run takes half a second."""
 CHUNK = 10
 CHUNKS = [
-    pytest.param(first, marks=pytest.mark.long if first >= FIXED_SEEDS // 2 else ())
+    pytest.param(size, first, marks=() if first == LOOKED_AT and size > 3 else pytest.mark.long)
+    for size in SIZES
     for first in range(LOOKED_AT, FIXED_SEEDS, CHUNK)
 ]
+COUNTED_SIZES = [pytest.param(size, marks=pytest.mark.long if size > 3 else ()) for size in SIZES]
+"""Without `--long`, the larger sizes have one chunk instead."""
+FRESH_SEEDS = 30
 FRESH_BATCH = 5
 SHRINK_S = 15.0
 
@@ -51,8 +55,7 @@ def test_what_failed_before(only_seed: int | None) -> None:
             raise AssertionError(f"{path.name} fails still: {plan}: {error}") from error
 
 
-@pytest.mark.parametrize("first", CHUNKS)
-@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize(("size", "first"), CHUNKS)
 def test_fixed_seeds(size: int, first: int, only_seed: int | None) -> None:
     if only_seed is not None:
         pytest.skip("--seed names another")
@@ -75,9 +78,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Fresh seeds run in batches, so that they spread over the processors."""
     if "fresh_seeds" in metafunc.fixturenames:
         left = metafunc.config.getoption("--seeds")
-        assert isinstance(left, int)
+        marks = pytest.mark.long if left is None else ()
+        left = FRESH_SEEDS if left is None else left
         counts = [min(FRESH_BATCH, left - begun) for begun in range(0, left, FRESH_BATCH)]
-        metafunc.parametrize("fresh_seeds", counts, ids=range(len(counts)))
+        batches = [pytest.param(count, marks=marks) for count in counts]
+        metafunc.parametrize("fresh_seeds", batches, ids=range(len(counts)))
 
 
 def test_fresh_seeds(fresh_seeds: int, only_seed: int | None) -> None:
@@ -159,7 +164,7 @@ AT_LEAST_OF_THE_REST = {
 """Minimum counts of other results in the same runs."""
 
 
-@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize("size", COUNTED_SIZES)
 def test_faults_take_effect_and_work_gets_done(size: int) -> None:
     """Without this, all other seeds could pass because nothing happens in them."""
     faults: Counter[str] = Counter()
