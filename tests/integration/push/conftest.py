@@ -1,0 +1,28 @@
+import pytest
+
+from cluster.testing import ClockedNode
+from flo import App
+from tests.integration.push.kit import Port
+
+
+@pytest.fixture
+async def node():
+    async with ClockedNode() as node:
+        yield node
+
+
+@pytest.fixture
+async def client(node):
+    return node.client()
+
+
+@pytest.fixture
+def app():
+    return App()
+
+
+@pytest.fixture
+def port():
+    port = Port()
+    with port.socket:
+        yield port
