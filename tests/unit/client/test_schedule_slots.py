@@ -182,7 +182,7 @@ def test_late_tasks_do_not_move_an_interval():
 def test_the_last_slot_of_a_year_is_found_without_walking_through_it(monkeypatch):
     walls = []
     moments_of = _slots.Rule._moments_of
-    monkeypatch.setattr(_slots.Cron, "_moments_of", lambda *a: walls.append(a) or moments_of(*a))
+    monkeypatch.setattr(_slots.Rule, "_moments_of", lambda *a: walls.append(a) or moments_of(*a))
     assert Served(timezone="Europe/Berlin").minutes(1, 525_600, 525_600) == [1, 525_600]
     assert len(walls) < 20
 
