@@ -25,6 +25,7 @@ def run(
     events: Mapping[str, object] | Iterable[tuple[str, object]] = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
+    secrets: Mapping[str, str] | None = None,
 ) -> Any:
     """Returns the result of a run whose waits take no time. In an event loop, await it.
 
@@ -34,6 +35,7 @@ def run(
     events: the data of events, in the same forms. Each comes once, when a `wait_for` matches it.
     outbox: a list that gets the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and `ctx.emit`.
     version: `ctx.version`, for a run that an earlier version began.
+    secrets: values by name. Each function gets those that it declares.
 
     Raises RunFailedError, and ValidationError if the run would wait for ever.
 
@@ -50,6 +52,7 @@ def run(
         raise ValidationError(f"{function!r} is no function of an app: use @app.function")
     replaced = {_name_of(key): given for key, given in (steps or {}).items()}
     rehearsal = Rehearsal(replaced, [] if outbox is None else outbox)
+    rehearsal.secrets.update(secrets or {})
     start = rehearsal.new_start(function, value)
     main = rehearsal.add(function, start._replace(version=version or start.version))
     for name, data in messages.items() if isinstance(messages, Mapping) else messages:

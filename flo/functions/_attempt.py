@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, cast
 
 from flo._persistence import insist
-from flo.exceptions import FloError, LeaseLostError, NotConnectedError
+from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError
 from flo.functions import blocking
 from flo.functions._host import Host, Seat
 from flo.functions._journal import Ending, Journal
@@ -16,6 +16,7 @@ from flo.functions._steps import Rules, is_cancelled, is_permanent, limited, ove
 from flo.functions._values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
+from flo.functions.secret_types import Secrets
 from flo.wire.engine_terms import WORKFLOW
 from flo.wire.run_ids import format_id
 from flo.wire.run_messages import Task
@@ -112,6 +113,13 @@ class Attempt:
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             self._journal.load(await insist(read))
         replay = self._replay = Replay(self._host, task, self._journal, self.seat)
+        if names := self._function._secrets:
+            try:
+                values = await insist(partial(self._host.read_secrets, names))
+            except ServerError as error:
+                _logger.error("%s cannot read its secrets: %s", self, error)
+                return Ending(Next.AGAIN, describe(error))
+            replay.secrets = Secrets(names, values)
         if not limit_ms:
             return await replay.drive(self._play(replay))
         late = Ending(Next.AGAIN, describe(overdue(limit_ms)))

@@ -1,13 +1,14 @@
 """What the tasks of one worker share: its name, its threads, and its seats."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from inspect import isawaitable, iscoroutinefunction
 
 from flo._slots import Slots
 from flo.functions._gateway import Gateway
+from flo.functions._secrets import reveal
 
 _THREADS_PER_SEAT = 4
 _THREADS_SPARE = 256
@@ -33,6 +34,9 @@ class Host:
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
         return await (work() if iscoroutinefunction(work) else self.run_blocking(work))
+
+    async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
+        return await reveal(self.gateway, names)
 
     async def run_blocking(self, work: Callable[[], object]) -> object:
         """Runs a `def` in a thread. It may return something to await, as a lambda does."""

@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections import defaultdict, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from time import time_ns
 from typing import Any, NoReturn
@@ -83,6 +83,10 @@ class _Host(Host):
     def __init__(self, gateway: Gateway, replaced: Mapping[str, object]) -> None:
         super().__init__(gateway, b"test", WAITS_MAX)
         self._replaced = replaced
+        self.secrets: dict[str, str] = {}
+
+    async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
+        return self.secrets
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         if name in self._replaced and isinstance(work, partial):
@@ -114,6 +118,7 @@ class Rehearsal(Gateway):
         self._replaced = replaced
         self._posts = posts
         self._host = _Host(self, replaced)
+        self.secrets = self._host.secrets
         self._now_ms = time_ns() // 1_000_000
         self._functions: dict[str, Function[Any, Any]] = {}
         self._runs: dict[bytes, Played] = {}

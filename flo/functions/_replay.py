@@ -14,6 +14,7 @@ from flo.functions._host import Host, Seat
 from flo.functions._journal import GO_ON, Ending, Entry, Journal
 from flo.functions._values import describe
 from flo.functions.outbox import Letter
+from flo.functions.secret_types import NO_SECRETS
 from flo.wire.run_ids import format_id
 from flo.wire.run_messages import NewStep, RunDetails, Task
 from flo.wire.run_terms import STEPS_MAX, Next, StepStatus
@@ -69,6 +70,7 @@ class Replay:
         self.host = host
         self.task = task
         self.journal = journal
+        self.secrets = NO_SECRETS
         self.tree = Tree(self.wake)
         self.running = 0
         """Steps whose code runs."""

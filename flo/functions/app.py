@@ -21,6 +21,7 @@ from flo.functions._options import (
     settings_of,
 )
 from flo.functions._schedules import Schedule, check_name, schedule_of
+from flo.functions._secrets import declared
 from flo.functions._values import Codec, annotated, annotation_of, codec_of
 from flo.wire.limits import U32_MAX
 from flo.wire.run_rules import Rules, Settings
@@ -58,6 +59,7 @@ class Function(Generic[In, Out]):
         rules: Rules = _NO_RULES,
         on: tuple[str, ...] = (),
         schedule: Schedule | None = None,
+        secrets: tuple[str, ...] = (),
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -69,6 +71,7 @@ class Function(Generic[In, Out]):
         self._rules = rules
         self._on = on
         self._schedule = schedule
+        self._secrets = secrets
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
@@ -76,6 +79,8 @@ class Function(Generic[In, Out]):
         # Below a decorator, the code that uses the context decides which kind it gets.
         layers = (code, inspect.unwrap(code)) if self._has_context else (code,)
         self._is_async = any(map(inspect.iscoroutinefunction, layers))
+        if secrets and not self._has_context:
+            raise ValidationError(f"{name} declares secrets: give it `ctx: Context` to read them")
         if spread and rules.has_lanes:
             raise ValidationError(
                 f"{name} is spread, so no partition sees all its runs: leave out spread, or"
@@ -190,6 +195,7 @@ class _Decorator(Protocol):
         debounce: Debounce | None = ...,
         throttle: tuple[int, Duration] | None = ...,
         key: str | None = ...,
+        secrets: str | Iterable[str] = ...,
     ) -> "_Decorator": ...
 
 
@@ -247,6 +253,7 @@ class App:
         debounce: Debounce | None = None,
         throttle: tuple[int, Duration] | None = None,
         key: str | None = None,
+        secrets: str | Iterable[str] = (),
     ) -> object:
         """Adds a function; a decorator, with or without options. Times as numbers are seconds.
 
@@ -266,6 +273,7 @@ class App:
         debounce: how long a run waits for a later one to replace it; a pair adds the longest wait.
         throttle: so many runs begin in a period, evenly spaced, such as (10, "1m").
         key: the field of the input, such as "customer.id", by which the last three count.
+        secrets: the names of up to 64 secrets that `ctx.secrets` has.
 
         Raises ValidationError.
 
@@ -283,6 +291,7 @@ class App:
             rules=rules_of(cancel_on, concurrency, debounce, throttle, key),
             on=patterns_of(on),
             schedule=_schedule(every, timezone),
+            secrets=declared(secrets),
         )
         add = partial(self._add, make, name)
         return add if code is None else add(code)

@@ -3,6 +3,8 @@
 The function runs in a thread, and its branch in the event loop carries out what it asks for.
 """
 
+# tidy: long as it is the signatures and docstrings of one public class.
+
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
@@ -108,6 +110,11 @@ class Context:
     def random(self) -> Random:
         """A generator that gives the same numbers in every replay."""
         return self._wrapped.random
+
+    @property
+    def secrets(self) -> Mapping[str, str]:
+        """The secrets that the function declares."""
+        return self._wrapped.secrets
 
     @property
     def outbox(self) -> Outbox:

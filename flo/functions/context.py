@@ -70,6 +70,12 @@ class Context:
         return branch.random
 
     @property
+    def secrets(self) -> Mapping[str, str]:
+        """The secrets that the function declares, read anew each time that a worker takes the run.
+        The run does not keep them. A name that is not declared or not set raises KeyError."""
+        return self._replay.secrets
+
+    @property
     def outbox(self) -> Outbox:
         """Writes that leave with the run's next report, exactly once."""
         return Outbox(self._replay.host.gateway, self._post)

@@ -37,3 +37,6 @@ class Secrets(Mapping[str, str]):
 
     def __repr__(self) -> str:
         return f"<Secrets {list(self._values)}>"
+
+
+NO_SECRETS = Secrets((), {})
