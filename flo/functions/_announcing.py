@@ -56,7 +56,7 @@ async def _define(gateway: Gateway, function: Function[Any, Any], partition: int
             await gateway.events.announce({function.name: None})
         if about.get("every") and function._schedule is None:
             await set_schedule(gateway, function._encoded_name, None)
-        if about.get("push") and not UNKNOWN.decode(function._about, "about").get("push"):
+        if about.get("endpoint") and "endpoint" not in UNKNOWN.decode(function._about, "about"):
             await set_endpoint(gateway, function._encoded_name, None)
     await gateway.define(function, Define.REPLACE, partition)
 

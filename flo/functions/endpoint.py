@@ -124,5 +124,5 @@ class FunctionEndpoint:
 def _as_pushed(function: Function[Any, Any]) -> Function[Any, Any]:
     """Its definition tells a later worker that there is an endpoint to withdraw."""
     pushed = copy(function)
-    pushed._about = function._about.removesuffix(b"}") + b', "push": true}'
+    pushed._about = function._about.removesuffix(b"}") + b', "endpoint": true}'
     return pushed

@@ -52,7 +52,8 @@ class Call:
         except CallError as error:
             await self._fail(self._text_of(error))
         except Exception as error:
-            _logger.error("%s was not pushed", self, exc_info=error)
+            if not isinstance(error, FloError):
+                _logger.error("%s was not pushed", self, exc_info=error)
             await self._fail(text_of(describe(error)))
         finally:
             keeping.cancel()

@@ -1,5 +1,8 @@
 """Ironflow's dialect: a call has the job of a polling worker, and its answer is the report."""
 
+from functools import partial
+
+from flo._persistence import insist
 from flo.engine.ironflow import jobs, reports
 from flo.engine.ironflow.calls import ApiError, Message
 from flo.engine.ironflow.values import dump, load
@@ -63,7 +66,7 @@ async def report(gateway: Gateway, worker: bytes, job: Message, outcome: Message
     """Raises CallError if the outcome is invalid."""
     fence = {name: job[name] for name in ("execution_seq", "lease_token")}
     try:
-        await reports.report(gateway, worker, job["job_id"], outcome | fence | {"step_offset": 0})
+        await insist(partial(reports.report, gateway, worker, job["job_id"], outcome | fence))
     except ApiError as error:
         if error.name != "STALE_EXECUTION":
             raise CallError(f"gave an answer that is refused: {error.message}") from None
