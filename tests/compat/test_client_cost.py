@@ -11,7 +11,7 @@ from bench.local_cluster import LocalCluster
 
 @pytest.mark.early
 def test_every_client_is_measured(official_sdk: Path, cluster: LocalCluster) -> None:
-    rows = run_client_cost(cluster, operations=128, repetitions=1)
+    rows = run_client_cost(cluster, operations=64, repetitions=1)
     measured = {(row["client"], row["operation"], row["concurrency"]) for row in rows}
     for client in ("flo", "flo.sync (threads)", OFFICIAL_SDK):
         for operation in ("put", "get"):

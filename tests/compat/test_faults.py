@@ -40,8 +40,15 @@ FAULTS: dict[str, dict[Package, object]] = {
 SCRIPTED = "refusals"
 
 
-@pytest.mark.parametrize("scenario", FAULTS)
-@pytest.mark.parametrize("package", PACKAGES)
+def case(package: Package, scenario: str) -> object:
+    """Ours runs only with `--long` where it does the same: tests/integration has its faults."""
+    is_same = package == "ours" and FAULTS[scenario]["ours"] == FAULTS[scenario]["official"]
+    return pytest.param(package, scenario, marks=pytest.mark.long if is_same else ())
+
+
+@pytest.mark.parametrize(
+    ("package", "scenario"), [case(package, each) for package in PACKAGES for each in FAULTS]
+)
 def test_fault(package: Package, scenario: str, official_sdk: Path, cluster: LocalCluster) -> None:
     driver = start_driver(package, official_sdk, cluster.endpoints, scenario)
     assert run_with_faults(driver, partial(inject, cluster)) == FAULTS[scenario][package]

@@ -15,7 +15,7 @@ from tests.docs.conftest import Site, emptied
 from tests.docs.console import Command, commands, commands_of, run_command
 from tests.docs.docstrings import all_examples, prints
 from tests.docs.execute import like
-from tests.docs.pages import blocks, page_id, pages
+from tests.docs.pages import all_blocks, blocks, page_id, pages
 from tests.docs.programs import run_example, run_program
 from tests.old_release import PRESENT, ROOT, OldRelease
 from tests.ports import free_base_port
@@ -80,8 +80,10 @@ def test_no_page_is_forgotten(old_release: OldRelease) -> None:
 def test_the_programs_of_a_page_run(
     page: str, old_release: OldRelease, cluster: LocalCluster, programs: Path, tmp_path: Path
 ) -> None:
+    """Those that stand on no page of the present version: tests/docs runs the others."""
+    present = {block.text for block in all_blocks("python")}
     for block in blocks(old_release.source / page, old_release.source):
-        if block.language == "python":
+        if block.language == "python" and block.text not in present:
             directory = tmp_path / str(block.line)
             directory.mkdir()
             with chdir(directory):
@@ -174,6 +176,9 @@ def test_an_example_prints_what_it_says(
     program: str, old_release: OldRelease, cluster: LocalCluster
 ) -> None:
     path = old_release.source / "examples" / program
+    present = ROOT / "examples" / program
+    if present.exists() and present.read_text() == path.read_text():
+        pytest.skip("it has not changed, and tests/integration/test_examples.py runs it")
     done = PRESENT.python("-W", "error", str(path), cluster.endpoints)
     assert (done.stdout, done.stderr) == (prints(path), "")
 

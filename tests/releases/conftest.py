@@ -1,10 +1,33 @@
 """Each kept cluster, as a copy."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.releases.kept import KEPT, Kept
 
 
-@pytest.fixture(params=KEPT, ids=lambda source: f"{source.parent.name}-{source.name}")
+def _id(source: Path) -> str:
+    return f"{source.parent.name}-{source.name}"
+
+
+def _is_sampled(source: Path) -> bool:
+    """All clusters of the newest release; of the others one each, of every kind in turn."""
+    releases = sorted({each.parent for each in KEPT})
+    kinds = [each for each in KEPT if each.parent == source.parent]
+    number = releases.index(source.parent)
+    return number == len(releases) - 1 or source == kinds[number % len(kinds)]
+
+
+sampled = pytest.mark.parametrize(
+    "kept",
+    [pytest.param(each, marks=() if _is_sampled(each) else pytest.mark.long) for each in KEPT],
+    ids=_id,
+    indirect=True,
+)
+"""For tests that start nodes: they get the other clusters only with `--long`."""
+
+
+@pytest.fixture(params=KEPT, ids=_id)
 def kept(request: pytest.FixtureRequest, tmp_path) -> Kept:
     return Kept(request.param, tmp_path)

@@ -5,6 +5,7 @@ import pytest
 from cluster.levels import NEWEST
 from flo import EnqueueOptions, FloClient, NoSuchTransactionError, StreamGroupReadOptions
 from tests.integration.kit import eventually
+from tests.releases.conftest import sampled
 from tests.releases.export import export_of
 from tests.releases.kept import HeldClock, Kept, running
 from tests.releases.seen import lacking, seen
@@ -12,6 +13,7 @@ from tests.releases.seen import lacking, seen
 HOUR_MS = 3_600_000
 
 
+@sampled
 async def test_a_client_reads_what_was_there_and_goes_on_with_it(kept: Kept) -> None:
     clock = HeldClock(kept.at_ms)
     async with running(kept, clock) as (client, _):
@@ -26,6 +28,7 @@ async def test_a_client_reads_what_was_there_and_goes_on_with_it(kept: Kept) -> 
             await check_failures_two_hours_later(client.with_namespace("failures"))
 
 
+@sampled
 async def test_a_raised_level_changes_nothing_that_is_there(kept: Kept) -> None:
     async with running(kept, HeldClock(kept.at_ms), level_wait_s=0) as (client, nodes):
 
