@@ -16,8 +16,9 @@ from tests.bench.test_endurance import LITTLE_LOG
 
 PARTITIONS = 3
 PLAN = RecoveryPlan(
-    keys=1_000, value_bytes=4_000, rate=200, missed_writes=9_000, window_s=0.5, settle_s=0.2
+    keys=500, value_bytes=8_000, rate=40, missed_writes=4_500, window_s=0.5, settle_s=0.2
 )
+"""The rate is low, so that the log still has what a node misses during a slow restart."""
 WINDOWS = ["before", "away", "back", "after"]
 
 

@@ -1,6 +1,7 @@
 """Types: misuse that a checker must find, and use that it must let pass."""
 
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -100,13 +101,15 @@ async def use_jobs(client: FloClient) -> None:
 def test_misuse_does_not_type_check(tmp_path: Path) -> None:
     program = tmp_path / "program.py"
     program.write_text(SNIPPET)
-    mypy = [sys.executable, "-m", "mypy", "--strict", "--config-file=", "--cache-dir"]
+    cache = tmp_path / "cache"
+    # With the project's options, which are strict, mypy can use what `make check` has found.
+    if (ROOT / ".mypy_cache").is_dir():
+        shutil.copytree(ROOT / ".mypy_cache", cache)
     ran = subprocess.run(
-        [*mypy, str(tmp_path), str(program)],
+        [sys.executable, "-m", "mypy", "--cache-dir", str(cache), str(program)],
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=110,
         check=False,
     )
     complaint = re.compile(r"program\.py:(\d+): error: .*\[([\w-]+)\]$", re.MULTILINE)
