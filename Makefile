@@ -12,9 +12,11 @@ WHEEL    := .apart/wheel
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
-DIFFERING = tests/unit tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli \
+DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py \
+	$(addprefix tests/unit/,node peers raft state storage wire) \
+	$(addprefix tests/unit/test_,$(addsuffix .py,founding levels placement repair)) \
 	$(addprefix tests/client_port/test_,$(addsuffix .py,http reader websocket)) \
-	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export queue_faults resp_connections snapshots storing))
+	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export resp_connections storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
 WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
@@ -85,14 +87,14 @@ generate: $(STAMP) ## write flo/sync from the asynchronous client, the list of R
 	@$(BIN)/python -m scripts.generate_redis_commands
 	@$(BIN)/python -m scripts.generate_monitoring
 
-pytest: $(STAMP) ## all tests
+pytest: $(STAMP) ## all tests; ARGS=--long adds long runs, fresh seeds and more examples
 	@$(BIN)/pytest $(PARALLEL) $(ARGS)
 
 unit: $(STAMP) ## unit and property tests alone, with fewer examples: less than a minute
 	@$(BIN)/pytest tests/unit tests/property --hypothesis-profile quick $(PARALLEL) $(ARGS)
 
 docs: $(STAMP) ## run every example and command of the documentation
-	@$(BIN)/pytest tests/docs $(PARALLEL) $(ARGS)
+	@$(BIN)/pytest tests/docs --long $(PARALLEL) $(ARGS)
 
 $(CHECKED)/.made: $(STAMP) $(COMPILED)/.installed $(shell git ls-files tests bench docs examples 2>/dev/null)
 	@rm -rf $(CHECKED) && mkdir $(CHECKED)
@@ -103,7 +105,7 @@ $(CHECKED)/.made: $(STAMP) $(COMPILED)/.installed $(shell git ls-files tests ben
 
 compiled-pytest: $(CHECKED)/.made ## tests again on a compiled build, where it could differ
 	@cd $(CHECKED) && $(IN_CHECKED)/pytest $(PARALLEL) \
-		$(or $(ARGS),--hypothesis-profile quick -k 'not fixed_seeds and not take_effect' $(DIFFERING))
+		$(or $(ARGS),--hypothesis-profile quick -k 'not meet_every_case and not take_effect' $(DIFFERING))
 
 compiled-checks: $(CHECKED)/.made ## all tests of nodes on it, an hour of simulation, and faults for long (MINUTES=15)
 	@cd $(CHECKED) && $(IN_CHECKED)/pytest $(PARALLEL) \
