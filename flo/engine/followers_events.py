@@ -6,8 +6,18 @@ A round awaits only requests of the gateway, so that a simulation can drive it.
 import logging
 from typing import NamedTuple
 
+from flo.engine.filters import sifted
 from flo.functions import _system as system
-from flo.functions._event_records import MATCH_BYTES_MAX, Event, Start, decode_event, encode_event
+from flo.functions._event_records import (
+    HEAD,
+    MATCH_BYTES_MAX,
+    Event,
+    Start,
+    decode_event,
+    encode_event,
+    headed,
+    headed_input,
+)
 from flo.functions._events import CURSOR, WHOLE
 from flo.functions._following import id_after, id_at, position_of
 from flo.functions._gateway import Gateway
@@ -26,6 +36,7 @@ POST_BYTES = 1024
 """More than a post or a match takes beside its data."""
 _LAG_MS = 5000
 """How long the stored cursor may stay behind records that have had no effect here."""
+_INTO_HEAD = f"{HEAD}.".encode()
 
 _logger = logging.getLogger("flo.engine")
 
@@ -112,7 +123,7 @@ class EventFollower:
             _logger.warning(message, *record.id, namespace, error)
             return _Record(position, None)
         starts = tuple(filter(self._is_here, event.starts))
-        return _Record(position, event._replace(starts=starts), data)
+        return _Record(position, sifted(data, event._replace(starts=starts)), data)
 
     def _is_here(self, start: Start) -> bool:
         count = self._gateway.partition_count
@@ -158,11 +169,12 @@ class EventFollower:
         """Moves the cursor as far as the effects fit. Listeners need no count: who has heard is
         not found again."""
         posts, done = Posts(), 0
-        for position, event, _ in batch:
+        for record in batch:
+            position, event, _ = record
             if event is not None:
                 if not self._hear(posts, position, event, listeners.get(position, [])):
                     break
-                if (is_cut and done == len(batch) - 1) or not self._start(posts, position, event):
+                if (is_cut and done == len(batch) - 1) or not self._start(posts, event, record):
                     break
             self._cursor = position + b":" + WHOLE
             done += 1
@@ -184,16 +196,20 @@ class EventFollower:
                 return False
         return True
 
-    def _start(self, posts: Posts, position: bytes, event: Event) -> bool:
+    def _start(self, posts: Posts, event: Event, record: _Record) -> bool:
         if not event.starts:
             return True
+        position, with_head = record.position, b""
+        if any(each.with_head for each in event.starts):
+            with_head = headed_input(event.head(), record.data)
         at, _, made = self._cursor.partition(b":")
         labels = (mark(AFTER_MARK, position.decode()),)
         for number in range(int(made) if at == position else 0, len(event.starts)):
-            function, run, version, _ = event.starts[number]
-            name, namespace = function.encode(), self._gateway.namespace
-            post = RunStart(namespace, run, name, event.data, labels=labels, version=version)
-            if not posts.add(post, event.data):
+            start = event.starts[number]
+            name, namespace = start.function.encode(), self._gateway.namespace
+            data = with_head if start.with_head else event.data
+            post = RunStart(namespace, start.run, name, data, labels=labels, version=start.version)
+            if not posts.add(post, data):
                 self._cursor = b"%b:%04d" % (position, number)
                 return False
         return True
@@ -217,7 +233,9 @@ def _matches(
             continue
         name, before = event.name.encode(), len(matches)
         for path in paths[name]:
-            value = value_at(data, path)
+            value = value_at(
+                headed(event.head(), data) if path.startswith(_INTO_HEAD) else data, path
+            )
             if value is not None and len(value) <= MATCH_BYTES_MAX:
                 matches.append(wire.Match(name, path, value, position))
                 room -= POST_BYTES + len(value)

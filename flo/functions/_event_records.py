@@ -16,8 +16,11 @@ from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX
 
 EVENT_BYTES_MAX = 512 << 10
 """For the data. The rest of a record's megabyte is for the runs that it starts."""
+METADATA_BYTES_MAX = 8 << 10
 MATCH_BYTES_MAX = 4096
 """A longer value, as JSON, matches nothing."""
+HEAD = "@event"
+"""The field of an input that has the event without its data, and the first name of paths into it."""
 
 _OF_EVENT = b"ev"
 _DATA = b',"data":'
@@ -32,6 +35,10 @@ class Start(NamedTuple):
     version: int = 0
     cancel_on: tuple[str, ...] = ()
     """The events to which the run listens from its start."""
+    with_head: bool = False
+    """Its input is made by `headed`."""
+    when: tuple[str, ...] = ()
+    """Filters that the emitter has left to the engine. If there are any, one must hold."""
 
 
 class Event(NamedTuple):
@@ -45,6 +52,21 @@ class Event(NamedTuple):
     """Who has emitted it, such as the id of a run."""
     key: str | None = None
     starts: tuple[Start, ...] = ()
+    version: int = 1
+    """That of its data's schema."""
+    metadata: Mapping[str, object] | None = None
+
+    def head(self) -> dict[str, object]:
+        fields: dict[str, object] = {"id": self.id, "name": self.name, "time_ms": self.time_ms}
+        if self.source:
+            fields["source"] = self.source
+        if self.key is not None:
+            fields["key"] = self.key
+        if self.version != 1:
+            fields["version"] = self.version
+        if self.metadata:
+            fields["metadata"] = self.metadata
+        return fields
 
     def run_id(self, slot: int, function: str) -> bytes:
         chance = blake2b(f"{self.id} {function}".encode(), digest_size=6).digest()
@@ -81,8 +103,23 @@ def new_event(name: str, data: object, now_ms: int, key: str | None = None) -> E
         )
     if key is not None:
         name_of("key", key)
-    chance = int.from_bytes(urandom(8))
-    return Event("e" + format_id(new_id(0, now_ms, chance))[1:], name, now_ms, encoded, key=key)
+    return Event(new_event_id(now_ms), name, now_ms, encoded, key=key)
+
+
+def new_event_id(now_ms: int) -> str:
+    return "e" + format_id(new_id(0, now_ms, int.from_bytes(urandom(8))))[1:]
+
+
+def headed(head: Mapping[str, object], data: object) -> dict[str, object]:
+    """An input with the head of its event. The fields of the data stay where they are, so a path
+    finds the same as in an input without a head."""
+    if isinstance(data, dict) and HEAD not in data:
+        return {HEAD: head, **data}
+    return {HEAD: {**head, "data": data}}
+
+
+def headed_input(head: Mapping[str, object], data: object) -> bytes:
+    return _write(headed(head, data)).encode()
 
 
 def listen_of(match: Mapping[str, object] | None) -> Listen:
@@ -119,11 +156,7 @@ def fits(pattern: str, name: str) -> bool:
 
 
 def encode_event(event: Event) -> bytes:
-    fields: dict[str, object] = {"id": event.id, "name": event.name, "time_ms": event.time_ms}
-    if event.source:
-        fields["source"] = event.source
-    if event.key is not None:
-        fields["key"] = event.key
+    fields = event.head()
     if event.starts:
         fields["runs"] = list(map(_fields_of, event.starts))
     return b"".join((_write(fields)[:-1].encode(), _DATA, event.data, b"}"))
@@ -131,13 +164,21 @@ def encode_event(event: Event) -> bytes:
 
 def data_of(heard: bytes) -> bytes:
     """The data in what `encode_event` has made. Anything else is data, which a patch has given."""
-    _, mark, rest = heard.partition(_DATA)
-    return rest[:-1] if mark and heard.startswith(b'{"id":"e') else heard
+    head, mark, rest = heard.partition(_DATA)
+    if not mark or not heard.startswith(b'{"id":"e'):
+        return heard
+    if b',"metadata":' not in head:
+        return rest[:-1]
+    try:
+        return decode_event(heard)[0].data
+    except ValueError:
+        return heard
 
 
 def _fields_of(start: Start) -> dict[str, object]:
     fields = {"function": start.function, "run": format_id(start.run), "version": start.version}
-    return {**fields, "cancel_on": start.cancel_on} if start.cancel_on else fields
+    rare = {"cancel_on": start.cancel_on, "with_head": start.with_head, "when": start.when}
+    return fields | {name: value for name, value in rare.items() if value}
 
 
 def decode_event(payload: bytes) -> tuple[Event, object]:
@@ -153,6 +194,8 @@ def decode_event(payload: bytes) -> tuple[Event, object]:
             _name(fields["source"]) if "source" in fields else "",
             None if key is None else _name(key),
             tuple(map(_start_of, fields.get("runs", ()))),
+            _number(fields.get("version", 1), U32_MAX),
+            _metadata(fields.get("metadata")),
         )
     except (KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"{type(error).__name__}: {error}") from None
@@ -166,7 +209,17 @@ def _start_of(fields: dict[str, Any]) -> Start:
     if run is None:
         raise ValueError("it names a run without an id")
     cancel_on = tuple(map(_name, fields.get("cancel_on", ())))
-    return Start(_name(fields["function"]), run, _number(fields["version"], U32_MAX), cancel_on)
+    version, when = _number(fields["version"], U32_MAX), tuple(map(str, fields.get("when", ())))
+    with_head = bool(fields.get("with_head"))
+    return Start(_name(fields["function"]), run, version, cancel_on, with_head, when)
+
+
+def _metadata(value: object) -> dict[str, object] | None:
+    if value is None:
+        return None
+    if not isinstance(value, dict) or len(_write(value).encode()) > METADATA_BYTES_MAX:
+        raise ValueError(f"its metadata is no object of up to {METADATA_BYTES_MAX} bytes")
+    return value
 
 
 def _name(value: object) -> str:

@@ -29,7 +29,7 @@ from flo.wire.stream_messages import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from flo.functions._gateway import Gateway
 
@@ -48,6 +48,7 @@ _RENEW_MS = 60_000
 """How long it is taken for granted that the stream has its retention, and a partition follows."""
 _NAMES_MAX = 4096
 _ARRIVAL_MS = 10_000
+_RARE = ("with_head", "filtered")
 
 
 class Trigger(NamedTuple):
@@ -56,6 +57,17 @@ class Trigger(NamedTuple):
     on: tuple[str, ...]
     version: int = 0
     cancel_on: tuple[str, ...] = ()
+    with_head: bool = False
+    filtered: tuple[tuple[str, str], ...] = ()
+    """Further patterns, each with a filter that must hold."""
+
+    def start_for(self, function: str, event: str) -> Start | None:
+        """Still without the id of its run."""
+        start = Start(function, b"", self.version, self.cancel_on, self.with_head)
+        if any(fits(pattern, event) for pattern in self.on):
+            return start
+        when = tuple([text for pattern, text in self.filtered if fits(pattern, event)])
+        return start._replace(when=when) if when else None
 
 
 class Triggers:
@@ -64,19 +76,25 @@ class Triggers:
     def __init__(self, value: bytes = b"{}", version: int = 0) -> None:
         self.version = version
         self.by_function = {
-            name: Trigger(tuple(each["on"]), each["version"], tuple(each["cancel_on"]))
+            name: Trigger(
+                tuple(each["on"]),
+                each["version"],
+                tuple(each["cancel_on"]),
+                each.get("with_head", False),
+                tuple([(pattern, text) for pattern, text in each.get("filtered", ())]),
+            )
             for name, each in json.loads(value).items()
         }
-        self._by_event: dict[str, list[tuple[str, Trigger]]] = {}
+        self._by_event: dict[str, list[Start]] = {}
 
-    def of(self, event: str) -> list[tuple[str, Trigger]]:
+    def of(self, event: str) -> list[Start]:
         if event not in self._by_event:
             if len(self._by_event) == _NAMES_MAX:
                 self._by_event.clear()
             self._by_event[event] = [
-                (function, trigger)
+                start
                 for function, trigger in self.by_function.items()
-                if any(fits(pattern, event) for pattern in trigger.on)
+                if (start := trigger.start_for(function, event))
             ]
         return self._by_event[event]
 
@@ -129,16 +147,20 @@ class EventLog:
                 await system.commit(gateway, self._slot, {TRIGGERS: old.version}, (write,))
                 return
 
-    async def emit(self, event: Event) -> Emitted:
-        """Appends an event with the runs that it starts, unless its key is known."""
+    async def emit(self, event: Event, sift: Callable[[Event], Event] | None = None) -> Emitted:
+        """Appends an event with the runs that it starts, unless its key is known.
+
+        `sift` decides the starts that have filters. Without it the engine does so later, and the
+        answer leaves them out.
+        """
         gateway, slot = self._gateway, self._slot
         triggers = self._triggers if self._is_recent(self._kept_ms) else await self.triggers()
         key = system_key(EVENTS, f"key/{event.name} {event.key}".encode())
         while True:
             event = self.with_starts(event, triggers)
-            emitted = Emitted(
-                event.id, {each.function: format_id(each.run) for each in event.starts}
-            )
+            event = sift(event) if sift else event
+            sure = {each.function: format_id(each.run) for each in event.starts if not each.when}
+            emitted = Emitted(event.id, sure)
             expected = {TRIGGERS: triggers.version}
             writes: tuple[SystemChange, ...] = ()
             if event.key is not None:
@@ -170,8 +192,8 @@ class EventLog:
     def with_starts(self, event: Event, triggers: Triggers) -> Event:
         home = self._gateway.home
         starts = [
-            Start(name, event.run_id(home(name.encode()), name), each.version, each.cancel_on)
-            for name, each in triggers.of(event.name)
+            each._replace(run=event.run_id(home(each.function.encode()), each.function))
+            for each in triggers.of(event.name)
         ]
         return event._replace(starts=tuple(starts))
 
@@ -213,7 +235,10 @@ class EventLog:
 
 
 def _encode_triggers(triggers: Mapping[str, Trigger]) -> bytes:
-    fields = {name: each._asdict() for name, each in triggers.items()}
+    fields = {
+        name: {key: value for key, value in each._asdict().items() if value or key not in _RARE}
+        for name, each in triggers.items()
+    }
     value = json.dumps(fields, ensure_ascii=False).encode()
     if len(triggers) > _TRIGGERS_MAX or len(value) > _TRIGGERS_BYTES_MAX:
         raise ValidationError(

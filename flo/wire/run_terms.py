@@ -42,6 +42,9 @@ CANCEL_ON_MAX: Final = 8
 PATHS_MAX: Final = 64
 """Different paths by which the open waits of a partition match one event."""
 
+TASK_OVER: Final = b"the task did not end within the longest time that its function allows"
+"""The error of a task that has lost its run for this reason."""
+
 
 class RunState(IntEnum):
     """Where a run is. From `COMPLETED` on it has ended."""

@@ -26,6 +26,7 @@ from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
 from flo.wire.engine_terms import NAME_MARK, marked
+from flo.wire.run_terms import TASK_OVER
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 _GRACE_MS: Final = 1000
 """The second step for a task without a lease."""
 _RUN_OVER: Final = b"the run did not end within the longest time that its function allows"
-_TASK_OVER: Final = b"the task did not end within the longest time that its function allows"
 
 
 def run_due(context: Context, run_id: bytes) -> None:
@@ -86,7 +86,7 @@ def _take_back(context: Context, run: Run) -> None:
         finish(context, run, TIMED_OUT, _RUN_OVER)
         return
     silent = b"worker %b did not renew its lease of %d ms: it has died, hangs or is cut off"
-    error = _TASK_OVER if run.late == LATE_WORK else silent % (shown(run.holder), run.lease_ms)
+    error = TASK_OVER if run.late == LATE_WORK else silent % (shown(run.holder), run.lease_ms)
     left = count_failure(context, run, b"lost", error)
     if left:
         run.suspect = run.late == LATE_LEASE and (run.by_engine or left == 1 or run.failures > 1)

@@ -78,6 +78,14 @@ def field(fields: Mapping[str, Any], name: str, default: Kind) -> Kind:
     return value
 
 
+def number_in(query: Mapping[str, str], name: str, default: int) -> int:
+    """Raises ApiError."""
+    text = query.get(name) or str(default)
+    if not (text.isascii() and text.isdigit() and len(text) < 10):
+        raise invalid(f"{name} of {text!r:.80}: give a whole number")
+    return int(text)
+
+
 def time_text(unix_ms: int) -> str:
     return (_EPOCH + unix_ms * _MS).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
