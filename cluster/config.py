@@ -26,6 +26,7 @@ PARTITIONS_MAX = 1024
 
 
 PEER_PORT_DISTANCE = 500
+IRONFLOW_PORT_DISTANCE = 123
 _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
@@ -126,6 +127,8 @@ class NodeConfig:
         nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt.
     advertise: where clients reach this node; by default where it listens, or, when that is
         every interface, the host of its own peer address.
+    ironflow_port: where Ironflow's SDKs connect, on the host of `listen`; 0 for nowhere. None
+        is the client port + 123, as `flo node` has it.
     request_timeout_ms: how long a request of a client that names no deadline is tried. The
         official SDKs wait 5 s by default: a refusal must reach them before they hang up.
     level_wait_s: after an upgrade, how long all nodes have run the new release before it stores
@@ -151,6 +154,7 @@ class NodeConfig:
     secret: bytes | None = field(repr=False)
     encryption_key: bytes | None = field(repr=False)
     advertise: Address | None
+    ironflow_port: int
     request_timeout_ms: int
     level_wait_s: float
     v1_append: str
@@ -174,6 +178,7 @@ class NodeConfig:
         secret: bytes | str | None = None,
         encryption_key: bytes | str | None = None,
         advertise: Address | str | None = None,
+        ironflow_port: int | None = 0,
         request_timeout_ms: int = 4_500,
         level_wait_s: float = 3_600.0,
         v1_append: str = "raw",
@@ -204,6 +209,7 @@ class NodeConfig:
             "secret": secret.encode() if isinstance(secret, str) else secret,
             "encryption_key": checked_key(encryption_key),
             "advertise": None if advertise is None else _address("advertise", advertise),
+            "ironflow_port": _ironflow_port(ironflow_port, listen, peer, found),
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,
             "v1_append": v1_append,
@@ -369,6 +375,22 @@ def _is_namespace(name: object) -> bool:
     if not isinstance(name, str) or not name.isprintable():
         return False
     return 0 < len(name.encode()) <= NAMESPACE_BYTES_MAX
+
+
+def _ironflow_port(
+    given: int | None, listen: Address, peer: Address, members: tuple[Member, ...]
+) -> int:
+    if given is None:
+        port = listen.port + IRONFLOW_PORT_DISTANCE
+        is_taken = port == peer.port or any(port == each.address.port for each in members)
+        return port if listen.port and port <= 65_535 and not is_taken else 0
+    if type(given) is not int or not 0 <= given <= 65_535:
+        problem = f"must be 0 to 65535, not {given!r}"
+    elif given and given in (listen.port, peer.port):
+        problem = f"{given} is also that of listen or peer_listen: they need a port each"
+    else:
+        return given
+    raise ConfigError(f"ironflow_port {problem}", "ironflow_port")
 
 
 def _own_id(node_id: int | None, members: tuple[Member, ...]) -> int:

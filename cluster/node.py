@@ -6,6 +6,7 @@ from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
+from cluster.addresses import Address
 from cluster.assembly import IDLE_TICK_S, TICK_S, Assembly, Devices
 from cluster.chronicle import Chronicle, look_at
 from cluster.clock import Clock, SystemClock
@@ -18,6 +19,7 @@ from cluster.doors.http.server import HttpServer
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import FIRST_BYTE, RespDoor
 from cluster.doors.resp.pool import Pool
+from cluster.engine.api_port import ApiPort
 from cluster.engine.duties import Duties
 from cluster.engine.site import Site
 from cluster.engine.supervisor import EngineState, Running, Supervisor
@@ -64,6 +66,7 @@ class NodeCore:
         self._failed = False
         self._launch_engine = engine
         self.engine: Supervisor | None = None
+        self._api = ApiPort(Address(config.listen.host, config.ironflow_port), self._clock)
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = 0.0
 
@@ -179,7 +182,7 @@ class NodeCore:
             is_new=data.is_new,
         )
         self._reports = handler.reports
-        self._duties = Duties(self._parts, topology, handler.reports)
+        self._duties = Duties(self._parts, topology, handler.reports, self._api)
         self._gateway = self._new_gateway()
         self.monitor = self._new_monitor(topology)
         self._http = HttpServer(config, self._gateway, self.monitor)
@@ -226,7 +229,8 @@ class NodeCore:
 
     def _supervise_engine(self) -> None:
         if self._launch_engine is not None:
-            site = Site(self.config, self.router, self._clock, self._client_port)
+            self._api.open()
+            site = Site(self.config, self.router, self._clock, self._client_port, self._api)
             launch = partial(self._launch_engine, site)
             self.engine = Supervisor(self._duties.look, launch, self._clock, self._tell_engine)
 
@@ -243,6 +247,7 @@ class NodeCore:
     async def _stop_engine(self) -> None:
         if self.engine is not None:
             await self.engine.stop()
+        self._api.close()
 
     def _schedule_tick(self) -> None:
         delay_s = IDLE_TICK_S if self._parts.is_idle else TICK_S

@@ -1,7 +1,8 @@
 """Runs the engine as a child process; `main.py` is the other side.
 
 They share a socket, the child's stdin. The node writes each duty as a line of JSON, and the child a
-byte for each heartbeat. The end of the node's lines tells the child to stop.
+byte for each heartbeat. The end of the node's lines tells the child to stop. An empty line carries
+the listening socket of Ironflow's API.
 """
 
 import asyncio
@@ -32,12 +33,14 @@ class ChildEngine:
     """Implements `Running`."""
 
     def __init__(self, site: "Site") -> None:
+        self._site = site
         self._socket: socket.socket | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._ending: str | None = None
         self._duty: Duty | None = None
         self._unsent = b""
         self._has_begun = False
+        self._needs_listener = self._has_listener = False
         self._thread = threading.Thread(
             target=self._keep, args=(_command(site),), name="flo-engine", daemon=True
         )
@@ -47,7 +50,7 @@ class ChildEngine:
             self._ending = f"could not be started: {error}"
 
     def assign(self, duty: "Duty") -> None:
-        self._duty = duty
+        self._duty, self._needs_listener = duty, duty.serves_api
         self._send()
 
     def was_heard(self) -> bool:
@@ -55,6 +58,7 @@ class ChildEngine:
         with suppress(OSError):
             if self._socket is not None and self._socket.recv(4096):
                 self._has_begun = True
+                self._send()
                 return True
         return False
 
@@ -83,10 +87,19 @@ class ChildEngine:
     def _send(self) -> None:
         """A child that does not read gets only the latest duty afterwards."""
         if not self._unsent and self._duty is not None:
-            self._unsent, self._duty = json.dumps(self._duty).encode() + b"\n", None
+            self._unsent, self._duty = json.dumps(self._duty[:2]).encode() + b"\n", None
         if self._unsent and self._socket is not None:
             with suppress(OSError):
                 self._unsent = self._unsent[self._socket.send(self._unsent) :]
+        # Not before its first heartbeat: until then it could outlive the node, and keep the port.
+        if self._needs_listener and self._has_begun and not (self._has_listener or self._unsent):
+            self._lend(self._site.api.listener)
+
+    def _lend(self, listener: socket.socket | None) -> None:
+        if listener is not None and self._socket is not None:
+            with suppress(OSError):
+                socket.send_fds(self._socket, [b"\n"], [listener.fileno()])
+                self._has_listener = True
 
     def _keep(self, command: list[str]) -> None:
         """In a thread, as a start takes a while. The thread lives as long as the child, since the
@@ -115,6 +128,8 @@ def _command(site: "Site") -> list[str]:
         "worker": site.worker,
         "parent": os.getpid(),
         "as_json": is_json(),
+        "origins": site.config.http.origins,
+        "hosts": site.config.host_names,
     }
     # With the node's own path, it imports the same packages, wherever they came from.
     program = f"import sys; sys.path[:] = sys.argv[2:]; import {MODULE} as m; m.main(sys.argv[1])"

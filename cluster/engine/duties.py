@@ -11,6 +11,7 @@ from flo.wire.run_terms import Suspects
 if TYPE_CHECKING:
     from cluster.assembly import Assembly
     from cluster.control.topology import Topology
+    from cluster.engine.api_port import ApiPort
     from cluster.state.store import ReadTransaction
     from cluster.upkeep.reports import Reports
 
@@ -23,12 +24,17 @@ class Duty(NamedTuple):
     partitions: tuple[int, ...] = ()
     suspected: tuple[int, ...] = ()
     """Those of them in which suspects may be ready."""
+    serves_api: bool = False
+    """Whether a client of Ironflow's API has come."""
 
 
 class Duties:
     """Reads a replica only after it has applied an entry."""
 
-    def __init__(self, parts: "Assembly", topology: "Topology", reports: "Reports") -> None:
+    def __init__(
+        self, parts: "Assembly", topology: "Topology", reports: "Reports", api: "ApiPort"
+    ) -> None:
+        self._api = api
         self._parts = parts
         self._topology = topology
         self._reports = reports
@@ -40,8 +46,8 @@ class Duties:
     def look(self) -> Duty | None:
         """None as long as this node has never needed an engine."""
         self._looks += 1
-        adopted = self._adopted()
-        self._is_needed = self._is_needed or bool(adopted) or self._is_called()
+        adopted, serves_api = self._adopted(), self._api.was_called()
+        self._is_needed = self._is_needed or serves_api or bool(adopted) or self._is_called()
         if not self._is_needed:
             return None
         led = [
@@ -50,7 +56,8 @@ class Duties:
             if each.group.is_leader and not each.broken and each.replica.level >= ENGINE
         ]
         numbers = sorted({*led, *adopted})
-        return Duty(tuple(numbers), tuple([each for each in numbers if self._has_suspects(each)]))
+        suspected = [each for each in numbers if self._has_suspects(each)]
+        return Duty(tuple(numbers), tuple(suspected), serves_api)
 
     def _has_turn(self, number: int) -> bool:
         return (number + self._looks) % (1 + len(self._parts.partitions) // _READS_PER_LOOK) == 0

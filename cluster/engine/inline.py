@@ -59,12 +59,18 @@ class InlineEngine:
         self._duty = Duty()
         self._engine: Engine | None = None
         self._ending: str | None = None
+        self._serves_api = False
         self._task = asyncio.create_task(self._run(), name="flo engine")
 
     def assign(self, duty: Duty) -> None:
         self._duty = duty
-        if self._engine is not None:
-            self._engine.assign(*duty)
+        if self._engine is None:
+            return
+        self._engine.assign(duty.partitions, duty.suspected)
+        config, listener = self._site.config, self._site.api.listener
+        if duty.serves_api and not self._serves_api and listener is not None:
+            self._serves_api = True
+            self._engine.serve_api(listener, config.http.origins, config.host_names)
 
     def was_heard(self) -> bool:
         return self._engine is not None
@@ -95,7 +101,7 @@ class InlineEngine:
                 client._open_caller().wall_ms = self._site.clock.wall_ms
                 engine: Engine = module.Engine(client, self._site.worker.encode())
                 self._engine = engine
-                engine.assign(*self._duty)
+                self.assign(self._duty)
                 await engine.run()
         except Exception as error:
             logger.exception("the engine cannot go on")

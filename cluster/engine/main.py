@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import uvloop
 
@@ -43,8 +43,7 @@ def main(argument: str) -> NoReturn:
     faulthandler.enable()
     try:
         _limit()
-        work = _run(settings["endpoint"], settings["worker"].encode())
-        uvloop.new_event_loop().run_until_complete(work)
+        uvloop.new_event_loop().run_until_complete(_run(settings))
     except BaseException:
         logger.exception("the engine cannot go on")
         _exit(1)
@@ -77,32 +76,50 @@ def _limit() -> None:
         Path("/proc/self/oom_score_adj").write_text(_OOM_SCORE_ADJ)
 
 
-async def _run(endpoint: str, worker: bytes) -> None:
+async def _run(settings: dict[str, Any]) -> None:
     loop = asyncio.get_running_loop()
-    async with FloClient(endpoint, tracing=False) as client:
-        engine = Engine(client, worker)
+    async with FloClient(settings["endpoint"], tracing=False) as client:
+        engine = Engine(client, settings["worker"].encode())
         serving = asyncio.create_task(engine.run())
 
         def stop() -> None:
             if not serving.cancelling():
                 serving.cancel()
 
-        threading.Thread(target=_listen, args=(loop, engine, stop), daemon=True).start()
+        def serve_api(descriptor: int) -> None:
+            listener = socket.socket(fileno=descriptor)
+            listener.setblocking(False)
+            engine.serve_api(listener, settings["origins"], settings["hosts"])
+
+        node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
+        listening = (node, loop, engine, serve_api, stop)
+        threading.Thread(target=_listen, args=listening, daemon=True).start()
         loop.add_signal_handler(signal.SIGTERM, stop)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGINT, signal.SIGTERM))
         gc.collect()
         gc.freeze()
         gc.set_threshold(_COLLECT_AFTER_OBJECTS)
-        _beat(socket.socket(fileno=os.dup(sys.stdin.fileno())))
+        _beat(node)
         with suppress(asyncio.CancelledError):
             await serving
 
 
-def _listen(loop: asyncio.AbstractEventLoop, engine: Engine, stop: Callable[[], None]) -> None:
-    with suppress(OSError, ValueError):  # The node has died, perhaps within a line.
-        for line in sys.stdin.buffer:
-            partitions, suspected = map(tuple, json.loads(line))
-            loop.call_soon_threadsafe(engine.assign, partitions, suspected)
+def _listen(
+    node: socket.socket,
+    loop: asyncio.AbstractEventLoop,
+    engine: Engine,
+    serve_api: Callable[[int], None],
+    stop: Callable[[], None],
+) -> None:
+    unread = b""
+    with suppress(OSError):  # The node has died.
+        while (received := socket.recv_fds(node, 65_536, 1))[0]:
+            *lines, unread = (unread + received[0]).split(b"\n")
+            for line in filter(None, lines):
+                partitions, suspected = map(tuple, json.loads(line))
+                loop.call_soon_threadsafe(engine.assign, partitions, suspected)
+            for descriptor in received[1]:
+                loop.call_soon_threadsafe(serve_api, descriptor)
     loop.call_soon_threadsafe(stop)
     time.sleep(4 * FINISH_S)
     os._exit(1)  # The loop is blocked.

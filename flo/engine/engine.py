@@ -1,8 +1,10 @@
 """The engine's loop: serves the runs and followers of the partitions that its node assigns."""
 
 import asyncio
+import importlib
 import logging
-from collections.abc import Coroutine
+import socket
+from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any
@@ -67,6 +69,19 @@ class Engine:
         self._suspected = suspected
         if suspected and (self._suspects is None or self._suspects.done()):
             self._suspects = self._spawn(self._serve_suspects())
+
+    def serve_api(
+        self, listener: socket.socket, origins: Sequence[str], hosts: Sequence[str]
+    ) -> None:
+        """Serves Ironflow's API from now on. Call it once; the socket stays the caller's."""
+
+        async def serve() -> None:
+            # In a thread: on a slow machine this takes longer than an election timeout.
+            server = await asyncio.to_thread(importlib.import_module, "flo.engine.ironflow.server")
+            await server.serve(listener, self._gateway_of, origins, hosts)
+
+        if not self._is_stopping:
+            self._spawn(serve())
 
     async def run(self) -> None:
         """Runs until it is cancelled, and then gives its runs back. Raises what breaks its loop."""

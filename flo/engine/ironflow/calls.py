@@ -67,7 +67,7 @@ class Call(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """Of a REST call. The body is sent as JSON, and None as no body."""
+    """Of a REST call. The body is sent as JSON, bytes as they are, and None as no body."""
 
     body: object = None
     status: int = 200

@@ -1,0 +1,208 @@
+"""Every call of Ironflow's API by area, served or not. The answers 501 and the table in
+docs/ironflow.md both come from here."""
+
+import re
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from flo.engine.ironflow.calls import Rest, Route, Watch
+
+ANY = "*"
+"""The verb of a whole group of REST routes."""
+WEBSOCKET = "WebSocket"
+
+_PART = re.compile(r"\{[^}]*\}")
+
+
+class Area(NamedTuple):
+    name: str
+    calls: tuple[str, ...]
+    """Methods as "IronflowService/GetRun", and routes as "GET /api/v1/runs"."""
+
+
+def _methods(service: str, names: str) -> list[str]:
+    return [f"{service}Service/{name}" for name in names.split()]
+
+
+def _rest(path: str, verbs: str) -> list[str]:
+    return [f"{verb} /api/v1/{path}" for verb in verbs.split()]
+
+
+def _groups(names: str) -> list[str]:
+    return [f"{ANY} /api/v1/{name}" for name in names.split()]
+
+
+def _area(name: str, *calls: list[str]) -> Area:
+    return Area(name, tuple(call for each in calls for call in each))
+
+
+AREAS = (
+    _area(
+        "Health",
+        _methods("Ironflow", "Health Info"),
+        ["GET /health", "GET /ready", "GET /metrics"],
+        _rest("capabilities", "GET"),
+    ),
+    _area(
+        "Functions",
+        _methods(
+            "Ironflow",
+            "RegisterFunction GetFunction ListFunctions UpdateFunctionStatus DeleteFunction"
+            " InvokeFunction InvokeFunctionSync",
+        ),
+        _rest("functions", "GET"),
+    ),
+    _area(
+        "Polling workers",
+        _rest("workers", "GET"),
+        _rest("workers/{id}/register", "POST"),
+        _rest("workers/{id}/heartbeat", "POST"),
+        _rest("workers/{id}/jobs", "GET"),
+        _rest("workers/{id}/jobs/{job}", "PUT"),
+        _rest("workers/{id}/jobs/{job}/ack", "PUT"),
+    ),
+    _area(
+        "Events",
+        _methods("Ironflow", "Emit Trigger TriggerSync TriggerBatch"),
+        _methods("PubSub", "Emit"),
+        _rest("events", "POST GET"),
+        _rest("events/names", "GET"),
+        _rest("events/{id}", "GET"),
+    ),
+    _area(
+        "Runs",
+        _methods(
+            "Ironflow",
+            "GetRun ListRuns GetRunSteps CancelRun RetryRun ResumeRun PatchStep DeleteRun"
+            " DeleteRuns",
+        ),
+        _rest("runs", "GET"),
+        _rest("runs/resume", "POST"),
+        _rest("steps/patch", "POST"),
+    ),
+    _area("Topics", _methods("PubSub", "Publish ListTopics GetTopicStats Subscribe")),
+    _area(
+        "KV buckets",
+        _rest("kv/buckets", "POST GET"),
+        _rest("kv/buckets/{bucket}", "GET DELETE"),
+        _rest("kv/buckets/{bucket}/keys", "GET"),
+        _rest("kv/buckets/{bucket}/keys/{key*}", "GET PUT DELETE"),
+        _rest("kv/buckets/{bucket}/watch", WEBSOCKET),
+    ),
+    _area(
+        "Config",
+        _rest("config", "GET"),
+        _rest("config/{name}", "GET POST PATCH DELETE"),
+        _rest("config/{name}/watch", WEBSOCKET),
+    ),
+    _area("Secrets", _rest("secrets", "POST GET"), _rest("secrets/{name}", "GET PUT PATCH DELETE")),
+    _area("Streaming workers", _methods("Worker", "Connect")),
+    _area(
+        "Consumer groups, subscriptions over WebSocket",
+        _methods(
+            "PubSub",
+            "SubscribeBidirectional AckEvent CreateConsumerGroup GetConsumerGroup"
+            " ListConsumerGroups UpdateConsumerGroup DeleteConsumerGroup JoinConsumerGroup",
+        ),
+        [f"{ANY} /ws"],
+    ),
+    _area(
+        "Function history, deployments",
+        _methods("Ironflow", "ListFunctionHistory GetFunctionAtVersion RollbackFunction"),
+        _methods(
+            "Deployment",
+            "RegisterDeployment GetDeployment ListDeployments GetFunctionExecutionRouting",
+        ),
+    ),
+    _area(
+        "Pause and inject, redaction",
+        _methods(
+            "Ironflow", "PauseRun GetPausedState InjectStepOutput RedactEvent RedactStep RedactRun"
+        ),
+    ),
+    _area(
+        "Time travel, audit",
+        _methods("TimeTravel", "GetRunStateAt GetRunTimeline GetStepOutputAt"),
+        _methods("Audit", "GetAuditTrail GetAuthAuditTrail"),
+        _groups("audit"),
+    ),
+    _area(
+        "Entity streams",
+        _methods(
+            "EntityStream",
+            "AppendEvent ReadStream GetStreamInfo ListStreams GetEntityHistory CreateSnapshot"
+            " GetSnapshot DeleteStream",
+        ),
+        _groups("streams"),
+        _rest("runs/{id}/streams", "GET"),
+    ),
+    _area(
+        "Projections, SQL",
+        _methods(
+            "Projection",
+            "ListProjectionHistory GetProjectionRevision RegisterProjection UnregisterProjection"
+            " PollProjectionEvents StreamProjectionEvents SaveProjectionState AckProjectionEvents"
+            " AcquireProjectionLease RenewProjectionLease ReleaseProjectionLease GetProjection"
+            " ListProjections GetProjectionStatus RebuildProjection GetRebuildJob CancelRebuild"
+            " PauseProjection ResumeProjection CreateSQLProjection QuerySQLProjection"
+            " WaitProjectionCatchup WaitProjectionCatchupBatch WaitForEvent"
+            " WaitProjectionCatchupStream",
+        ),
+        _methods("Query", "ExecuteSQL"),
+        _groups("projections"),
+    ),
+    _area(
+        "Webhooks",
+        _methods(
+            "Webhook",
+            "CreateWebhookSource GetWebhookSource ListWebhookSources UpdateWebhookSource"
+            " RotateWebhookSecret ExpireWebhookSecretPrev DisableWebhookSignatureVerification"
+            " RotateWebhookIngestToken TestWebhookVerifyConfig DeleteWebhookSource"
+            " ListWebhookDeliveries",
+        ),
+        _groups("webhooks"),
+    ),
+    _area(
+        "Event schemas",
+        _methods(
+            "EventSchema",
+            "ListSchemaHistory GetSchemaRevision RegisterSchema GetSchema ListSchemas DeleteSchema"
+            " TestUpcast CheckEnforcement",
+        ),
+        _groups("events/schemas events/upcast"),
+    ),
+    _area(
+        "Agent tools", _methods("AgentTools", "RegisterTool InvokeTool UnregisterTool ListTools")
+    ),
+    _area(
+        "Administration of keys, environments, users",
+        _methods(
+            "Environment",
+            "CreateEnvironment GetEnvironment ListEnvironments DeleteEnvironment RotateAPIKey",
+        ),
+        _groups(
+            "apikeys environments projects orgs roles policies policy-set users tenants platform"
+            " cluster"
+        ),
+    ),
+    _area("Files", _groups("files")),
+    _area(
+        "Capacity, circuit breakers, debounce, flow graph, outbox",
+        _groups("capacity circuit-breakers debounce flow outbox"),
+    ),
+)
+
+
+def call_of(route: Route) -> str:
+    """As `Area.calls` has it."""
+    if isinstance(route, Rest):
+        return f"{route.verb} {route.pattern}"
+    return f"{WEBSOCKET} {route.pattern}" if isinstance(route, Watch) else route.method
+
+
+def missing(routes: Iterable[Route]) -> dict[str, Area]:
+    """The calls that have no handler. The names of a pattern's parts do not count."""
+    served = {_PART.sub("{}", call_of(route)) for route in routes}
+    return {
+        call: area for area in AREAS for call in area.calls if _PART.sub("{}", call) not in served
+    }

@@ -1,0 +1,75 @@
+"""The Connect protocol: content types, deadlines and the frames of streams."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from flo.engine.ironflow import binary_form, json_form, values
+from flo.engine.ironflow.bodies import Body
+from flo.engine.ironflow.calls import ApiError, Message, invalid
+from flo.engine.ironflow.schema import METHODS, SHORT_ENUMS
+
+UNARY = ("application/json", "application/proto")
+STREAMING = ("application/connect+json", "application/connect+proto")
+
+_COMPRESSED, _END = 1, 2
+_HEAD_BYTES = 5
+
+
+class Codec(NamedTuple):
+    method: str
+    content_type: str
+
+    def decode(self, body: bytes) -> Message:
+        """Raises ApiError."""
+        form = json_form if self.content_type.endswith("json") else binary_form
+        request: Message = form.decode(METHODS[self.method][0], body)
+        return request
+
+    def encode(self, reply: Message) -> bytes:
+        shape = METHODS[self.method][1]
+        if self.content_type.endswith("json"):
+            return json_form.encode(shape, reply, short_enums=self.method in SHORT_ENUMS)
+        return binary_form.encode(shape, reply)
+
+
+def content_type_of(headers: Mapping[str, str]) -> str:
+    return headers.get("content-type", "").partition(";")[0].strip().lower()
+
+
+def codec_of(method: str, headers: Mapping[str, str], accepted: tuple[str, str]) -> Codec:
+    """Raises ApiError."""
+    given = content_type_of(headers)
+    if given not in accepted:
+        message = f"{method} takes the content type {' or '.join(accepted)}, not {given!r:.80}"
+        raise ApiError("invalid_argument", message, status=415)
+    return Codec(method, given)
+
+
+def timeout_s(headers: Mapping[str, str]) -> float | None:
+    """Raises ApiError."""
+    text = headers.get("connect-timeout-ms")
+    if text is None:
+        return None
+    if not (text.isdecimal() and len(text) <= 10):
+        raise invalid(f"connect-timeout-ms of {text!r:.40}: give a number of up to 10 digits")
+    return int(text) / 1000
+
+
+def unframed(data: bytes, headers: Mapping[str, str], body: Body) -> bytes:
+    """The one message that opens a server stream. Raises ApiError."""
+    length = int.from_bytes(data[1:_HEAD_BYTES])
+    if len(data) != _HEAD_BYTES + length or data[0] not in (0, _COMPRESSED):
+        raise invalid("the body must be one frame: a flag, a length of 4 bytes, and the message")
+    encoding = headers.get("connect-content-encoding", "")
+    if data[0] and encoding in ("", "identity"):
+        raise invalid("the frame is compressed: say how in connect-content-encoding")
+    return body.inflated(data[_HEAD_BYTES:], encoding if data[0] else "")
+
+
+def frame(message: bytes, flag: int = 0) -> bytes:
+    return bytes([flag]) + len(message).to_bytes(4) + message
+
+
+def end_frame(error: ApiError | None) -> bytes:
+    ending = {} if error is None else {"error": {"code": error.code, "message": error.message}}
+    return frame(values.dump(ending), _END)

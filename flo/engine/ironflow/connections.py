@@ -1,0 +1,150 @@
+"""uvicorn's protocols, with the limits that they lack and without their logs."""
+
+import asyncio
+import logging
+from http import HTTPStatus
+from typing import Any
+
+from uvicorn.config import Config
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
+from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
+from uvicorn.server import ServerState
+
+from flo.engine.ironflow import errors, values
+from flo.engine.ironflow.app import ON_START
+from flo.engine.ironflow.calls import ApiError, invalid
+
+HEAD_BYTES_MAX = 32 << 10
+HEAD_S = 10
+BODY_S = 60
+IDLE_S = 120
+"""Longer than the 90 s of the SDKs' pools, so the client is the one that closes."""
+_FRAMING_BYTES_MAX = 1 << 20
+"""Of the chunk sizes and trailers of a body."""
+_HTTP_2 = b"PRI * HTTP/2"
+
+_logger = logging.getLogger("flo.engine.http")
+_logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
+
+
+class HttpConnection(HttpToolsProtocol):
+    """Call `look` once a second. Time counts in looks, so a host that stalls ends no request."""
+
+    def __init__(self, config: Config, state: ServerState) -> None:
+        super().__init__(config, state, {ON_START: self._started})
+        self.logger, self.access_log = _logger, False
+        self._task: asyncio.Task[Any] | None = None
+        self._earlier: list[RequestResponseCycle] = []
+        """Unanswered requests before the latest, which is the only one that uvicorn tells of a
+        lost connection."""
+        self._part = ""
+        """What is being read: "head", "body" or nothing."""
+        self._looks = 0
+        self._other_bytes = 0
+        """Received for this request, and not of its body."""
+        self._objection: ApiError | None = None
+        self._is_lost = False
+
+    def look(self) -> None:
+        is_serving = self._is_serving()
+        self._looks = 0 if is_serving and self._part != "body" else self._looks + 1
+        most = {"head": HEAD_S, "body": BODY_S}.get(self._part, IDLE_S)
+        if self._looks > most and self._part:
+            message = f"the {self._part} of the request took more than {most} s"
+            self._refuse(ApiError("deadline_exceeded", message, status=408))
+        elif self._looks > most:
+            self.transport.close()
+
+    def data_received(self, data: bytes) -> None:
+        if not self._part and data.startswith(_HTTP_2):
+            message = "Flo does not serve HTTP/2 and streaming workers yet: use HTTP/1.1"
+            self._refuse(ApiError("unimplemented", message))
+            return
+        self._other_bytes += len(data)
+        super().data_received(data)
+        most = _FRAMING_BYTES_MAX if self._part == "body" else HEAD_BYTES_MAX
+        if self._other_bytes > most:
+            self._refuse(_long_head())
+
+    def on_message_begin(self) -> None:
+        super().on_message_begin()
+        self._part, self._looks = "head", 0
+
+    def on_headers_complete(self) -> None:
+        if len(self.url) + sum([len(n) + len(v) + 4 for n, v in self.headers]) > HEAD_BYTES_MAX:
+            self._objection = _long_head()
+            raise self._objection  # The parser stops, and `send_400_response` follows.
+        if self._is_serving():
+            self._earlier.append(self.cycle)
+        else:
+            self._earlier.clear()
+        self._part, self._looks = "body", 0
+        super().on_headers_complete()
+
+    def on_body(self, body: bytes) -> None:
+        self._other_bytes -= len(body)
+        super().on_body(body)
+
+    def on_message_complete(self) -> None:
+        self._part, self._looks, self._other_bytes = "", 0, 0
+        super().on_message_complete()
+
+    def on_response_complete(self) -> None:
+        self._task = None
+        del self._earlier[:1]
+        super().on_response_complete()
+
+    def send_400_response(self, msg: str) -> None:
+        self._refuse(self._objection or invalid("the request is no HTTP/1.1: check the port"))
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(exc)
+        self._unset_keepalive_if_required()
+        self.app_state.clear()
+        self._abandon()
+
+    def _is_serving(self) -> bool:
+        cycle: RequestResponseCycle | None = self.cycle
+        return cycle is not None and not cycle.response_complete
+
+    def _started(self, task: asyncio.Task[Any]) -> None:
+        self._task = task
+        if self._is_lost:
+            self._abandon()
+
+    def _abandon(self) -> None:
+        self._is_lost = True
+        if self._is_serving():
+            for cycle in (*self._earlier, self.cycle):
+                cycle.disconnected = True
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+
+    def _refuse(self, error: ApiError) -> None:
+        if self.transport.is_closing():
+            return
+        is_answered = self._part == "body" and self.cycle and self.cycle.response_started
+        if not (is_answered or self._earlier or (self._part != "body" and self._is_serving())):
+            self.transport.write(_last_answer(error))
+        self.transport.close()
+        self._abandon()
+
+
+class WebSocketConnection(WebSocketsSansIOProtocol):
+    def __init__(self, config: Config, server_state: ServerState, app_state: object) -> None:
+        super().__init__(config, server_state, {})
+        self.logger = self.conn.logger = _logger
+
+
+def _long_head() -> ApiError:
+    message = f"the head of the request is too long: at most {HEAD_BYTES_MAX} bytes"
+    return ApiError("invalid_argument", message, status=431)
+
+
+def _last_answer(error: ApiError) -> bytes:
+    status, body = HTTPStatus(errors.status_of(error)), values.dump(errors.document_of(error))
+    return (
+        f"HTTP/1.1 {status.value} {status.phrase}\r\ncontent-type: application/json\r\n"
+        f"content-length: {len(body)}\r\nconnection: close\r\n\r\n"
+    ).encode() + body

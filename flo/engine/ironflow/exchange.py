@@ -1,0 +1,169 @@
+"""One request and its answer: runs a handler in the way of its kind of route."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any
+
+from flo.engine.ironflow import connect, errors, values
+from flo.engine.ironflow.bodies import Body, GoneError, Receive
+from flo.engine.ironflow.calls import ApiError, Call, Rest, Rpc, ServerStream, Watch
+
+Send = Callable[[dict[str, Any]], Awaitable[None]]
+Headers = list[tuple[bytes, bytes]]
+
+GONE = 499
+"""The status that metrics give a call whose client has left."""
+_JSON = (b"content-type", b"application/json")
+_RETRY_AFTER = (b"retry-after", b"1")
+_GOING_AWAY, _FAILED = 1001, 1011
+
+
+class Exchange:
+    """`common` are the headers of every answer."""
+
+    __slots__ = ("_kind", "_receive", "_send", "body", "common", "headers", "name", "status")
+
+    def __init__(self, scope: Mapping[str, Any], receive: Receive, send: Send, body: Body) -> None:
+        self._kind = "http" if scope["type"] == "http" else "websocket.http"
+        self._receive = receive
+        self._send = send
+        self.body = body
+        self.headers = _headers(scope["headers"])
+        self.common: Headers = []
+        self.name = "other"
+        self.status = GONE
+
+    async def answer(self, status: int, headers: Headers, body: bytes = b"") -> None:
+        if status not in (204, 304):
+            headers.append((b"content-length", b"%d" % len(body)))
+        await self._start(status, headers)
+        await self._send({"type": f"{self._kind}.response.body", "body": body})
+
+    async def refuse(self, error: ApiError) -> None:
+        status = errors.status_of(error, is_connect=" " not in self.name)
+        headers = [_JSON, _RETRY_AFTER] if status in (429, 503) else [_JSON]
+        await self.answer(status, headers, values.dump(errors.document_of(error)))
+
+    async def refuse_method(self, error: ApiError) -> None:
+        """Python's SDK reads the error of a stream only from its last frame."""
+        kind = connect.content_type_of(self.headers)
+        if kind == connect.STREAMING[1]:
+            await self.answer(200, [(b"content-type", kind.encode())], connect.end_frame(error))
+            self.status = errors.status_of(error)
+        else:
+            await self.refuse(error)
+
+    async def read(self) -> bytes:
+        return await self.body.read(self._receive, self.headers)
+
+    async def rest(self, route: Rest, call: Call) -> None:
+        reply = await route.handle(call)
+        headers = [(name.encode(), value.encode()) for name, value in reply.headers]
+        if reply.body is None or isinstance(reply.body, bytes):
+            await self.answer(reply.status, headers, reply.body or b"")
+        else:
+            await self.answer(reply.status, [_JSON, *headers], values.dump(reply.body))
+
+    async def unary(self, route: Rpc, call: Call, data: bytes) -> None:
+        codec = connect.codec_of(route.method, self.headers, connect.UNARY)
+        reply = await self._in_time(route.handle, call, codec.decode(data))
+        await self.answer(
+            200, [(b"content-type", codec.content_type.encode())], codec.encode(reply)
+        )
+
+    async def stream(self, route: ServerStream, call: Call, data: bytes) -> None:
+        codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
+        part = {"type": "http.response.body", "more_body": True}
+
+        async def pass_on() -> None:
+            items = route.handle(
+                call, codec.decode(connect.unframed(data, self.headers, self.body))
+            )
+            try:
+                async for item in items:
+                    await self._send({**part, "body": connect.frame(codec.encode(item))})
+            finally:
+                await _close(items)
+
+        await self._start(200, [(b"content-type", codec.content_type.encode())])
+        refusal = None
+        try:
+            await self._in_time(pass_on)
+        except Exception as error:
+            refusal = errors.refusal_of(error, self.name)
+            self.status = errors.status_of(refusal)
+        await self._send({"type": "http.response.body", "body": connect.end_frame(refusal)})
+
+    async def watch(self, route: Watch, call: Call) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+
+        async def listen() -> None:
+            while (await self._receive())["type"] != "websocket.disconnect":
+                pass
+            task.cancel()
+
+        listening = asyncio.create_task(listen())
+        try:
+            items = await route.handle(call)
+            try:
+                await self._tell(items)
+            finally:
+                listening.cancel()
+                await _close(items)
+        finally:
+            listening.cancel()
+
+    async def _tell(self, items: AsyncIterator[object]) -> None:
+        # Never the code 1000, after which the SDKs do not connect again.
+        code = _GOING_AWAY
+        await self._say({"type": "websocket.accept"})
+        self.status = 101
+        try:
+            async for item in items:
+                await self._say({"type": "websocket.send", "text": values.dump(item).decode()})
+        except GoneError:
+            return
+        except Exception as error:
+            told = {"type": "error", "message": errors.refusal_of(error, self.name).message}
+            await self._say({"type": "websocket.send", "text": values.dump(told).decode()})
+            code = _FAILED
+        await self._say({"type": "websocket.close", "code": code})
+
+    async def _say(self, message: dict[str, Any]) -> None:
+        try:
+            await self._send(message)
+        except (OSError, RuntimeError):  # The second is for a connection that is being closed.
+            raise GoneError from None
+
+    async def _start(self, status: int, headers: Headers) -> None:
+        self.status = status
+        start = {"type": f"{self._kind}.response.start", "status": status}
+        await self._send({**start, "headers": headers + self.common})
+
+    async def _in_time(self, work: Callable[..., Awaitable[Any]], *arguments: object) -> Any:  # noqa: ANN401
+        seconds = connect.timeout_s(self.headers)
+        if seconds is None:
+            return await work(*arguments)
+        try:
+            async with asyncio.timeout(seconds) as limit:
+                return await work(*arguments)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        message = f"the call's {seconds:g} s are over; it may have taken effect"
+        raise ApiError("deadline_exceeded", message)
+
+
+def _headers(pairs: Headers) -> dict[str, str]:
+    """Repeated headers count as one with commas between."""
+    headers: dict[str, str] = {}
+    for raw_name, raw_value in pairs:
+        name, value = raw_name.decode("latin-1").lower(), raw_value.decode("latin-1")
+        headers[name] = f"{headers[name]}, {value}" if name in headers else value
+    return headers
+
+
+async def _close(items: AsyncIterator[object]) -> None:
+    if close := getattr(items, "aclose", None):
+        await close()

@@ -1,0 +1,134 @@
+"""Serves the API on a listening socket that the node lends, in the running event loop.
+
+It uses uvicorn's protocols without its `Server`, which takes the process's signals, wakes ten times
+a second, and closes the socket.
+"""
+
+import asyncio
+import resource
+import socket
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from uvicorn.config import Config
+from uvicorn.server import ServerState
+
+from flo.engine.ironflow.app import Api
+from flo.engine.ironflow.connections import IDLE_S, HttpConnection, WebSocketConnection
+from flo.engine.ironflow.routes import ROUTES
+from flo.functions._gateway import Gateway
+
+CONNECTIONS_MAX = 8_192
+"""Or half of the files that the process may open. Further ones wait in the backlog."""
+LOOK_S = 1.0
+STALL_S = 30
+"""A client that reads nothing of its answers for so long is disconnected."""
+FINISH_S = 0.3
+"""At a stop, calls get so long to finish, and the rest as long again to be cancelled."""
+_ACCEPTS_PER_TURN = 64
+_FRAME_BYTES_MAX = 4_096
+"""A client has nothing to say on a watch."""
+
+
+async def serve(
+    listener: socket.socket,
+    gateway_of: Callable[[bytes], Gateway],
+    origins: Sequence[str],
+    hosts: Sequence[str],
+) -> None:
+    """Runs until it is cancelled. The socket stays open."""
+    await Server(Api(ROUTES, gateway_of, origins, hosts), listener).run()
+
+
+class Server:
+    def __init__(self, api: Api, listener: socket.socket) -> None:
+        self._api = api
+        self._listener = listener
+        self._loop = asyncio.get_running_loop()
+        self._state = ServerState()
+        self._config = Config(
+            api,
+            http=HttpConnection,
+            ws=WebSocketConnection,
+            ws_max_size=_FRAME_BYTES_MAX,
+            ws_per_message_deflate=False,
+            interface="asgi3",
+            lifespan="off",
+            log_config=None,
+            proxy_headers=False,
+            workers=1,
+            timeout_keep_alive=IDLE_S,
+        )
+        self._config.load()
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        self._most = min(CONNECTIONS_MAX, files // 2) if files > 0 else CONNECTIONS_MAX
+        self._opening: set[asyncio.Task[Any]] = set()
+        self._stalled: dict[object, tuple[int, int]] = {}
+        """The unsent bytes of a connection, and for how many looks it has had as many or more."""
+
+    async def run(self) -> None:
+        try:
+            while True:
+                self._loop.add_reader(self._listener.fileno(), self._accept)
+                await asyncio.sleep(LOOK_S)
+                self._look()
+        finally:
+            self._loop.remove_reader(self._listener.fileno())
+            await self._stop()
+
+    def _accept(self) -> None:
+        for _ in range(_ACCEPTS_PER_TURN):
+            if len(self._state.connections) + len(self._opening) >= self._most:
+                break
+            try:
+                accepted, _address = self._listener.accept()
+            except (BlockingIOError, ConnectionError):
+                return
+            except OSError:
+                break
+            task = self._loop.create_task(self._open(accepted))
+            self._opening.add(task)
+            task.add_done_callback(self._opening.discard)
+        else:
+            return
+        self._loop.remove_reader(self._listener.fileno())  # Until the next look.
+
+    async def _open(self, accepted: socket.socket) -> None:
+        try:
+            await self._loop.connect_accepted_socket(
+                lambda: HttpConnection(self._config, self._state), accepted
+            )
+        except OSError:
+            accepted.close()
+
+    def _look(self) -> None:
+        before, self._stalled = self._stalled, {}
+        for connection in list(self._state.connections):
+            if unsent := connection.transport.get_write_buffer_size():
+                earlier, looks = before.get(connection, (0, 0))
+                self._stalled[connection] = unsent, looks + 1 if unsent >= earlier else 0
+                if looks >= STALL_S:
+                    connection.transport.abort()
+            if isinstance(connection, HttpConnection):
+                connection.look()
+
+    async def _stop(self) -> None:
+        state = self._state
+        try:
+            if self._opening:
+                await asyncio.wait(self._opening)
+            for connection in list(state.connections):
+                if not connection.transport.is_closing():
+                    connection.shutdown()
+            if state.tasks:
+                await asyncio.wait(state.tasks, timeout=FINISH_S)
+        finally:
+            for connection in list(state.connections):
+                connection.transport.abort()
+        await asyncio.sleep(0)  # The connections learn of it, and cancel their calls.
+        for tasks in (state.tasks, self._api.tasks):
+            for task in tasks:
+                if not task.cancelling():
+                    task.cancel()
+            if tasks:
+                await asyncio.wait(tasks, timeout=FINISH_S)
