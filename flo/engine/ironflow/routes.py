@@ -6,6 +6,10 @@ from flo.engine.ironflow.calls import Route
 
 _MODULES = [
     "probes",
+    "buckets",
+    "configs",
+    "topics",
+    "subscriptions",
 ]
 
 ROUTES: list[Route] = [
