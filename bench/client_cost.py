@@ -31,7 +31,7 @@ _TITLE = (
     f"{'client':<24} {'operation':<10} {'tasks':>5} {'clients':>7} {'CPU us/op':>10}"
     f" {'ops/s':>8}  CPU us/op of each repetition"
 )
-_START_S = 10.0
+_START_S = 60.0
 
 
 class Contestant(NamedTuple):

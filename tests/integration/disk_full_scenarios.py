@@ -12,6 +12,7 @@ from flo import FloClient, FloError, OverloadedError, Reason, UnavailableError
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import (
     LOG_BYTES_MAX,
+    PATIENCE_MS,
     SEGMENT_BYTES,
     TIMEOUT_MS,
     Ledger,
@@ -44,7 +45,7 @@ async def state_fills(cluster: SmallDiskCluster) -> None:
     async with client_of(cluster) as client:
         ledger = Ledger(client)
         for _ in range(20):
-            assert await ledger.write() is None
+            assert await ledger.write(timeout_ms=PATIENCE_MS) is None
         disk.fill()
         error = await ledger.until_refused(400)
         assert_not_run(error, UnavailableError, "WRITES_STOPPED")

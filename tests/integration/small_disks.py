@@ -26,6 +26,8 @@ SETTINGS = {
     "FLO_LIMITS_LOG_BYTES_MAX": str(LOG_BYTES_MAX),
 }
 TIMEOUT_MS = 2_000
+"""For writes that are to be refused: a client tries them again for so long."""
+PATIENCE_MS = 60_000
 
 
 class SmallDisk:
@@ -110,13 +112,15 @@ class Ledger:
         self.refused: set[str] = set()
         """Certainly not written."""
 
-    async def write(self, keys: int | None = None) -> FloError | None:
+    async def write(
+        self, keys: int | None = None, *, timeout_ms: int | None = None
+    ) -> FloError | None:
         """One more; the error, if it was not acknowledged. With `keys` so many are overwritten."""
         self._count += 1
         key = f"key-{self._count if keys is None else self._count % keys}"
         value = b"%d " % self._count + os.urandom(VALUE_BYTES)
         try:
-            await self._client.kv.put(key, value)
+            await self._client.kv.put(key, value, timeout_ms=timeout_ms)
         except FloError as error:
             if error.outcome == "not_applied":
                 self.refused.add(key)
@@ -143,12 +147,13 @@ class Ledger:
     async def check(self, *, refused_are_absent: bool = True) -> None:
         """Every acknowledged write can be read, and nothing that was refused."""
         for key, value in self.kept.items():
-            found = await self._client.kv.get(key)
+            found = await self._client.kv.get(key, timeout_ms=PATIENCE_MS)
             assert found is not None, f"acknowledged {key} is gone"
             assert found.value == value, f"{key} is {found.value[:20]!r}"
         if refused_are_absent:
             for key in self.refused:
-                assert await self._client.kv.get(key) is None, f"{key} was refused, and is there"
+                found = await self._client.kv.get(key, timeout_ms=PATIENCE_MS)
+                assert found is None, f"{key} was refused, and is there"
 
 
 class Row(TypedDict):

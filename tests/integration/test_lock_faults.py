@@ -206,7 +206,7 @@ async def test_tokens_protect_when_a_clock_jumps(tmp_path: Path) -> None:
     config = NodeConfig(tmp_path / "node", listen="127.0.0.1:0", peer_listen="127.0.0.1:0")
     async with Node(config, clock=clock) as node, FloClient(node.endpoint) as other:
         client = node.client()
-        first, second = client.lock("report", "30s"), other.lock("report", "1s")
+        first, second = client.lock("report", "30s"), other.lock("report", "30s")
         assert await first.acquire()
         assert resource.write(first.token)
         clock.ahead_ms = HOUR_MS

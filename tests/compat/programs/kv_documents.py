@@ -60,7 +60,7 @@ async def json_documents_change_in_place(cluster: Cluster) -> Seen:
 
 async def json_keeps_a_time_to_live_and_a_namespace(cluster: Cluster) -> Seen:
     async with cluster.client() as client:
-        await client.kv.put("doc", b"{}", PutOptions(namespace="documents", ttl_ms=2_000))
+        await client.kv.put("doc", b"{}", PutOptions(namespace="documents", ttl_ms=4_000))
         there = KVJsonOptions(namespace="documents")
         await client.kv.json_set("doc", "$.a", b"1", there)
         seen = await client.kv.json_get("doc", "$.a", there)

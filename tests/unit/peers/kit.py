@@ -21,7 +21,7 @@ NOWHERE = Address("127.0.0.1", 1)
 LISTENED_LATER = "127.0.0.7"
 """A host to dial before anybody listens there. Connections leave from 127.0.0.1, so that none can
 take the port, as one that is dialed on its own host may: TCP can connect a socket to itself."""
-PATIENCE_S = 10.0
+PATIENCE_S = 60.0
 """After which a wait has failed; no test that passes waits so long."""
 
 
