@@ -6,10 +6,8 @@ the record's key, so a consumer group can keep the order of each topic.
 """
 
 import json
-from os import urandom
 
-from flo.functions._event_records import Event, encode_event
-from flo.wire.run_ids import format_id, new_id
+from flo.functions._event_records import Event, encode_event, new_event_id
 from flo.wire.stream_messages import StreamAppend, StreamItem
 
 TOPICS = b"@topics"
@@ -18,8 +16,7 @@ PUBLISHED = "topic:"
 
 def new_message(topic: str, data: bytes, now_ms: int, source: str = "") -> Event:
     """`data` is JSON."""
-    chance = int.from_bytes(urandom(8))
-    return Event("e" + format_id(new_id(0, now_ms, chance))[1:], topic, now_ms, data, source)
+    return Event(new_event_id(now_ms), topic, now_ms, data, source)
 
 
 def append_of(namespace: bytes, message: Event) -> StreamAppend:
