@@ -33,7 +33,6 @@ from cluster.routing.forwarding import Forwarding
 from cluster.routing.leadership import Leadership
 from cluster.routing.router import Router
 from cluster.routing.scan_cursors import ScanCursors
-from cluster.routing.secret_calls import Cipher
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
@@ -258,7 +257,8 @@ class Assembly:
             rng=devices.rng,
             limits=config.limits,
             admission=admission,
-            cipher=Cipher(keyring, devices.executor, devices.call_soon_threadsafe),
+            keyring=keyring,
+            disk=devices.executor,
         )
 
     def _partition(self, number: int) -> Partition:

@@ -13,13 +13,13 @@ import hmac
 import os
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cluster.peers.secret import key_lines
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 FILE = "keyring.json"
 
@@ -46,8 +46,6 @@ _DEVELOPMENT = _derived(b"")
 
 
 class Keyring:
-    """Call `load_cipher` before anything is sealed or opened."""
-
     def __init__(self, secret: bytes | None = None, encryption_key: bytes | None = None) -> None:
         given = [_derived(line) for line in key_lines(encryption_key or b"")]
         of_cluster = [_derived(secret)] if secret else []
@@ -56,8 +54,6 @@ class Keyring:
         self._keys = {_head_of(key): key for key in keys}
         self._to_keep = [] if given else of_cluster
         self._path: Path | None = None
-        self._cipher: type[AESGCM]
-        self._invalid: type[Exception]
         self.retired: list[bytes] = []
         """Empty while the current key is the fixed one, which would give them away."""
 
@@ -76,16 +72,9 @@ class Keyring:
         assert self._path is not None
         _write(self._path, self._to_keep)
 
-    def load_cipher(self) -> None:
-        """Blocks for long, so only nodes with secrets pay for it. Raises ImportError."""
-        from cryptography.exceptions import InvalidTag
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
-        self._cipher, self._invalid = AESGCM, InvalidTag
-
     def seal(self, namespace: bytes, name: bytes, value: bytes) -> bytes:
         head, nonce = _head_of(self._current), os.urandom(_NONCE_BYTES)
-        cipher = self._cipher(self._current)
+        cipher = AESGCM(self._current)
         return head + nonce + cipher.encrypt(nonce, value, _bound(head, namespace, name))
 
     def lacks_key_of(self, sealed: bytes) -> bool:
@@ -98,10 +87,8 @@ class Keyring:
             return None
         nonce, data = rest[:_NONCE_BYTES], rest[_NONCE_BYTES:]
         try:
-            return self._cipher(self._keys[head]).decrypt(
-                nonce, data, _bound(head, namespace, name)
-            )
-        except self._invalid:
+            return AESGCM(self._keys[head]).decrypt(nonce, data, _bound(head, namespace, name))
+        except InvalidTag:
             return None
 
     def wrap(self, key: bytes) -> tuple[bytes, bytes]:

@@ -22,7 +22,7 @@ from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
 from cluster.routing.relay import Blocked, Relay, ignore
 from cluster.routing.scans import Scans
-from cluster.routing.secret_calls import Cipher, SecretCalls
+from cluster.routing.secret_calls import SecretCalls
 from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from cluster.routing.workflow_calls import WorkflowCalls
@@ -56,8 +56,10 @@ from flo.wire.worker_messages import (
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
+    from concurrent.futures import Executor
 
     from cluster.config import Limits
+    from cluster.control.keyring import Keyring
     from cluster.gate.admission import Admission
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import Answer, Arguments, DoneCallback
@@ -132,7 +134,8 @@ class Router:
         rng: Random,
         limits: "Limits",
         admission: "Admission",
-        cipher: Cipher,
+        keyring: "Keyring",
+        disk: "Executor",
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
@@ -149,7 +152,7 @@ class Router:
         relay = Relay(self.run, partition_count, dispatcher.clock)
         workers = WorkerCalls(relay, dispatcher)
         dispatcher.on_tick.append(workers.tick)
-        self.secrets = SecretCalls(relay, dispatcher.timeout_s, cipher)
+        self.secrets = SecretCalls(relay, dispatcher.timeout_s, keyring, disk)
         self._others: dict[type[wire.Body], Callable[[Ask, DoneCallback], Blocked | None]] = {
             wire.Ping: self._ping,
             WorkerRegister: workers.register,
@@ -159,8 +162,8 @@ class Router:
             WorkerList: workers.page,
             **ActionCalls(relay, workers, rng).handlers(),
             **WorkflowCalls(relay, dispatcher.timeout_s, rng).handlers(),
-            SecretSeal: self.secrets.serve,
-            SecretOpen: self.secrets.serve,
+            SecretSeal: self.secrets.seal,
+            SecretOpen: self.secrets.open,
             wire.KvMget: self._mget,
             wire.KvScan: Scans(
                 dispatcher, partition_count, cursors, limits, admission.gathered

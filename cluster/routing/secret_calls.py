@@ -6,7 +6,6 @@ Wrapped keys (`cluster/control/keyring.py`) are system keys of `ENGINE`.
 from __future__ import annotations
 
 import logging
-from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate.ask import Ask, Asker
@@ -20,7 +19,6 @@ from flo.wire.secret_messages import SECRETS, SecretBytes, SecretOpen, SecretSea
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from concurrent.futures import Executor
 
     from cluster.control.keyring import Keyring
@@ -34,97 +32,38 @@ _WRAPPED: Final = system_key(SECRETS, b"key/")
 _AGAIN_S: Final = 2.0
 
 
-class Cipher:
-    """The keyring, with what of its work is too slow for the event loop."""
-
-    def __init__(
-        self,
-        keyring: Keyring,
-        executor: Executor,
-        call_soon_threadsafe: Callable[[Callable[[], None]], object],
-    ) -> None:
-        self.keyring = keyring
-        self.trouble = ""
-        """Why the library could not be loaded."""
-        self._executor = executor
-        self._call_soon_threadsafe = call_soon_threadsafe
-        self._is_loaded = False
-        self._waiting: list[Callable[[], None]] = []
-
-    def when_loaded(self, then: Callable[[], None]) -> None:
-        if self._is_loaded:
-            then()
-            return
-        self._waiting.append(then)
-        if len(self._waiting) == 1:
-            self._executor.submit(self._load)
-
-    def drop_retired(self) -> None:
-        self.keyring.retired = []
-        self._executor.submit(self._drop)
-
-    def _load(self) -> None:
-        try:
-            self.keyring.load_cipher()
-        except Exception as error:
-            self.trouble = repr(error)
-        self._call_soon_threadsafe(self._loaded)
-
-    def _loaded(self) -> None:
-        waiting, self._waiting, self._is_loaded = self._waiting, [], True
-        for then in waiting:
-            then()
-
-    def _drop(self) -> None:
-        try:
-            self.keyring.drop_retired()
-        except DataDirectoryError as error:
-            logger.error("former keys of secrets stay until the next start: %s", error)
-        else:
-            logger.info("the former keys of secrets are now stored under the current key")
-
-
 class SecretCalls:
-    def __init__(self, relay: Relay, timeout_s: float, cipher: Cipher) -> None:
+    def __init__(self, relay: Relay, timeout_s: float, keyring: Keyring, disk: Executor) -> None:
         """`timeout_s` is the time of a request that names none."""
         self._relay = relay
         self._timeout_s = timeout_s
-        self._cipher = cipher
-        self._keyring = cipher.keyring
+        self._keyring = keyring
+        self._disk = disk
         self._slot = relay.slot_of(ENGINE, SECRETS)
         self._is_wrapping = False
         self._wrap_at = 0.0
 
-    def serve(self, asked: Ask, done: DoneCallback) -> None:
+    def seal(self, asked: Ask, done: DoneCallback) -> None:
         self.wrap_retired()
-        self._perform(asked, self._answer(cast("SecretSeal | SecretOpen", asked.body)), done)
+        body = cast(SecretSeal, asked.body)
+        done(SecretBytes(self._keyring.seal(body.namespace, body.name, body.value)))
+
+    def open(self, asked: Ask, done: DoneCallback) -> None:
+        self.wrap_retired()
+        script = self._open(cast(SecretOpen, asked.body))
+        Performance(self._relay, asked, self._timeout_s, done).begin(script)
 
     def wrap_retired(self) -> None:
         """Moves retired keys from the node's file to the partitions; call it until that is done.
 
-        This writes system keys, and so starts an engine. A node without secrets should not call it.
+        This writes system keys, and so starts an engine. A node without one should not call it.
         """
         if not self._keyring.retired or self._is_wrapping:
             return
         if self._relay.clock.monotonic() >= self._wrap_at:
             self._is_wrapping = True
-            self._perform(Ask(Ping(), None, Asker()), self._wrap(), self._wrapped)
-
-    def _perform(self, asked: Ask, script: Script[Answer], done: DoneCallback) -> None:
-        self._cipher.when_loaded(partial(self._begin, asked, script, done))
-
-    def _begin(self, asked: Ask, script: Script[Answer], done: DoneCallback) -> None:
-        trouble = self._cipher.trouble
-        if trouble:
-            remedy = "`pip install cryptography`, and start the node again"
-            done(_failure(f"the node cannot load its cipher ({trouble}): {remedy}"))
-        else:
-            Performance(self._relay, asked, self._timeout_s, done).begin(script)
-
-    def _answer(self, body: SecretSeal | SecretOpen) -> Script[Answer]:
-        if type(body) is SecretSeal:
-            return SecretBytes(self._keyring.seal(body[0], body[1], body[2]))
-        return (yield from self._open(cast(SecretOpen, body)))
+            nobody = Ask(Ping(), None, Asker())
+            Performance(self._relay, nobody, self._timeout_s, self._wrapped).begin(self._wrap())
 
     def _open(self, body: SecretOpen) -> Script[Answer]:
         keyring = self._keyring
@@ -165,7 +104,16 @@ class SecretCalls:
         if isinstance(answer, Refusal):
             self._wrap_at = self._relay.clock.monotonic() + _AGAIN_S
         else:
-            self._cipher.drop_retired()
+            self._keyring.retired = []
+            self._disk.submit(self._drop_retired)
+
+    def _drop_retired(self) -> None:
+        try:
+            self._keyring.drop_retired()
+        except DataDirectoryError as error:
+            logger.error("former keys of secrets stay until the next start: %s", error)
+        else:
+            logger.info("the former keys of secrets are now stored under the current key")
 
 
 def _failure(message: str) -> Refusal:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from flo.exceptions import ConflictError, NotFoundError, ValidationError
 from flo.functions import _system
+from flo.functions._topics import announcement
 from flo.functions.secret_types import SecretInfo
 from flo.wire.engine_messages import SystemChange, SystemRow
 from flo.wire.engine_terms import system_key
@@ -200,8 +201,6 @@ async def _needed(gateway: "Gateway", name: str) -> _Stored:
 async def _commit(gateway: "Gateway", old: _Stored | None, new: _Stored | None) -> bool:
     """Replaces `old` by `new`, which may have another name, and announces it. False if one of the
     two names has changed since it was read."""
-    from flo.functions._topics import announcement  # Most programs change no secret.
-
     expected: dict[bytes, int] = {}
     changes: dict[str, tuple[str, SecretInfo, bytes | None]] = {}
     if old is not None:

@@ -255,7 +255,7 @@ class App:
         key: str | None = None,
         secrets: str | Iterable[str] = (),
     ) -> object:
-        """Adds a function; a decorator, with or without options. Times as numbers are seconds.
+        """A decorator that adds a function. Times as numbers are seconds. Raises ValidationError.
 
         name: by default that of the code.
         attempts: how often the function, and each of its steps, is tried.
@@ -275,8 +275,6 @@ class App:
         key: the field of the input, such as "customer.id", by which the last three count.
         secrets: the names of up to 64 secrets that `ctx.secrets` has.
 
-        Raises ValidationError.
-
         Example:
             @App().function(attempts=5, timeout="30s")
             async def greet(name: str) -> str:
@@ -293,8 +291,7 @@ class App:
             schedule=_schedule(every, timezone),
             secrets=declared(secrets),
         )
-        add = partial(self._add, make, name)
-        return add if code is None else add(code)
+        return partial(self._add, make, name) if code is None else self._add(make, name, code)
 
     def _add(
         self, make: Callable[..., Function[Any, Any]], name: str | None, code: Callable[..., object]

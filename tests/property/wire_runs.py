@@ -13,6 +13,7 @@ from flo.wire.limits import TTL_MS_MAX
 from flo.wire.queue_messages import QueueEnqueue
 from flo.wire.redis_messages import RedisRead, RedisWrite
 from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.secret_messages import SecretOpen, SecretSeal
 from flo.wire.stream_messages import StreamAppend, StreamItem
 from flo.wire.worker_messages import (
     WorkerDeregister,
@@ -92,6 +93,8 @@ _OF_ENGINE = {
     engine.RunHear: (RUN, maybe(STEP), _POSITION, DATA),
     engine.SystemRead: (U16, DATA, DATA, LIMIT, maybe(U64), WAIT),
     engine.SystemCommit: (U16, _EXPECTED, _WRITES, _POSTS),
+    SecretSeal: (NAME, DATA),
+    SecretOpen: (NAME, DATA),
 }
 
 RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {

@@ -8,6 +8,7 @@ _MODULES = [
     "probes",
     "buckets",
     "configs",
+    "secrets",
     "topics",
     "subscriptions",
 ]

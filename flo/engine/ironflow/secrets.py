@@ -2,7 +2,7 @@
 
 from flo.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route
 from flo.engine.ironflow.values import load_object, time_text
-from flo.exceptions import ConflictError
+from flo.exceptions import ConflictError, GenericServerError
 from flo.functions import _secrets
 from flo.functions.secret_types import SecretInfo
 
@@ -45,6 +45,8 @@ async def _patch(call: Call) -> Reply:
         return Reply(_shown(await _secrets.amend(call.gateway, *given)))
     except ConflictError as error:
         raise ApiError("already_exists", str(error)) from None
+    except GenericServerError as error:  # A new name needs the value, and the node lacks its key.
+        raise ApiError("failed_precondition", str(error)) from None
 
 
 async def _delete(call: Call) -> Reply:

@@ -64,14 +64,15 @@ def test_each_field_of_the_server_has_a_row_with_its_default(
 def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     parameters = dict(signature(NodeConfig).parameters)
     # Repairing is done once; it is no setting that stays.
-    for other in ("secret", "repair", "limits", "wal", "http"):
+    for other in ("secret", "encryption_key", "repair", "limits", "wal", "http"):
         del parameters[other]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
-    del settings["secret_file"], settings["log_format"]
+    del settings["secret_file"], settings["encryption_key_file"], settings["log_format"]
     assert set(settings) == set(parameters)
     for name, setting in settings.items():
         default = parameters[name].default
-        assert name == "data_dir" or setting.default == (None if default == () else default)
+        if name not in ("data_dir", "ironflow_port"):  # An embedded node has no API unless asked.
+            assert setting.default == (None if default == () else default)
 
 
 def test_each_field_of_http_has_a_row_with_its_default() -> None:

@@ -101,6 +101,7 @@ from flo.wire.redis_messages import RedisRead, RedisWrite
 from flo.wire.registry import OP_OF_REQUEST, OPS
 from flo.wire.routing import partition_of, slot_of
 from flo.wire.run_ids import derived_id, format_id, slot_of_id
+from flo.wire.secret_messages import SecretOpen, SecretSeal
 from flo.wire.status import Ran, Reason, Refusal
 from flo.wire.stream_messages import (
     StreamAlter,
@@ -240,6 +241,8 @@ BODIES: dict[int, Body] = {
     0xF075: engine.RunHear(NS, RUN, None, b"", b""),
     0xF076: engine.SystemRead(NS, SLOT, b""),
     0xF077: engine.SystemCommit(NS, SLOT),
+    0xF080: SecretSeal(NS, b"s", b"v"),
+    0xF081: SecretOpen(NS, b"s", b""),
 }
 WORKFLOWS = range(0x340, 0x34B)
 """These need an engine, which `test_workflows` plays."""
@@ -280,6 +283,8 @@ def test_operations_of_the_registry_are_served(cluster: SmallCluster, code: int)
         begun = cluster.run(TxnBegin(NS, b"k"))
         assert isinstance(begun, TxnBegun)
         body = body._replace(txn=begun.txn)
+    if isinstance(body, SecretOpen):
+        body = body._replace(sealed=cluster.run(BODIES[0xF080]).data)
     answer = cluster.run(body)
     assert type(answer) is op.result
     if op.routing in ("key", "stream") or op.request in REQUESTS:

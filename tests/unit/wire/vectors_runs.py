@@ -7,6 +7,7 @@ from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
 from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
 from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.worker_messages import (
     WorkerDeregister,
     WorkerDrain,
@@ -83,6 +84,8 @@ RUNS: dict[str, tuple[Body, Result]] = {
         ),
         TxnCommitted(8, 1),
     ),
+    "secret.seal": (SecretSeal(NS, b"s", b"v"), SecretBytes(b"sealed")),
+    "secret.open": (SecretOpen(NS, b"s", b"sealed"), SecretBytes(b"v")),
     "redis.read": (
         RedisRead(NS, 3, 1, b"\x91\x92\xc4\x03GET\xc4\x01k"),
         RedisReplies((b"$-1\r\n",)),
