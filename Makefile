@@ -12,8 +12,8 @@ WHEEL    := .apart/wheel
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
-DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py \
-	$(addprefix tests/unit/,node peers raft state storage wire) \
+DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli/test_workflows.py \
+	$(addprefix tests/unit/,client node peers raft state storage wire) \
 	$(addprefix tests/unit/test_,$(addsuffix .py,founding levels placement repair)) \
 	$(addprefix tests/client_port/test_,$(addsuffix .py,http reader websocket)) \
 	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export resp_connections storing))
@@ -82,9 +82,10 @@ format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 
-generate: $(STAMP) ## write flo/sync from the asynchronous client, the list of Redis commands, alerts and dashboard
+generate: $(STAMP) ## write flo/sync from the asynchronous client, the lists of Redis commands and Ironflow's calls, alerts and dashboard
 	@$(BIN)/python -m scripts.generate_sync
 	@$(BIN)/python -m scripts.generate_redis_commands
+	@$(BIN)/python -m scripts.generate_ironflow_table
 	@$(BIN)/python -m scripts.generate_monitoring
 
 pytest: $(STAMP) ## all tests; ARGS=--long adds long runs, fresh seeds and more examples

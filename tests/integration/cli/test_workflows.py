@@ -8,6 +8,7 @@ import flo
 from bench.local_cluster import LocalCluster
 from flo._workflow_texts import heading_of
 from flo.wire import workflow as codecs
+from flo.wire.workflow_messages import WorkflowListRuns
 
 GATE = """\
 kind: Workflow
@@ -118,7 +119,8 @@ async def test_the_client(live_cluster, flo_namespace):
         with pytest.raises(flo.NotFoundError):
             await base.workflow.status(run_id)
         assert await base.workflow.history(run_id) == b""
-        (run,) = codecs.LIST_RUNS.decode_result(await workflow.list_runs(), None).runs
+        request = WorkflowListRuns(flo_namespace.encode())
+        (run,) = codecs.LIST_RUNS.decode_result(await workflow.list_runs(), request).runs
         assert run.run.decode() == run_id
         assert (await workflow.list_definitions()).endswith(bytes(3))
         with pytest.raises(flo.ValidationError, match="give one of pending"):
