@@ -104,9 +104,9 @@ class FunctionEndpoint:
             await send({"type": "websocket.close"})
 
     async def _open(self) -> None:
-        if self._client._origin._link is None:
-            self._has_opened = True
-            await self._client._origin.connect()
+        client = self._client._origin
+        self._has_opened |= client._link is None or client._link.gone
+        await client.connect()
 
     async def _live(self, receive: Receive, send: Send) -> None:
         await receive()
