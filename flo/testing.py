@@ -2,18 +2,24 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, TypeAlias
 
 from flo.exceptions import RunFailedError, ValidationError
-from flo.functions._event_records import new_event
-from flo.functions._rehearsal import Rehearsal
-from flo.functions._values import text_of
+from flo.functions._event_records import data_of, new_event
+from flo.functions._journal import UNDO
+from flo.functions._rehearsal import Played, Rehearsal
+from flo.functions._values import UNKNOWN, text_of
 from flo.functions.app import Function, In
+from flo.functions.record_types import Record, RecordedStep
 from flo.functions.run import message_of
 from flo.wire.run_ids import format_id
-from flo.wire.run_terms import RunState
+from flo.wire.run_messages import Step
+from flo.wire.run_terms import RunState, StepKind, StepStatus
 
-__all__ = ["run"]
+__all__ = ["Record", "RecordedStep", "record", "run"]
+
+_Named: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object]]
+_UNLISTED = (StepKind.TRY, StepKind.VALUE, StepKind.POST)
 
 
 def run(
@@ -21,16 +27,18 @@ def run(
     value: In | None = None,
     *,
     steps: Mapping[Any, object] | None = None,
-    messages: Mapping[str, object] | Iterable[tuple[str, object]] = (),
-    events: Mapping[str, object] | Iterable[tuple[str, object]] = (),
+    calls: Mapping[Any, object] | None = None,
+    messages: _Named = (),
+    events: _Named = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
 ) -> Any:
     """Returns the result of a run whose waits take no time. In an event loop, await it.
 
-    steps: what replaces steps and called functions, by their code or name: a result, an exception
-        to raise, or a function. The others really run.
+    steps: what replaces steps, undos and called functions, by their code or name: a result, an
+        exception to raise, or a function. The others really run.
+    calls: the same for functions only, also for those that the run starts.
     messages: what was sent to the run, by name; pairs may repeat a name.
     events: the data of events, in the same forms. Each comes once, when a `wait_for` matches it.
     outbox: a list that gets the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and `ctx.emit`.
@@ -48,27 +56,101 @@ def run(
 
         print(flo.testing.run(ask, messages={"approval": True}))  # True
     """
-    if not isinstance(function, Function):
-        raise ValidationError(f"{function!r} is no function of an app: use @app.function")
-    replaced = {_name_of(key): given for key, given in (steps or {}).items()}
-    rehearsal = Rehearsal(replaced, [] if outbox is None else outbox)
-    rehearsal.secrets.update(secrets or {})
-    start = rehearsal.new_start(function, value)
-    main = rehearsal.add(function, start._replace(version=version or start.version))
-    for name, data in messages.items() if isinstance(messages, Mapping) else messages:
-        message = message_of(rehearsal, start.run, name, data)
-        main.messages[message.name].append(message.data)
-    for name, data in events.items() if isinstance(events, Mapping) else events:
-        rehearsal.coming.append(new_event(name, data, rehearsal.now_ms()))
+    rehearsal = _rehearsal(steps, calls, events, outbox, secrets)
+    main = _first_run(rehearsal, function, value, messages, version)
 
     async def play() -> object:
         await rehearsal.play(main)
         if main.state is not RunState.COMPLETED:
             cause = None if main.attempt is None else main.attempt.error
-            raise RunFailedError(format_id(start.run), "failed", text_of(main.output)) from cause
+            run_id = format_id(main.start.run)
+            raise RunFailedError(run_id, "failed", text_of(main.output)) from cause
         return function._result.decode(main.output, "the result of the run")
 
     return play() if _is_in_loop() else asyncio.run(play())
+
+
+def record(
+    function: Function[In, Any],
+    value: In | None = None,
+    *,
+    steps: Mapping[Any, object] | None = None,
+    calls: Mapping[Any, object] | None = None,
+    messages: _Named = (),
+    events: _Named = (),
+    outbox: list[Any] | None = None,
+    version: int | None = None,
+    secrets: Mapping[str, str] | None = None,
+) -> Any:
+    """As `run`, but returns a `Record` of the run and its steps, also if it has failed.
+
+    Example:
+        import flo.testing
+
+        @App().function
+        async def trip(ctx: Context) -> None:
+            ctx.compensate(print, "cancel the flight")
+            await ctx.call("book car")
+
+        record = flo.testing.record(trip, steps={print: None}, calls={"book car": OSError()})
+        print(record.status, record.compensations)  # failed ['print']
+    """
+    rehearsal = _rehearsal(steps, calls, events, outbox, secrets)
+    main = _first_run(rehearsal, function, value, messages, version)
+
+    async def play() -> Record:
+        await rehearsal.play(main)
+        done = [_recorded(step) for step in main.steps if step.kind not in _UNLISTED]
+        if main.state is not RunState.COMPLETED:
+            return Record("failed", None, text_of(main.output), done)
+        output = function._result.decode(main.output, "the result of the run")
+        return Record("completed", output, None, done)
+
+    return play() if _is_in_loop() else asyncio.run(play())
+
+
+def _rehearsal(
+    steps: Mapping[Any, object] | None,
+    calls: Mapping[Any, object] | None,
+    events: _Named,
+    outbox: list[Any] | None,
+    secrets: Mapping[str, str] | None,
+) -> Rehearsal:
+    rehearsal = Rehearsal(_by_name(steps), [] if outbox is None else outbox)
+    rehearsal.calls = _by_name(calls)
+    rehearsal.secrets.update(secrets or {})
+    for name, data in events.items() if isinstance(events, Mapping) else events:
+        rehearsal.coming.append(new_event(name, data, rehearsal.now_ms()))
+    return rehearsal
+
+
+def _first_run(
+    rehearsal: Rehearsal, function: object, value: object, messages: _Named, version: int | None
+) -> Played:
+    if not isinstance(function, Function):
+        raise ValidationError(f"{function!r} is no function of an app: use @app.function")
+    start = rehearsal.new_start(function, value)
+    main = rehearsal.add(function, start._replace(version=version or start.version))
+    for name, data in messages.items() if isinstance(messages, Mapping) else messages:
+        message = message_of(rehearsal, start.run, name, data)
+        main.messages[message.name].append(message.data)
+    return main
+
+
+def _recorded(step: Step) -> RecordedStep:
+    kind = "undo" if step.id.startswith(UNDO) else StepKind(step.kind).name.lower()
+    status = StepStatus(step.status or StepStatus.CUT)
+    head = text_of(step.name), kind, status.name.lower()
+    if status is StepStatus.FAILED:
+        return RecordedStep(*head, error=text_of(step.output))
+    if status is not StepStatus.DONE:
+        return RecordedStep(*head)
+    output = data_of(step.output) if step.kind == StepKind.EVENT else step.output
+    return RecordedStep(*head, UNKNOWN.decode(output, "the output"))
+
+
+def _by_name(given: Mapping[Any, object] | None) -> dict[str, object]:
+    return {_name_of(key): stand_in for key, stand_in in (given or {}).items()}
 
 
 def _name_of(key: object) -> str:

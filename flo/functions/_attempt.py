@@ -8,6 +8,7 @@ from typing import Any, cast
 
 from flo._persistence import insist
 from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError
+from flo.functions import _saga as saga
 from flo.functions import blocking
 from flo.functions._host import Host, Seat
 from flo.functions._journal import Ending, Journal
@@ -25,6 +26,8 @@ from flo.wire.status import Reason
 
 _CLEANUP_S = 5.0
 """How long a task waits for the `finally` blocks of a function that it has closed."""
+_SEALED_MS = 30_000
+"""How long the code of a saga gets to register its undos again, once its rollback has begun."""
 
 _logger = logging.getLogger("flo.worker")
 
@@ -56,6 +59,7 @@ class Attempt:
             if self._replay is not None:
                 alive = [each for each in self._replay.cancelled if not each.done()]
                 self._replay.cancelled.clear()
+                self._replay.undos.clear()
                 if alive:
                     await asyncio.wait(alive, timeout=_CLEANUP_S)
 
@@ -71,8 +75,12 @@ class Attempt:
             return
         # Every later task would make the same report.
         self._journal.discard()
+        ending = Ending(Next.FAIL, describe(error))
+        if self._journal.undos and self._replay is not None and not self._replay.is_sealed:
+            saga.begin(self._journal, self._journal.rollback or ending.output)
+            ending = Ending(Next.RELEASE)
         try:
-            await self._report(Ending(Next.FAIL, describe(error)))
+            await self._report(ending)
         except FloError as second:
             _logger.debug("%s has ended already: %s", self, second)
 
@@ -91,7 +99,8 @@ class Attempt:
             elif isinstance(error, asyncio.CancelledError) and is_cancelled():
                 raise
             self.error = error
-            _logger.error("%s failed", self, exc_info=error)
+            if self._journal.rollback is None:
+                _logger.error("%s failed", self, exc_info=error)
             return Ending(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
 
     def _begin(self, arguments: tuple[object, ...]) -> Awaitable[object]:
@@ -108,11 +117,44 @@ class Attempt:
         return blocking.in_thread(replay, partial(code, blocking.Context(context), *arguments))
 
     async def _drive(self) -> Ending:
-        task, limit_ms = self.task, self._function._settings.task_ms
+        task, journal = self.task, self._journal
         if task.step_count:
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             self._journal.load(await insist(read))
         replay = self._replay = Replay(self._host, task, self._journal, self.seat)
+        if journal.rollback is not None:
+            replay.failure, replay.is_sealed = Ending(Next.FAIL, journal.rollback), True
+        ending = await self._replay_code(replay)
+        if replay.failure and ending.next not in (Next.WAIT, Next.RELEASE):
+            ending = replay.failure
+        elif not journal.undos or not self._is_final(ending):
+            return ending
+        is_saga = journal.undos or replay.is_sealed
+        return await self._roll_back(replay, ending) if is_saga else ending
+
+    def _is_final(self, ending: Ending) -> bool:
+        """Whether the run would fail by this ending."""
+        if ending.next is not Next.AGAIN:
+            return ending.next is Next.FAIL
+        failures = 0 if self._journal.has_advanced else self.task.failures
+        return failures + 1 >= self._function._settings.attempts
+
+    async def _roll_back(self, replay: Replay, failure: Ending) -> Ending:
+        journal, settings = self._journal, self._function._settings
+        if journal.rollback is None:
+            saga.begin(journal, failure.output)
+        backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
+        rules = Rules(settings.attempts, backoff_ms, settings.task_ms or None)
+        rollback = saga.Rollback(self._host, self.task, journal, self.seat)
+        try:
+            return await rollback.run(replay.undos, rules)
+        finally:
+            replay.cancelled += rollback.cancelled
+
+    async def _replay_code(self, replay: Replay) -> Ending:
+        limit_ms = self._function._settings.task_ms
+        if replay.is_sealed:
+            limit_ms = min(limit_ms or _SEALED_MS, _SEALED_MS)
         if names := self._function._secrets:
             try:
                 values = await insist(partial(self._host.read_secrets, names))
@@ -136,6 +178,11 @@ class Attempt:
             if not replay.tree.is_closed:
                 replay.end(Ending(Next.AGAIN, describe(error)))
             raise
+        if replay.is_sealed:
+            return
+        if self._is_final(ending) and (self._journal.undos or saga.may_register(replay.tree)):
+            replay.failure = ending  # Other branches finish what they have begun.
+            return
         if ending.next is Next.COMPLETE and not replay.tree.is_closed:
             left = (each.step for each in self._journal.stored.values())
             if unasked := [text_of(step.id) for step in left if step.kind != StepKind.TRY]:

@@ -23,6 +23,12 @@ _ON_THE_WAY_MS = 3_600_000
 """An event that an earlier task has posted before this time is taken to have arrived."""
 
 _EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
+_OPEN = StepStatus.OPEN.value
+
+COMPENSATE, UNDO = b"@compensate/", b"@undo/"
+"""They begin the ids of the step that registers an undo, and of the one that runs it."""
+ROLLBACK, ROLLED_BACK = b"@rollback", b"@rolled-back"
+"""The ids of the first and last step of a rollback. The first has the error as its output."""
 
 
 class Ending(NamedTuple):
@@ -72,6 +78,12 @@ class Journal:
         """What earlier tasks have stored, and the code has not asked for yet."""
         self._emitted = b""
         """The output of the last emit, while its event may be on the way: id and position."""
+        self.has_advanced = False
+        """This task has added an ended step, which resets the run's count of failures."""
+        self.undos: dict[bytes, bytes] = {}
+        """The names of the steps that have registered undos, in their order."""
+        self.rollback: bytes | None = None
+        """The error for which a rollback has begun."""
 
     @property
     def count(self) -> int:
@@ -88,6 +100,8 @@ class Journal:
 
     def load(self, steps: Iterable[wire.Step]) -> None:
         for number, step in enumerate(steps):
+            if step.id[:1] == b"@" and self._load_mark(step):
+                continue
             if step.status >= StepStatus.ABANDONED:
                 continue
             entry = self.stored[step.id] = Entry(step)
@@ -99,8 +113,23 @@ class Journal:
             else:
                 self._unsettled[number] = entry
 
+    def _load_mark(self, step: wire.Step) -> bool:
+        """Notes a step of a saga. Returns true if no replay will ask for it."""
+        is_dropped = step.status == StepStatus.DROPPED
+        if step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped):
+            # The run was retried. Nobody knows which steps the undos have reversed, so none counts.
+            self.stored.clear()
+            self._unsettled.clear()
+            self.undos, self.rollback = {}, None
+        elif step.id == ROLLBACK:
+            self.rollback = step.output
+        elif step.id.startswith(COMPENSATE) and not is_dropped:
+            self.undos[step.id.removeprefix(COMPENSATE)] = step.name
+        return step.id in (ROLLBACK, ROLLED_BACK)
+
     def add(self, step: wire.NewStep, letter: Letter | None = None) -> Entry:
         entry = Entry(step, letter)
+        self.has_advanced |= step.status != _OPEN
         self._unsent.append((step, entry))
         return entry
 
@@ -118,6 +147,12 @@ class Journal:
         else:
             self._abandoned.append(entry.number)
             self._unsettled.pop(entry.number, None)
+
+    def abandon_waits(self, *, but: bytes) -> None:
+        """Closes all open waits, except those whose id begins with `but`."""
+        for entry in [*self._unsettled.values(), *[entry for _, entry in self._unsent]]:
+            if entry.step.status == _OPEN and not entry.step.id.startswith(but):
+                self.abandon(entry)
 
     def discard(self) -> None:
         """Forgets what is unreported."""

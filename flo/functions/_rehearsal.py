@@ -116,6 +116,9 @@ class Rehearsal(Gateway):
     def __init__(self, replaced: Mapping[str, object], posts: list[Any]) -> None:
         super().__init__(_no_cluster, b"default")
         self._replaced = replaced
+        self.calls: dict[str, object] = {}
+        """What replaces functions only, also those that a run starts."""
+        self._started: list[Played] = []
         self._posts = posts
         self._host = _Host(self, replaced)
         self.secrets = self._host.secrets
@@ -141,7 +144,15 @@ class Rehearsal(Gateway):
         return self._runs.setdefault(start.run, Played(function, start, self._now_ms))
 
     async def play(self, main: Played) -> None:
-        """Returns when this run has ended."""
+        """Returns when this run has ended, and the stand-ins that it has started."""
+        try:
+            await self._play(main)
+            for run in self._started:
+                await self._play(run)
+        finally:
+            self._host.close()
+
+    async def _play(self, main: Played) -> None:
         tasks: set[asyncio.Task[None]] = set()
         try:
             while main.state < RunState.COMPLETED:
@@ -159,7 +170,6 @@ class Rehearsal(Gateway):
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            self._host.close()
 
     async def ask(self, body: Body, slot: int, wait_ms: int = 0) -> wire.RunDetails:
         if not isinstance(body, wire.RunGet) or body.run not in self._runs:
@@ -197,6 +207,8 @@ class Rehearsal(Gateway):
                 self.add(self._function(post.function.decode()), post)
                 continue
             self._posts.append(post)
+            if isinstance(post, wire.RunStart) and post.function.decode() in self.calls:
+                self._started.append(self.add(self._function(post.function.decode()), post))
             if isinstance(post, wire.RunSend) and post.run in self._runs:
                 self._runs[post.run].messages[post.name].append(post.data)
         self._go_on(run, body)
@@ -209,6 +221,8 @@ class Rehearsal(Gateway):
             run.state = RunState.WAITING
         elif report.next == Next.COMPLETE:
             run.state = RunState.COMPLETED
+        elif report.next == Next.RELEASE:
+            run.state, run.due_ms = RunState.DELAYED, self._now_ms
         elif report.next == Next.AGAIN and run.failures + 1 < settings.attempts:
             pause_ms = min(settings.backoff_first_ms << run.failures, settings.backoff_max_ms)
             run.state, run.due_ms = RunState.DELAYED, self._now_ms + pause_ms
@@ -218,11 +232,12 @@ class Rehearsal(Gateway):
 
     def _function(self, name: str) -> Function[Any, Any]:
         real = self._functions.get(name)
-        if name not in self._replaced:
+        replaced = self.calls if name in self.calls else self._replaced
+        if name not in replaced:
             if real is None:
-                raise ValidationError(f"{name!r} is called by name: give its result in steps=")
+                raise ValidationError(f"{name!r} is called by name: give its result in calls=")
             return real
-        code = _stand_in(self._replaced[name])
+        code = _stand_in(replaced[name])
 
         def call(value: object = None) -> object:
             return code() if real is not None and real._parameter is None else code(value)
@@ -288,6 +303,7 @@ class Rehearsal(Gateway):
             input=run.start.input,
             version=run.start.version,
             created_ms=run.created_ms,
+            failures=run.failures,
             order=run.order,
             step_count=len(run.steps),
             steps=tuple(run.steps),

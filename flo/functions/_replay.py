@@ -5,19 +5,22 @@ import asyncio
 import logging
 from collections.abc import Coroutine, Sequence
 from heapq import heappop, heappush
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
 from flo.functions._branches import Activity, Branch, Tree, current
 from flo.functions._gateway import BLOCK_MS
 from flo.functions._host import Host, Seat
-from flo.functions._journal import GO_ON, Ending, Entry, Journal
+from flo.functions._journal import GO_ON, UNDO, Ending, Entry, Journal
 from flo.functions._values import describe
 from flo.functions.outbox import Letter
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.run_ids import format_id
 from flo.wire.run_messages import NewStep, RunDetails, Task
-from flo.wire.run_terms import STEPS_MAX, Next, StepStatus
+from flo.wire.run_terms import STEPS_MAX, Next, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from flo.functions._saga import Undo
 
 CHECKPOINT_S = 0.05
 """How long a new step stays unreported while the function goes on."""
@@ -76,6 +79,11 @@ class Replay:
         """Steps whose code runs."""
         self.cancelled: list[asyncio.Future[Any]] = []
         """The branches that were alive at the end."""
+        self.undos: dict[bytes, Undo] = {}
+        self.failure: Ending | None = None
+        """A saga has failed for good, so its branches begin nothing new."""
+        self.is_sealed = False
+        """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
         self._seat = seat
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
@@ -133,6 +141,8 @@ class Replay:
 
     def add(self, step: NewStep, letter: Letter | None = None) -> Entry:
         self.check_open()
+        if self.is_sealed:
+            raise asyncio.CancelledError
         if self.journal.count >= STEPS_MAX:
             self.refuse(too_many_steps(self.journal.count + 1))
         self._sync_soon()
@@ -155,7 +165,7 @@ class Replay:
             await asyncio.sleep(pause_s)
         self.check_open()
         is_behind = self.tree.size > 1 and self.task.step_count > 0
-        if is_behind or self._is_leaving or not self._seat.is_taken:
+        if is_behind or self._is_leaving or self.failure or not self._seat.is_taken:
             parked = _Parked(self.branch())
             self._beginning.append(parked)
             await self._park(parked)
@@ -247,11 +257,13 @@ class Replay:
     async def _act(self, activity: Activity) -> None:
         """Does the most urgent thing, or waits for news."""
         is_idle = not self.running and activity is not Activity.THREAD
-        may_begin = self._beginning and not self._is_leaving
+        may_begin = self._beginning and not self._is_leaving and not self.failure
         if (self._ready or may_begin) and activity is not Activity.THREAD:
             await self._resume()
         elif self._must_sync:
             await self._sync()
+        elif self.failure and is_idle:
+            await self._wind_down(self.failure, activity)
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
         elif activity is Activity.JOINED and not (self._beginning or self._is_paused):
@@ -262,6 +274,19 @@ class Replay:
             # The run cannot sleep, but the children that it waits for may need its seat.
             self._seat.leave()
             await self._listen()
+
+    async def _wind_down(self, failure: Ending, activity: Activity) -> None:
+        """Ends the code of a failed saga, unless a branch may still register an undo."""
+        if self.is_sealed:
+            is_behind = any(not each.startswith(UNDO) for each in self.journal.stored)
+            if is_behind and activity is Activity.FOREIGN:
+                await self._listen()
+                return
+        elif self._is_paused:
+            failure = Ending(Next.RELEASE)
+        elif any(each.step.kind == StepKind.CALL for one in self._waiting for each in one.entries):
+            failure = Ending(Next.WAIT, amount=self._least())
+        self.end(failure)
 
     async def _resume(self) -> None:
         if not self._seat.is_taken:

@@ -164,6 +164,18 @@ class Context:
         """
         return self._wait(lambda: self._wrapped.step(code, *args, **keywords))
 
+    def compensate(
+        self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
+    ) -> None:
+        """Registers an undo. If the function fails for good, its undos run, the last one first.
+
+        Example:
+            def book(ctx: Context) -> None:
+                ctx.step(print, "book a room")
+                ctx.compensate(print, "cancel the room")
+        """
+        self._ask(lambda: self._wrapped.compensate(undo, *args, **keywords))
+
     @overload
     def call(
         self,

@@ -17,6 +17,7 @@ from typing import Any, ParamSpec, TypeAlias, TypeVar, overload
 from flo._checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
+from flo.functions import _saga as saga
 from flo.functions import _steps as steps
 from flo.functions._arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._event_records import event_name, listen_of, new_event
@@ -135,15 +136,25 @@ class Context:
             async def total(ctx: Context) -> int:
                 return await ctx.step(sum, [1, 2, 3])
         """
-        if not callable(code):
-            if iscoroutine(code):
-                code.close()
-            raise ValidationError("a step needs a function: ctx.step(f, x), not ctx.step(f(x))")
-        work = partial(code._code if isinstance(code, Function) else code, *args, **keywords)
-        name = getattr(work.func, "__name__", None) or type(work.func).__name__
-        name = code.name if isinstance(code, Function) else name
+        mistake = "a step needs a function: ctx.step(f, x), not ctx.step(f(x))"
+        name, work = _work_of(code, args, keywords, mistake)
         codec = annotated(work.func, "return")
         return steps.step(self._replay, self._place(StepKind.STEP, name), work, codec, self._rules)
+
+    def compensate(
+        self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
+    ) -> None:
+        """Registers an undo. If the function fails for good, its undos run as steps, the last one
+        first, and then the run fails. A cancel or a missed deadline runs none.
+
+        Example:
+            async def book(ctx: Context) -> None:
+                await ctx.step(print, "book a room")
+                ctx.compensate(print, "cancel the room")
+        """
+        mistake = "an undo is a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
+        name, work = _work_of(undo, args, keywords, mistake)
+        saga.register(self._replay, self._rules.name or name, saga.Undo(work, self._rules))
 
     @overload
     def call(
@@ -439,3 +450,17 @@ class Context:
     def _post(self, letter: Letter) -> str:
         place = self._place(StepKind.POST, letter.name)
         return steps.remember(self._replay, place, letter.receipt.encode(), letter).decode()
+
+
+def _work_of(
+    code: object, args: Iterable[object], keywords: Mapping[str, object], mistake: str
+) -> tuple[str, "partial[Any]"]:
+    """The name of a step's code, and its call."""
+    if not callable(code):
+        if iscoroutine(code):
+            code.close()
+        raise ValidationError(mistake)
+    if isinstance(code, Function):
+        return code.name, partial(code._code, *args, **keywords)
+    work = partial(code, *args, **keywords)
+    return getattr(work.func, "__name__", None) or type(work.func).__name__, work

@@ -103,6 +103,7 @@ class Run(Generic[Out]):
         """Runs an ended run again. Steps that succeeded stay, except those from `from_step` on.
 
         A failed step also stays if the code has gone on to a successful one: name it to repeat it.
+        After a rollback no step stays.
 
         Raises ConflictError if it has not ended, or has completed and `from_step` is None.
 

@@ -1,0 +1,249 @@
+"""`ctx.compensate`, on the worker's own code without a server."""
+
+import asyncio
+
+import pytest
+
+import flo.sync
+from flo import App, Context, NonRetryableError, RunFailedError, StepError
+from flo.functions import _attempt
+from flo.testing import record, run
+
+
+class Agency:
+    def __init__(self):
+        self.log = []
+
+    async def book(self, part):
+        if part == "car":
+            raise NonRetryableError("no car")
+        self.log.append(f"+{part}")
+        return part
+
+    async def cancel(self, part):
+        self.log.append(f"-{part}")
+        return object()
+
+    async def cancel_later(self, part):
+        """Its first try fails, so the rollback goes on in another task."""
+        self.log.append(f"?{part}")
+        if self.log.count(f"?{part}") == 1:
+            raise OSError("busy")
+
+    async def reserve(self, ctx, part):
+        ctx.compensate(self.cancel, await ctx.step(self.book, part))
+
+
+@pytest.fixture
+def agency():
+    return Agency()
+
+
+@pytest.mark.row(47, 56, 57, 60, 61, 63)
+def test_undos_run_in_reverse_and_the_run_fails_with_its_error(agency):
+    @App().function
+    async def trip(ctx: Context, parts: list[str]) -> None:
+        for part in parts:
+            await agency.reserve(ctx, part)
+            await ctx.sleep("1d")
+
+    assert record(trip, ["flight"]).compensations == []
+    agency.log.clear()
+    ended = record(trip, ["flight", "hotel", "car", "boat"])
+    assert agency.log == ["+flight", "+hotel", "-hotel", "-flight"]
+    assert ended.error == "StepError: book failed: NonRetryableError: no car"
+    assert ended.compensations == ["cancel", "cancel"]
+
+
+@pytest.mark.row(59)
+@pytest.mark.parametrize("attempts", [1, 2, 3])
+@pytest.mark.parametrize("sleeps", [False, True])
+def test_only_the_last_attempt_rolls_back(agency, attempts, sleeps):
+    @App().function(attempts=attempts)
+    async def trip(ctx: Context, failures: int) -> None:
+        await agency.reserve(ctx, "flight")
+        if sleeps:
+            await ctx.sleep(1)
+        if agency.log.count("fails") < failures:
+            agency.log.append("fails")
+            raise OSError("down")
+
+    run(trip, attempts - 1)
+    assert "-flight" not in agency.log
+    agency.log.clear()
+    with pytest.raises(RunFailedError, match="OSError: down") as raised:
+        run(trip, 9)
+    assert agency.log == ["+flight", *["fails"] * attempts, "-flight"]
+    assert isinstance(raised.value.__cause__, OSError)
+
+
+def test_a_caught_failure_undoes_nothing(agency):
+    @App().function
+    async def trip(ctx: Context) -> None:
+        await agency.reserve(ctx, "flight")
+        with pytest.raises(StepError):
+            await agency.reserve(ctx, "car")
+
+    run(trip)
+    assert agency.log == ["+flight"]
+
+
+@pytest.mark.row(62)
+def test_a_failing_undo_has_its_own_attempts_and_the_rest_still_run(agency, caplog):
+    def broken():
+        agency.log.append("try")
+        raise OSError("gone")
+
+    @App().function
+    async def trip(ctx: Context) -> None:
+        await agency.reserve(ctx, "flight")
+        ctx.options(attempts=5, name="refund").compensate(broken)
+        ctx.compensate(lambda: ctx.sleep(1))
+        await ctx.call("pay")
+
+    ended = record(trip, calls={"pay": NonRetryableError("poor")})
+    assert agency.log == ["+flight", *["try"] * 5, "-flight"]
+    assert ended.error == "StepError: pay failed: NonRetryableError: poor"
+    sleeper, refund, cancel = ended.steps[-3:]
+    assert "ctx is used inside a step" in sleeper.error
+    assert (refund.name, refund.error, cancel.status) == ("refund", "OSError: gone", "done")
+    assert caplog.text.count("the undo refund failed") == 1
+
+
+@pytest.mark.parametrize("then", ["returns", "raises", "steps", "posts", "checkpoint", "hangs"])
+def test_a_rollback_goes_on_whatever_the_code_does_then(agency, then):
+    @App().function
+    async def trip(ctx: Context) -> None:
+        await agency.reserve(ctx, "flight")
+        ctx.compensate(agency.cancel_later, "hotel")
+        if "?hotel" not in agency.log:
+            raise NonRetryableError("first")
+        if then == "raises":
+            raise OSError("second")
+        if then == "steps":
+            await agency.reserve(ctx, "boat")
+        if then == "posts":
+            ctx.outbox.kv.incr("trips")
+            ctx.compensate(agency.cancel, "count")
+            await ctx.emit("booked")
+        if then == "checkpoint":
+            await ctx.checkpoint()
+        if then == "hangs":
+            await asyncio.Event().wait()
+
+    sent = []
+    assert record(trip, outbox=sent).error == "NonRetryableError: first"
+    assert (agency.log, sent) == (["+flight", "?hotel", "?hotel", "-flight"], [])
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_an_undo_waits_for_a_replay_that_registers_it(agency, monkeypatch, hangs):
+    tasks = []
+
+    @App().function
+    async def trip(ctx: Context) -> None:
+        tasks.append(None)
+        if len(tasks) == 2:
+            # The limit is short only for the next replay, which never ends by itself.
+            monkeypatch.setattr(_attempt, "_SEALED_MS", 1 if hangs else 30_000)
+            raise NonRetryableError("no configuration")
+        if len(tasks) == 3 and hangs:
+            monkeypatch.undo()
+            await asyncio.Event().wait()
+        await asyncio.sleep(0.001)
+        await agency.reserve(ctx, "flight")
+        await ctx.sleep(1)
+
+    assert record(trip).error == "NonRetryableError: no configuration"
+    assert agency.log == ["+flight", "-flight"]
+
+
+def test_an_undo_that_no_replay_registers_is_recorded_as_failed(agency):
+    @App().function
+    async def trip(ctx: Context) -> None:
+        if agency.log:
+            raise OSError("no configuration")
+        await agency.reserve(ctx, "flight")
+        await ctx.sleep(1)
+
+    undo = record(trip).steps[-1]
+    assert (undo.name, undo.kind, undo.status) == ("cancel", "undo", "failed")
+    assert "has not come to the ctx.compensate" in undo.error
+
+
+@pytest.mark.parametrize("way", ["step", "call"])
+def test_other_branches_finish_what_they_have_begun_and_begin_nothing(agency, way):
+    app, failed = App(), asyncio.Event()
+
+    @app.function
+    async def slow(part: str) -> str:
+        await failed.wait()
+        return await agency.book(part)
+
+    @app.function
+    async def trip(ctx: Context) -> None:
+        async def flight():
+            ctx.compensate(agency.cancel_later, await getattr(ctx, way)(slow, "flight"))
+            await agency.reserve(ctx, "boat")
+
+        try:
+            await asyncio.gather(flight(), ctx.receive("never"), agency.reserve(ctx, "car"))
+        except StepError:
+            failed.set()
+            raise
+
+    ended = record(trip)
+    assert agency.log == ["+flight", "?flight", "?flight"]
+    assert "no car" in ended.error
+    assert [step.status for step in ended.steps if step.name == "never"] == ["abandoned"]
+
+
+def test_a_function_without_undos_does_not_wait_for_its_branches(agency):
+    @App().function
+    async def trip(ctx: Context) -> None:
+        await asyncio.gather(ctx.step(asyncio.Event().wait), ctx.step(agency.book, "car"))
+
+    assert [step.name for step in record(trip).steps] == ["book"]
+
+
+def test_an_undo_before_a_step_covers_the_cancel_of_a_task_group(agency):
+    @App().function
+    async def trip(ctx: Context) -> None:
+        async def flight():
+            ctx.compensate(agency.cancel_later, "flight")
+            await ctx.step(asyncio.Event().wait)
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(flight())
+            group.create_task(agency.reserve(ctx, "car"))
+
+    assert "no car" in record(trip).error
+    assert agency.log == ["?flight", "?flight"]
+
+
+@pytest.mark.parametrize(
+    ("mistake", "error"),
+    [
+        (lambda ctx: ctx.step(object), "expected plain JSON"),
+        (lambda ctx: ctx.call("unknown"), "give its result in calls="),
+        (lambda ctx: ctx.compensate(asyncio.sleep(0)), "not ctx.compensate(f(x))"),
+    ],
+)
+def test_a_refusal_rolls_back_too(agency, mistake, error):
+    @App().function
+    async def trip(ctx: Context) -> None:
+        await agency.reserve(ctx, "flight")
+        await mistake(ctx)
+
+    assert error in record(trip).error
+    assert agency.log == ["+flight", "-flight"]
+
+
+def test_a_blocking_function_has_undos(agency):
+    @App().function
+    def trip(ctx: flo.sync.Context) -> None:
+        for part in ("flight", "hotel", "car"):
+            ctx.compensate(agency.cancel_later, part=ctx.step(agency.book, part))
+
+    assert record(trip).compensations == ["cancel_later"] * 2
+    assert agency.log == ["+flight", "+hotel", "?hotel", "?hotel", "?flight", "?flight"]
