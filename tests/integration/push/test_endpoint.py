@@ -105,7 +105,7 @@ async def test_failures_timeouts_and_cancels_are_as_on_a_worker(client, app, por
         await run.cancel()
         await eventually(lambda: "ended" in told)
         assert told == ["broken", "broken", "began", "ended"]
-        assert await error_of(await client.start("limited"))
+        assert "timeout" in await error_of(await client.start("limited"))
 
 
 async def test_only_a_signed_call_for_a_present_task_runs_code(client, app, port):
