@@ -20,7 +20,7 @@ METADATA_BYTES_MAX = 8 << 10
 MATCH_BYTES_MAX = 4096
 """A longer value, as JSON, matches nothing."""
 HEAD = "@event"
-"""The field of an input that has the event without its data, and the first name of paths into it."""
+"""The field of an input that has its event, without the data."""
 
 _OF_EVENT = b"ev"
 _DATA = b',"data":'

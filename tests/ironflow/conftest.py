@@ -16,6 +16,7 @@ from cluster.config import NodeConfig
 from cluster.embedded import Node
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HOST, HeldPorts
+from tests.ironflow.kit import Official
 
 TIMEOUT_S = 60
 ENVIRONMENT_HEADER = "X-Ironflow-Environment-ID"
@@ -129,3 +130,10 @@ def client(url, env):
 def rpc(url, env):
     with ironflow.IronflowRPC(url, timeout=TIMEOUT_S, environment=env) as client:
         yield client
+
+
+@pytest.fixture
+async def sdk(url, env):
+    official = Official(url, env)
+    yield official
+    await official.rpc.aclose()

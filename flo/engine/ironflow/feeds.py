@@ -8,6 +8,7 @@ from contextlib import suppress
 from flo.engine.ironflow.calls import Message, Site
 from flo.engine.ironflow.definitions import TAKE_LEASE_MS
 from flo.engine.ironflow.jobs import job_of
+from flo.engine.ironflow.tickets import Job
 from flo.exceptions import FloError
 from flo.functions._gateway import Gateway
 from flo.wire.routing import partition_of_slot
@@ -42,7 +43,7 @@ class Feed:
         self._changed = asyncio.Event()
         self._beat_at: float | None = None
         self._is_releasing = False
-        self.lease_ms = LEASE_MS_MAX
+        self._lease_ms = LEASE_MS_MAX
         self.confirmed_at = -float("inf")
         """When the worker's registration was last read."""
 
@@ -58,7 +59,7 @@ class Feed:
         before, self._beat_at = self._beat_at, self._loop.time()
         if before is not None:
             ms = int(_BEATS_PER_LEASE * 1000 * (self._beat_at - before))
-            self.lease_ms = min(max(ms, TAKE_LEASE_MS), LEASE_MS_MAX)
+            self._lease_ms = min(max(ms, TAKE_LEASE_MS), LEASE_MS_MAX)
 
     async def poll(self, count: int, wait_s: float) -> list[Message]:
         """Up to `count` jobs. Without `wait_s` it asks each partition once."""
@@ -79,20 +80,21 @@ class Feed:
                 async with asyncio.timeout(left_s if wait_s or self._taking else 0):
                     await self._changed.wait()
 
-    async def touch(self, leases: list[Lease], *, release: bool = False) -> bool:
+    async def touch(self, jobs: list[Job], *, release: bool = False) -> bool:
         """Renews or releases leases, and returns whether all were the worker's still."""
-        gateway, ms = self._gateway, 0 if release else self.lease_ms
-        by_partition: dict[int, list[Lease]] = {}
-        for lease in leases:
-            by_partition.setdefault(self._partition(slot_of_id(lease.run)), []).append(lease)
+        gateway = self._gateway
+        groups: dict[tuple[int, int], list[Lease]] = {}
+        for run, task, lease_s in jobs:
+            group = self._partition(slot_of_id(run)), min(self._lease_ms, 1000 * lease_s)
+            groups.setdefault(group, []).append(Lease(run, task))
         pieces = [
-            (at, tuple(there[first : first + ITEMS_MAX]))
-            for at, there in by_partition.items()
-            for first in range(0, len(there), ITEMS_MAX)
+            (at, ms, tuple(leases[first : first + ITEMS_MAX]))
+            for (at, ms), leases in groups.items()
+            for first in range(0, len(leases), ITEMS_MAX)
         ]
         writes = [
             gateway.write(RunTouch(gateway.namespace, at, self._worker, piece, ms, release), at)
-            for at, piece in pieces
+            for at, ms, piece in pieces
         ]
         answers = [await writes[0]] if len(writes) == 1 else await asyncio.gather(*writes)
         return not any(reason for each in answers for reason in each.reasons)
@@ -144,4 +146,4 @@ class Feed:
 
     async def _release(self, tasks: list[Task]) -> None:
         with suppress(FloError):  # Then their leases end.
-            await self.touch([Lease(each.run, each.task) for each in tasks], release=True)
+            await self.touch([Job(each.run, each.task) for each in tasks], release=True)

@@ -15,6 +15,7 @@ from flo.wire.run_messages import RunDetails, RunGet, RunReport, Step, Task
 from flo.wire.run_terms import TASK_OVER, Next, StepStatus
 
 _OUTAGE_PAUSE_MS = 250
+_LEASE_S_MIN = 5
 
 
 async def job_of(gateway: Gateway, task: Task, worker: bytes) -> Message | None:
@@ -55,7 +56,8 @@ async def _job(gateway: Gateway, task: Task, stored: list[Step], attempt: int) -
     definition, run = await definitions.recent(gateway, task.function), format_id(task.run)
     retry, names = definition["retry"], definition.get("secrets")
     fate = "retry" if attempt < retry["max_attempts"] else retry["on_exhausted"]
-    ticket = Ticket(task.run, task.task, attempt, task.step_count, fate)
+    lease_s = max(_LEASE_S_MIN, -(-2 * definitions.timeout_ms_of(definition) // 1000))
+    ticket = Ticket(task.run, task.task, lease_s, attempt, task.step_count, fate)
     return {
         "job_id": ticket.job_id,
         "run_id": run,

@@ -1,7 +1,7 @@
 """Stores what a worker or an endpoint reports, exactly once.
 
-Flo numbers the reports of a task, and the SDKs do not. Most jobs report once, so the number is first
-taken to be 1. A report with a used number does nothing: whenever the answer leaves that open, the
+Flo numbers the reports of a task, and the SDKs do not. Most jobs report once, so the number is
+first taken to be 1. A report with a used number does nothing: if the answer leaves that open, the
 memo tells the number, and the stored steps tell what is left to do.
 """
 

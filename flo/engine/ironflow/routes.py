@@ -6,6 +6,11 @@ from flo.engine.ironflow.calls import Route
 
 _MODULES = [
     "probes",
+    "events",
+    "functions",
+    "run_lists",
+    "runs",
+    "workers",
     "buckets",
     "configs",
     "secrets",

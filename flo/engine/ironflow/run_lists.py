@@ -150,7 +150,7 @@ def _decoded(cursor: str) -> tuple[tuple[int, bytes], dict[str, int]]:
 
 
 async def _named(gateway: Gateway, sources: list[_Source], name: str) -> list[wire.RunSummary]:
-    """The runs that have this id, or the event of this id. An event's id gives those of its runs."""
+    """The run with this id, or those of the event with it: an event determines their ids."""
     named = parse_id("r" + name[1:])
     if named is None:
         return []

@@ -9,15 +9,25 @@ from typing import NamedTuple
 
 from flo.engine.ironflow.calls import ApiError, invalid
 from flo.wire.run_ids import format_id, parse_id
-from flo.wire.run_messages import Lease
 
-_JOB = re.compile(r"(r[0-9a-v]{26})\.([1-9][0-9]{0,18})")
+_JOB = re.compile(r"(r[0-9a-v]{26})\.([1-9][0-9]{0,18})\.([1-9][0-9]{0,10})")
 _TOKEN = re.compile(r"([1-9][0-9]{0,8})\.([0-9]{1,5})\.(retry|fail|pause)")
+
+
+class Job(NamedTuple):
+    """What the id of a job says."""
+
+    run: bytes
+    task: int
+    lease_s: int = 0
+    """The longest lease that is of use. A task that is over its time gets a quarter of its lease
+    more, so a function with a short timeout has a short one."""
 
 
 class Ticket(NamedTuple):
     run: bytes
     task: int
+    lease_s: int
     attempt: int
     base: int
     """The number of the run's steps when it was taken."""
@@ -27,27 +37,27 @@ class Ticket(NamedTuple):
 
     @property
     def job_id(self) -> str:
-        return f"{format_id(self.run)}.{self.task}"
+        return f"{format_id(self.run)}.{self.task}.{self.lease_s}"
 
     @property
     def token(self) -> str:
         return f"{self.attempt}.{self.base}.{self.fate}"
 
 
-def lease_of(job_id: object) -> Lease | None:
+def job_named(job_id: object) -> Job | None:
     found = _JOB.fullmatch(job_id) if isinstance(job_id, str) else None
     run = parse_id(found[1]) if found else None
-    return Lease(run, int(found[2])) if found and run else None
+    return Job(run, int(found[2]), int(found[3])) if found and run else None
 
 
 def ticket_of(job_id: str, token: str) -> Ticket:
     """Raises ApiError."""
-    lease, found = lease_of(job_id), _TOKEN.fullmatch(token)
-    if lease is None:
+    job, found = job_named(job_id), _TOKEN.fullmatch(token)
+    if job is None:
         raise invalid(f"{job_id!r:.80} is no job id: send the one that the poll has given")
     if found is None:
         raise stale("the lease token is not that of this job")
-    return Ticket(*lease, int(found[1]), int(found[2]), found[3])
+    return Ticket(*job, int(found[1]), int(found[2]), found[3])
 
 
 def stale(why: str = "the run has ended, was paused, or has gone to another worker") -> ApiError:

@@ -19,7 +19,7 @@ from flo.engine.ironflow.calls import (
     not_found,
 )
 from flo.engine.ironflow.feeds import Feed
-from flo.engine.ironflow.tickets import lease_of, stale, ticket_of
+from flo.engine.ironflow.tickets import Job, job_named, stale, ticket_of
 from flo.engine.ironflow.values import dump, field, load_object, number_in, stored, time_text
 from flo.exceptions import NotFoundError
 from flo.functions._arguments import name_of
@@ -28,7 +28,6 @@ from flo.functions._values import text_of
 from flo.wire import worker_messages as wire
 from flo.wire.labels import offered_labels
 from flo.wire.limits import U32_MAX
-from flo.wire.run_messages import Lease
 from flo.wire.run_terms import TAKE_MAX, TEXT_BYTES_MAX
 
 POLL_S_MAX = 25
@@ -91,7 +90,7 @@ async def heartbeat(call: Call) -> Reply:
     body, feed = load_object(call.body), _feed(call)
     jobs = field(body, "jobs", list[Message]())
     within("the number of jobs", len(jobs), 0, JOBS_MAX)
-    found = [lease_of(each.get("job_id")) for each in jobs if isinstance(each, dict)]
+    found = [job_named(each.get("job_id")) for each in jobs if isinstance(each, dict)]
     feed.beat()
     beat = wire.WorkerHeartbeat(call.gateway.namespace, _worker(call), len(jobs))
     # Side by side, so that a partition without a majority ends no lease in another one.
@@ -125,7 +124,7 @@ async def poll(call: Call) -> Reply:
 async def acknowledge(call: Call) -> Reply:
     """Makes the short lease of the take one that lasts until the next heartbeat."""
     ticket = ticket_of(call.path["job"], field(load_object(call.body), "lease_token", ""))
-    if not await _feed(call).touch([Lease(ticket.run, ticket.task)]):
+    if not await _feed(call).touch([Job(*ticket[:3])]):
         raise stale()
     return _OK
 
