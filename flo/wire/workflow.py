@@ -275,7 +275,7 @@ def _encode_runs(page: RunEntries) -> bytes:
     return _page(rows, page.cursor)
 
 
-def _decode_runs(data: bytes, _request: WorkflowListRuns) -> RunEntries:
+def _decode_runs(data: bytes, _request: object) -> RunEntries:
     reader = Reader(data)
     runs = [
         RunEntry(reader.b16(), reader.b16(), reader.b16(), reader.i64())
