@@ -109,10 +109,10 @@ class RunAblation(NamedTuple):
 RUN_ABLATIONS = [
     RunAblation(no_task_number, "an older task was heard|posts of an accepted request are lost"),
     RunAblation(no_report_number, "a post took effect twice", seed=2),
-    RunAblation(ends_of_waits_are_not_final, "an ended step has changed", seed=4),
+    RunAblation(ends_of_waits_are_not_final, "an ended step has changed", seed=2),
     RunAblation(no_numbers_of_deliveries, "a post took effect twice"),
     RunAblation(leases_end_in_one_step, "a worker lost its lease early|a run has two holders"),
     RunAblation(takes_are_not_woken, "do not come to rest"),
     RunAblation(ends_during_a_task_are_not_counted, "a run sleeps on", is_rare=True),
-    RunAblation(refused_callers_do_not_hear, "a caller has not heard", seed=5),
+    RunAblation(refused_callers_do_not_hear, "a caller has not heard", seed=7),
 ]
