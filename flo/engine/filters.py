@@ -3,6 +3,8 @@
 from flo.engine.expressions import holds
 from flo.functions._event_records import Event
 
+VARIABLES = ("event", "data")
+
 
 def sifted(data: object, event: Event) -> Event:
     """The event with those starts that have no filter, or one that holds. `data` is decoded."""
@@ -16,7 +18,7 @@ def sifted(data: object, event: Event) -> Event:
         "metadata": event.metadata or {},
         "data": data,
     }
-    variables = {"event": seen, "data": data}
+    variables = dict(zip(VARIABLES, (seen, data), strict=True))
     starts = [
         each._replace(when=())
         for each in event.starts

@@ -10,6 +10,7 @@ from weakref import WeakKeyDictionary
 
 from flo._checks import within
 from flo.engine import expressions
+from flo.engine.filters import VARIABLES
 from flo.engine.ironflow.calls import ApiError, Message, invalid
 from flo.engine.ironflow.inputs import input_of, path_into
 from flo.engine.ironflow.values import dump
@@ -116,7 +117,7 @@ def _check_triggers(definition: Message) -> None:
         if "expression" in each:
             if "cron" in each:
                 raise invalid("a cron trigger has no event to filter: leave out its expression")
-            expressions.check(each["expression"])
+            expressions.check(each["expression"], VARIABLES)
     if len({each.get("event") for each in triggers if "cron" in each}) > 1:
         raise invalid("the cron triggers of a function must name one event: use several functions")
     if schedule := schedule_of(definition):
@@ -140,7 +141,7 @@ def settings_of(definition: Message) -> Settings:
 
 
 def rules_of(definition: Message) -> Rules:
-    lanes = {
+    lanes: dict[str, Message] = {
         name: definition[name]
         for name in ("concurrency", "debounce", "throttle")
         if name in definition

@@ -69,7 +69,7 @@ def _rank(run: wire.RunSummary) -> tuple[int, bytes]:
 class _Listing:
     def __init__(self, gateway: Gateway, request: Message) -> None:
         self._gateway = gateway
-        given = {request.get("status"), *request.get("statuses", ())} - {None, "unspecified"}
+        given = {request.get("status", ""), *request.get("statuses", ())} - {"", "unspecified"}
         if unknown := given - _STATES.keys():
             raise invalid(f"status of {unknown.pop()!r:.80}: give one of {', '.join(_STATES)}")
         self._statuses = given or set(_STATES)
@@ -223,7 +223,7 @@ async def _described(gateway: Gateway, found: list[wire.RunSummary]) -> tuple[li
 
 async def rest_list(call: Call) -> Reply:
     request: Message = {name: call.query.get(name, "") for name in ("function_id", "cursor")}
-    request.update(limit=number_in(call.query, "limit", 0), status=call.query.get("status") or None)
+    request.update(limit=number_in(call.query, "limit", 0), status=call.query.get("status", ""))
     page = await list_runs(call, request)
     return Reply({**page, "runs": list(map(runs.for_rest, page["runs"]))})
 

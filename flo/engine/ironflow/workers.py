@@ -88,7 +88,7 @@ async def register(call: Call) -> Reply:
 
 async def heartbeat(call: Call) -> Reply:
     body, feed = load_object(call.body), _feed(call)
-    jobs = field(body, "jobs", list[Message]())
+    jobs = field(body, "jobs", list[object]())
     within("the number of jobs", len(jobs), 0, JOBS_MAX)
     found = [job_named(each.get("job_id")) for each in jobs if isinstance(each, dict)]
     feed.beat()
