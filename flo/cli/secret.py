@@ -50,7 +50,7 @@ def set_secret(
     JSON: {"name", "revision", "description", "created_ms", "updated_ms"}
 
     \b
-    Example: echo sk_test_1 | flo secret set STRIPE_KEY
+    Example: flo secret set STRIPE_KEY --file key.txt
     """
     if click.get_current_context().args or "=" in name:
         raise click.UsageError("the value is no argument: give it on stdin, or with --file")

@@ -73,5 +73,6 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
     answers.run(Received(body, None, Asker(), encode), Router(answer))
     (slot,) = answers._slots
     status = RESPONSE_HEADER.unpack(slot.frame[: RESPONSE_HEADER.size])[5]
-    has_content = op.kind == "read" or op.name in ("cluster.partition_table", "cluster.status")
+    of_node = ("cluster.partition_table", "cluster.status", "secret.seal", "secret.open")
+    has_content = op.kind == "read" or op.name in of_node
     assert (status == Status.OVERLOADED) == has_content
