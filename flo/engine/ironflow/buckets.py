@@ -102,9 +102,7 @@ async def list_keys(call: Call) -> Reply:
 async def get_key(call: Call) -> Reply:
     key, store = key_of("the key", call.path["key"]), await _store(call)
     if _flag(call, "history"):
-        entries = await store.history(key)
-        while sum(len(each.value) for each in entries) > _LISTED_BYTES_MAX:
-            del entries[0]
+        entries = await store.history(key, _LISTED_BYTES_MAX)
         return Reply({"entries": list(map(_shown, entries)), "count": len(entries)})
     entry = await store.get(key)
     if entry is None or entry.operation != rows.PUT:

@@ -6,7 +6,7 @@ A *store* is a bucket, or all config documents of an environment. Its home, `@bu
     bucket                      the settings and the *life*: a random name, new for each creation
     deleted                     says that the feed of a deleted bucket is still to be removed
     in/<life>/h/<key>           the key's `Head`, small so that listings read no values
-    in/<life>/v/<key>\\x02<n>    a ring of `history` entries; the version of each is its revision
+    in/<life>/v/<place>/<key>   a ring of `history` entries; the version of each is its revision
     in/<life>/used              the `Usage`, if the bytes have a limit
     mark/<mark>                 empty; its version is the revision of a record of the feed
 
@@ -50,7 +50,7 @@ class Settings(NamedTuple):
 class Head(NamedTuple):
     is_live: bool = False
     newest: int = -1
-    """The place of the newest entry in the ring."""
+    """The number of the newest entry. Its place in the ring is that modulo `history`."""
     sizes: tuple[int, ...] = ()
     """Of key and value, for each place of the ring that has an entry."""
 
@@ -69,6 +69,8 @@ class Entry(NamedTuple):
     time_ms: int
     value: bytes = b""
     revision: int = 0
+    number: int = 0
+    """It counts the key's writes, in a store with a history."""
 
 
 class Change(NamedTuple):
@@ -96,13 +98,13 @@ def usage_of(row: SystemRow | None) -> Usage:
 
 
 def encode_entry(entry: Entry) -> bytes:
-    return b"%b %d\n%b" % (entry.operation.encode(), entry.time_ms, entry.value)
+    return b"%b %d %d\n%b" % (entry.operation.encode(), entry.time_ms, entry.number, entry.value)
 
 
 def entry_of(key: str, row: SystemRow) -> Entry:
     line, _, value = row.value.partition(b"\n")
-    operation, time_ms = line.split()
-    return Entry(key, operation.decode(), int(time_ms), value, row.version)
+    operation, time_ms, number = line.split()
+    return Entry(key, operation.decode(), int(time_ms), value, row.version, int(number))
 
 
 def encode_change(change: Change) -> bytes:

@@ -39,17 +39,22 @@ class Condition(NamedTuple):
     revision: int | None = None
     exists: bool | None = None
 
-    def check(self, key: str, head: Head, revision: int) -> None:
-        if self.exists is False and head.is_live:
+    def check(self, key: str, present: Entry | None) -> None:
+        is_live, revision = _is_live(present), present.revision if present else 0
+        if self.exists is False and is_live:
             why = f"exists already, with revision {revision}: use If-Match to replace it"
-        elif self.exists and not head.is_live:
+        elif self.exists and not is_live:
             why = "does not exist: create it first"
         elif self.revision not in (None, revision):
-            now = f"has revision {revision}" if head.is_live else "does not exist"
+            now = f"has revision {revision}" if is_live else "does not exist"
             why = f"{now}, but If-Match expects revision {self.revision}: read it again"
         else:
             return
         raise ApiError("failed_precondition", f"{key!r:.80} {why}", status=412)
+
+
+def _is_live(entry: Entry | None) -> bool:
+    return entry is not None and entry.operation == PUT
 
 
 def condition_of(headers: Mapping[str, str]) -> Condition:
@@ -103,20 +108,23 @@ class Store:
 
     async def get(self, key: str, head: Head | None = None) -> Entry | None:
         """The newest entry, which may be a tombstone. It may be newer than `head`."""
-        place = 0
-        if self.settings.history > 1:
-            place = (head or rows.head_of(await self._row(self._head_key(key)))).newest
-        row = None if place < 0 else await self._row(self._entry_key(key, place))
-        return row and rows.entry_of(key, row)
+        if self.settings.history == 1:
+            return await self._entry(key, 0)
+        newest = (head or rows.head_of(await self._row(self._head_key(key)))).newest
+        return None if newest < 0 else await self._entry(key, newest)
 
     async def get_all(self, heads: Sequence[tuple[str, Head]]) -> list[Entry]:
         found = await asyncio.gather(*[self.get(*each) for each in heads])
         return [entry for entry in found if entry]
 
-    async def history(self, key: str) -> list[Entry]:
-        """The oldest entry is first."""
-        ring = rows.read_all(self.gateway, self.slot, self._entry_key(key, 0)[:-1])
-        return sorted([rows.entry_of(key, row) async for row in ring], key=lambda of: of.revision)
+    async def history(self, key: str, bytes_max: int) -> list[Entry]:
+        """The newest entries, the oldest of them first."""
+        entry, found = await self.get(key), []
+        while entry is not None and (bytes_max := bytes_max - len(entry.value)) >= 0:
+            found.append(entry)
+            older = await self._entry(key, entry.number - 1) if entry.number else None
+            entry = older if older and older.number == entry.number - 1 else None
+        return found[::-1]
 
     async def heads(self, prefix: str = "") -> AsyncIterator[tuple[str, Head]]:
         async for row in rows.read_all(self.gateway, self.slot, self._head_key(prefix)):
@@ -175,15 +183,16 @@ class Store:
         key, value, condition, purges = write
         row = await self._row(self._head_key(key))
         old, version = rows.head_of(row), row.version if row else 0
-        condition.check(key, old, version)
-        if value is None and not (row if purges else old.is_live):
-            return version
+        # The head's version guards the commit. It is not the revision: an import parts the two.
+        present = await self.get(key, old)
+        condition.check(key, present)
+        if value is None and not (old.is_live or _is_live(present) or (purges and row)):
+            return 0
         if callable(value):
-            present = await self.get(key, old) if old.is_live else None
-            value = value(present.value if present and present.operation == PUT else None)
+            value = value(present.value if present and _is_live(present) else None)
         entry, expected = self._new_entry(key, value), {self._head_key(key): version}
         if purges:
-            ring = [self._entry_key(key, place) for place in range(len(old.sizes))]
+            ring = [self._entry_key(key, place) for place in range(len(old.sizes) or 1)]
             new, writes = Head(), [SystemChange(each, None) for each in (*expected, *ring)]
         else:
             new, writes = self._rows_of(entry, old)
@@ -202,12 +211,13 @@ class Store:
 
     def _rows_of(self, entry: Entry, old: Head) -> tuple[Head, list[SystemChange]]:
         history, ttl_ms = self.settings.history, 1000 * self.settings.ttl_seconds
-        is_live, place = entry.operation == PUT, (old.newest + 1) % history
+        entry = entry._replace(number=old.newest + 1 if history > 1 else 0)
+        is_live, place = _is_live(entry), entry.number % history
         if not (is_live or ttl_ms or history > 1):
             ttl_ms = _TOMBSTONE_KEEP_MS
         size = len(entry.key.encode()) + len(entry.value) if is_live else 0
         sizes = (*old.sizes[:place], size, *old.sizes[place + 1 :])
-        head = Head(is_live, place, sizes)
+        head = Head(is_live, entry.number, sizes)
         return head, [
             SystemChange(self._head_key(entry.key), rows.encode(head), ttl_ms),
             SystemChange(self._entry_key(entry.key, place), rows.encode_entry(entry), ttl_ms),
@@ -280,7 +290,12 @@ class Store:
         return head.key[len(self._head_key("")) :].decode(), rows.head_of(head)
 
     def _entry_key(self, key: str, place: int) -> bytes:
-        return b"%bv/%b\x02%c" % (self._inside, key.encode(), ord("0") + place)
+        return b"%bv/%d/%b" % (self._inside, place, key.encode())
+
+    async def _entry(self, key: str, number: int) -> Entry | None:
+        """What is at the place of this number."""
+        row = await self._row(self._entry_key(key, number % self.settings.history))
+        return None if row is None else rows.entry_of(key, row)
 
     async def _row(self, key: bytes) -> SystemRow | None:
         return await system.get(self.gateway, self.slot, key)

@@ -91,7 +91,7 @@ class Tallies:
         self._tallies: dict[bytes, Tally] = {}
 
     def of(self, namespace: bytes) -> Tally:
-        tally = self._tallies[namespace] = self._tallies.pop(namespace, None) or Tally()
+        tally = self._tallies[namespace] = self._tallies.pop(namespace, Tally())
         if len(self._tallies) > _ENVIRONMENTS_MAX:
             del self._tallies[next(iter(self._tallies))]
         return tally
