@@ -12,7 +12,7 @@ from cluster import Node, NodeConfig
 from cluster.control.keyring import FILE
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HeldPorts
-from flo import Context, RunFailedError, ServerError
+from flo import Context, FloError, RunFailedError, ServerError
 from flo.cli import main
 from flo.functions._secrets import reveal
 from tests.integration.functions.kit import PATIENCE_S
@@ -62,7 +62,7 @@ def put(client, name, value):
     async def is_set():
         try:
             await client.secrets.set(name, value)
-        except ServerError as error:
+        except FloError as error:
             if not (error.retryable or error.outcome == "unknown"):
                 raise
             return False
