@@ -46,7 +46,7 @@ endef
 $(NODE): pyproject.toml setup.py
 	$(new_enough)
 	@$(PYTHON) -I flo/cli/up/ports.py $(ARGS)
-	$(call install,.)
+	$(call install,.[cel])
 	@touch $(NODE)
 
 $(STAMP): pyproject.toml setup.py
@@ -62,7 +62,7 @@ $(COMPILED)/.installed: pyproject.toml setup.py $(shell find cluster flo -name '
 	@echo "compiling into $(COMPILED), which takes some minutes ..."
 	@rm -rf $(WHEEL) && $(PYTHON) -m venv --clear $(COMPILED)
 	@FLO_COMPILE=1 $(COMPILED)/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(WHEEL) .
-	@$(COMPILED)/bin/pip install --quiet --disable-pip-version-check $(WHEEL)/*.whl
+	@$(COMPILED)/bin/pip install --quiet --disable-pip-version-check "$$(echo $(WHEEL)/*.whl)[cel]"
 	@touch $@
 
 compile: $(COMPILED)/.installed ## compile the server, for the targets below that need it

@@ -6,6 +6,7 @@ from bench.commands.costs import client_cost, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
+from bench.commands.ironflow import ironflow
 from bench.commands.peers import peers
 from bench.commands.redis import redis
 from bench.commands.run import run
@@ -51,6 +52,7 @@ for _command in (
     sleepers,
     workflows,
     workflow_costs,
+    ironflow,
     counters,
     failover,
     endurance,

@@ -11,7 +11,7 @@ COPY flo ./flo
 COPY cluster ./cluster
 ARG COMMIT=
 RUN if [ -n "$COMMIT" ]; then echo "$COMMIT" > flo/COMMIT; fi
-RUN python -m venv /opt/flo && FLO_COMPILE=1 /opt/flo/bin/pip install --no-cache-dir .
+RUN python -m venv /opt/flo && FLO_COMPILE=1 /opt/flo/bin/pip install --no-cache-dir '.[cel]'
 
 FROM python:3.12-slim
 RUN useradd --system --uid 10001 --home-dir /var/lib/flo --create-home flo
@@ -23,7 +23,7 @@ ENV PATH=/opt/flo/bin:$PATH \
     FLO_PEER_LISTEN=0.0.0.0:9500
 USER flo
 VOLUME /var/lib/flo
-EXPOSE 9000 9500
+EXPOSE 9000 9123 9500
 # SIGTERM hands leadership over before the node stops.
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=20s \

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flo.engine.expression_costs import TEXT_BYTES, Node, Path, Size, cost_of, tree_of
-from flo.exceptions import ValidationError
+from flo.exceptions import FloError, ValidationError
 
 if TYPE_CHECKING:
     from cel_expr_python.cel import Expression
@@ -30,6 +30,10 @@ _TYPES = frozenset(
 _MISTAKE = re.compile(r"<input>:(\d+):(\d+): (.*)")
 _UNREADABLE = re.compile("[\0\ud800-\udfff]")
 """The library would end a text at a NUL, and refuses half of a surrogate pair."""
+
+
+class MissingLibraryError(FloError):
+    """This node can neither check nor evaluate a filter."""
 
 
 class _Program(NamedTuple):
@@ -93,8 +97,13 @@ def _described(line: str, column: str, mistake: str) -> str:
 
 
 def _compiled(expression: str) -> _Program:
-    from cel_expr_python import cel
-
+    try:
+        from cel_expr_python import cel
+    except ImportError:
+        raise MissingLibraryError(
+            "filters need a library that this node lacks: pip install 'flo-cluster[cel]' on every"
+            " node"
+        ) from None
     bare = cel.NewEnv()
     tree = tree_of(bare.compile(expression, disable_check=True).serialize())
     read = {node.path for node in tree.walk() if node.path and node.path[0] not in _TYPES}

@@ -24,6 +24,7 @@ ELSEWHERE: tuple[tuple[str | None, str, str], ...] = (
     (None, r"docker ", "deploy/"),
     (None, r"eval ", "tests/unit/cli/test_completion.py"),
     ("docs/configuration.md", r"FLO_CONFIG=client\.toml ", "tests/unit/cli/test_config_client.py"),
+    ("docs/ironflow.md", r"curl .*TriggerSync", "tests/ironflow/test_first_program.py"),
     ("examples/README.md", r"", "tests/integration/test_examples.py"),
     ("examples/webapp/README.md", r"", "tests/integration/test_example_webapp.py"),
 )

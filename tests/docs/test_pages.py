@@ -13,6 +13,8 @@ from tests.docs.programs import run_program
 
 LANGUAGES = {"python", "console", "toml", "sh", "yaml", "text"}
 """All are run, or at least parsed, but `text`: pictures and the like."""
+PROGRAMS = [each for each in all_blocks("python") if not each.text.startswith("# greet.py")]
+"""That one runs until it is stopped, in tests/ironflow/test_first_program.py."""
 
 
 @pytest.mark.parametrize("page", pages(), ids=page_id)
@@ -21,7 +23,7 @@ def test_every_block_is_of_a_kind_that_is_tested(page: Path) -> None:
     assert not {where for where, language in unknown.items() if language not in LANGUAGES}, unknown
 
 
-@pytest.mark.parametrize("block", all_blocks("python"), ids=lambda block: block.id)
+@pytest.mark.parametrize("block", PROGRAMS, ids=lambda block: block.id)
 def test_the_program_runs(block: Block, site: Site) -> None:
     run_program(block, site)
 

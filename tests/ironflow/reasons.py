@@ -1,8 +1,10 @@
-"""Why rows of Ironflow's feature list have no test here."""
+"""Why rows of Ironflow's feature list have no test here, or hold only in part."""
 
 REASONS: dict[int, str] = {
     # Functions, context, steps, sagas
     2: "JavaScript only: a second name for defining a function",
+    14: "in part: runs with one key go one at a time, but not to the same worker",
+    19: 'in part: "release" is not built, and answers 501',
     53: "types of the SDK's language; nothing reaches the server",
     # Push
     65: "JavaScript only: another name of the handler, within that SDK",

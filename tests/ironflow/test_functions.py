@@ -1,6 +1,7 @@
 """Definitions of functions, their triggers and rules, and what a handler sees."""
 
 import asyncio
+import sys
 import time
 
 import pytest
@@ -93,6 +94,13 @@ async def test_patterns_and_filters_choose_the_runs(sdk, http, endpoint, env):
     poller = Poller(http, "urgent")
     assert [poller.job()["event"]["data"]["priority"] for _ in range(2)] == [6, 9]
     assert call(http, "ListRuns", functionId="urgent")["totalCount"] == 2
+
+
+def test_a_node_without_the_library_of_filters_says_so(http, monkeypatch):
+    monkeypatch.setitem(sys.modules, "cel_expr_python", None)
+    triggers = [{"event": "go", "expression": "data.never_compiled"}]
+    refusal = call(http, "RegisterFunction", 501, id="f", triggers=triggers)
+    assert "flo-cluster[cel]" in refusal["message"]
 
 
 @pytest.mark.row(8)

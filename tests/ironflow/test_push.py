@@ -142,6 +142,7 @@ async def test_an_endpoint_and_a_worker_give_the_same_results(shop, mode):
 
 
 @pytest.mark.row(67, 77, 267)
+@pytest.mark.row(254)
 async def test_a_missing_or_wrong_key_names_the_remedy(shop, monkeypatch):
     monkeypatch.setenv("IRONFLOW_SIGNING_KEY", KEY)
     async with shop.pushed([echo(retry=ONCE)]):

@@ -52,7 +52,7 @@ async def test_a_worker_is_listed_keeps_to_its_seats_and_drains(sdk, client, end
         assert (listed["id"], listed["labels"], listed["max_concurrent"]) == ("w", {"zone": "a"}, 2)
         assert (listed["version"]["sdk"], len(listed["function_ids"])) == ("0.53.0", 6)
         async with flo.FloClient(endpoint, namespace=env) as own:
-            assert [each.id for each in (await own.worker.list()).workers] == ["w"]
+            assert [each.worker_id for each in (await own.worker.list()).workers] == ["w"]
         draining = asyncio.create_task(worker.drain())
         await asyncio.sleep(0)
         gate.set()

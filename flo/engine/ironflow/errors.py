@@ -3,6 +3,7 @@
 import logging
 
 from flo import exceptions
+from flo.engine.expressions import MissingLibraryError
 from flo.engine.ironflow.calls import ApiError, Message
 from flo.wire.status import Reason
 
@@ -28,6 +29,7 @@ _CODES = (
     (exceptions.NotFoundError, "not_found"),
     (exceptions.ConflictError | exceptions.LeaseLostError, "aborted"),
     (exceptions.UnauthorizedError, "permission_denied"),
+    (MissingLibraryError, "unimplemented"),
 )
 
 _logger = logging.getLogger("flo.engine")

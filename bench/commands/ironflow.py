@@ -1,0 +1,28 @@
+"""`python -m bench ironflow`."""
+
+from importlib.util import find_spec
+from typing import Unpack
+
+import click
+
+from bench.commands.contests import Given, contest_options, hold_contest
+from bench.runs import systems
+from bench.window import Window
+
+# By name, since the program needs the SDK and the other commands do not.
+_SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.ironflow_program")}
+
+
+@click.command("ironflow")
+@contest_options(_SYSTEMS, ("first", "sync", "five"), Window(3.0, 2.0))
+def ironflow(**given: Unpack[Given]) -> None:
+    """Measure events and functions through Ironflow's official SDK.
+
+    \b
+    first   an emit, until the first step of its run has begun
+    sync    an emit that waits for the result of a function without steps
+    five    the same with a function of five steps
+    """
+    if find_spec("ironflow") is None:
+        raise click.ClickException("the SDK is missing: pip install ironflow-py==0.53.0")
+    hold_contest(_SYSTEMS, given, {})
