@@ -37,11 +37,18 @@ class ChaosCluster(LocalCluster):
     """Used with `async with`; the links live on the event loop of whoever enters it."""
 
     def __init__(
-        self, directory: Path, shim: Path | None = None, *, has_clocks: bool = False
+        self,
+        directory: Path,
+        shim: Path | None = None,
+        *,
+        has_clocks: bool = False,
+        serves_ironflow: bool = False,
     ) -> None:
         """With `shim`, as `power.build_shim` makes it, the power of nodes can be cut. With
-        `has_clocks`, each node has a wall clock of its own."""
+        `has_clocks`, each node has a wall clock of its own. With `serves_ironflow`, the engines
+        listen at `ironflow_urls`."""
         super().__init__(NODES, PARTITIONS, directory, keep=True)
+        self._serves_ironflow = serves_ironflow
         self.clocks = Clocks(self.directory, self.nodes) if has_clocks else None
         self.disks: dict[int, PowerDisk] = {}
         if shim is not None:
@@ -194,6 +201,8 @@ class ChaosCluster(LocalCluster):
 
     def _command(self, node: int) -> list[str]:
         python, _, _, _, *options = super()._command(node)
+        if self._serves_ironflow:
+            options += ["--ironflow-port", self.ironflow_urls[node].rpartition(":")[2]]
         own = f"127.0.0.1:{self.client_links[node].port}"
         return [python, "-m", "tests.chaos.small_node", *options, "--advertise", own]
 

@@ -71,6 +71,8 @@ class Rounds:
     """How often each partition's leader was seen to lose its place."""
     lost: list[Loss] = field(default_factory=list[Loss])
     """With the power of each node."""
+    spans: list[tuple[list[str], float, float]] = field(default_factory=list)
+    """The faults of each round, when they began, and when calls succeeded again."""
 
     def lines(self) -> list[str]:
         """For a report."""
@@ -114,10 +116,12 @@ async def run_faults(
         for name, fault in chosen.items():
             say(f"           {name}: {fault}")
         lost = [number for number, node in leaders.items() if node in _silenced(chosen.values())]
+        since = time.monotonic()
         if await _round(cluster, load, chosen, lasts_s):
             rounds.replaced.update(lost)
         rounds.faults.update(chosen.keys())
         await load.more()
+        rounds.spans.append((list(chosen), since, time.monotonic()))
         for fault in chosen.values():
             if isinstance(fault, PowerCut):
                 rounds.lost += fault.losses

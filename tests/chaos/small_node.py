@@ -25,6 +25,7 @@ def main() -> int:
         parser.add_argument(name, required=True)
     for name in ("--id", "--partitions"):
         parser.add_argument(name, required=True, type=int)
+    parser.add_argument("--ironflow-port", type=int)
     given = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     config = NodeConfig(
@@ -33,6 +34,7 @@ def main() -> int:
         listen=given.listen,
         peer_listen=given.peer_listen,
         advertise=given.advertise,
+        ironflow_port=given.ironflow_port,
         members=given.cluster,
         partition_count=given.partitions,
         limits=_LIMITS,
