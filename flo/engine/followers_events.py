@@ -36,6 +36,8 @@ POST_BYTES = 1024
 """More than a post or a match takes beside its data."""
 _LAG_MS = 5000
 """How long the stored cursor may stay behind records that have had no effect here."""
+_FILTERS_MAX = 500
+"""Of one round, which evaluates them at a stretch."""
 _INTO_HEAD = f"{HEAD}.".encode()
 
 _logger = logging.getLogger("flo.engine")
@@ -123,7 +125,7 @@ class EventFollower:
             _logger.warning(message, *record.id, namespace, error)
             return _Record(position, None)
         starts = tuple(filter(self._is_here, event.starts))
-        return _Record(position, sifted(data, event._replace(starts=starts)), data)
+        return _Record(position, event._replace(starts=starts), data)
 
     def _is_here(self, start: Start) -> bool:
         count = self._gateway.partition_count
@@ -133,13 +135,17 @@ class EventFollower:
         """Ends before an event to which a run of the batch listens, as that has no row yet."""
         names: set[str] = set()
         heard: set[str] = set()
+        filters = 0
         for at, (_, event, _) in enumerate(self._pending):
             if event is not None:
                 names.add(event.name)
                 if event.name in heard or len(names) > PATHS_MAX or at >= POSTS_MAX:
                     return self._pending[:at]
+                if filters >= _FILTERS_MAX:
+                    return self._pending[:at]
                 for start in event.starts:
                     heard.update(start.cancel_on)
+                    filters += len(start.when)
         return self._pending[:]
 
     async def _listeners(
@@ -197,6 +203,7 @@ class EventFollower:
         return True
 
     def _start(self, posts: Posts, event: Event, record: _Record) -> bool:
+        event = sifted(record.data, event)
         if not event.starts:
             return True
         position, with_head = record.position, b""

@@ -1,7 +1,9 @@
 """The undos of a durable function, and the rollback that runs them when it has failed for good."""
 
+import dis
 import logging
 from collections.abc import Callable
+from itertools import pairwise
 from types import FrameType
 from typing import NamedTuple
 
@@ -61,14 +63,25 @@ def register(replay: Replay, name: str, undo: Undo) -> None:
 
 
 def may_register(tree: Tree) -> bool:
-    """Whether the code of a living branch names `compensate`. If a branch fails before any has
+    """Whether the code of a living branch has `ctx.compensate`. If a branch fails before any has
     registered an undo, only this tells a saga from a function that shall fail at once."""
     for task in tree.branches:
         inner: object = getattr(task, "get_coro", lambda: None)()
         while isinstance(frame := getattr(inner, "cr_frame", None), FrameType):
-            if "compensate" in frame.f_code.co_names:
+            if "compensate" in frame.f_code.co_names and _asks_context(frame):
                 return True
             inner = getattr(inner, "cr_await", None)
+    return False
+
+
+def _asks_context(frame: FrameType) -> bool:
+    """The program's own objects may have a method of that name too."""
+    for before, this in pairwise(dis.get_instructions(frame.f_code)):
+        if this.argval == "compensate" and this.opname.startswith("LOAD_"):
+            # Since Python 3.13 one instruction may load two variables.
+            name = before.argval[-1] if isinstance(before.argval, tuple) else before.argval
+            if type(frame.f_locals.get(str(name))).__module__ == "flo.functions.context":
+                return True
     return False
 
 

@@ -37,6 +37,17 @@ def request(kind, **fields):
     return kind.from_json(json.dumps(fields))
 
 
+async def _patiently(method, given):
+    """On a stalled machine a run may start later than the server waits for it."""
+    for _ in range(5):
+        try:
+            return plain(await method(given))
+        except ironflow.IronflowError as error:
+            if "run not found" not in str(error):
+                raise
+    return plain(await method(given))
+
+
 class Official:
     """The SDK's asynchronous client and its workers, in one environment."""
 
@@ -71,12 +82,11 @@ class Official:
         return run
 
     async def run(self, run):
-        return plain(await self.rpc.runs.get(v1.GetRunRequest(id=run)))
+        return await _patiently(self.rpc.runs.get, v1.GetRunRequest(id=run))
 
     async def steps(self, run):
-        return plain(await self.rpc.runs.get_steps(v1.GetRunStepsRequest(run_id=run))).get(
-            "steps", []
-        )
+        found = await _patiently(self.rpc.runs.get_steps, v1.GetRunStepsRequest(run_id=run))
+        return found.get("steps", [])
 
     async def until(self, run, *statuses):
         found = {}

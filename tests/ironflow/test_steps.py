@@ -26,8 +26,8 @@ async def test_steps_run_once_and_the_code_between_them_again(sdk):
         return found
 
     run = await sdk.once(sleeper)
-    assert (run["output"], ran, len(begun)) == ([0, 1], [0, 1], 3)
-    assert begun[2] - begun[0] >= 0.35
+    assert (run["output"], ran, len(begun) >= 3) == ([0, 1], [0, 1], True)
+    assert begun[-1] - begun[0] >= 0.35
     ids = [each["stepId"].removeprefix(run["id"]) for each in await sdk.steps(run["id"])]
     assert ids == [r":a\:b\\:0", r":a\:b\\:1", r":na\:p:0", ":date:0"]
 

@@ -1,15 +1,18 @@
 """The protocol of polling workers: registration, leases, fences, and reports that are repeated."""
 
 import asyncio
+import gzip
 import random
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 from ironflow import UpcasterRegistry
 from ironflow.worker import function
 
 import flo
-from flo.engine.ironflow import feeds
+from flo.engine.ironflow import feeds, reports
+from flo.engine.ironflow.workers import REPORT_BYTES_MAX
 from tests.integration.kit import eventually
 from tests.ironflow.kit import Poller, call, done
 
@@ -103,10 +106,10 @@ def test_a_silent_worker_loses_its_job_and_the_next_gets_its_steps(http, poller,
     first = poller.job()
     steps = [done(first, "a", 1), done(first, "compensate:a")]
     assert poller.put(first, status="progress", steps=steps, step_offset=0).status_code == 200
-    # Two heartbeats tell how short a lease may be.
-    monkeypatch.setattr(feeds, "TAKE_LEASE_MS", 100)
-    for _ in range(2):
-        http.post(f"{poller.path}/heartbeat", json={"jobs": [{"job_id": first["job_id"]}]})
+    with monkeypatch.context() as patched:
+        patched.setattr(feeds, "LEASE_MS_MAX", 100)
+        for _ in range(3):
+            http.post(f"{poller.path}/heartbeat", json={"jobs": [{"job_id": first["job_id"]}]})
     second = (other := Poller(http, "f", name="w2")).job()
     assert (second["run_id"], second["attempt"], second["step_sequence_base"]) == (
         first["run_id"],
@@ -162,6 +165,53 @@ def test_a_last_report_is_stored_although_a_checkpoint_has_had_no_answer(http, p
     poller.put(job, status="completed", steps=[done(job, "a"), done(job, "b")], step_offset=0)
     assert names_of(http, job) == ["a", "b"]
     assert call(http, "GetRun", id=job["run_id"])["status"] == "RUN_STATUS_COMPLETED"
+
+
+def test_steps_with_equal_ids_do_not_confuse_later_reports(http, poller):
+    job = poller.job()
+    poller.put(job, status="progress", steps=[done(job, "a")] * 80, step_offset=0)
+    assert poller.put(job, status="progress", steps=[done(job, "b")], step_offset=80).is_success
+    assert poller.put(job, status="completed", steps=[done(job, "c")]).is_success
+    found = call(http, "GetRunSteps", runId=job["run_id"])["steps"]
+    assert [each["attempt"] for each in found] == [80, 1, 1]
+
+
+def test_a_report_may_be_larger_than_other_bodies(http, poller):
+    job = poller.job()
+    steps = [done(job, f"s{number}", "x" * 1_000_000) for number in range(9)]
+    assert poller.put(job, status="completed", steps=steps).is_success
+
+
+@pytest.mark.parametrize(
+    ("content", "status"), [(b"[" * 101 + b"]" * 101, 400), (None, 413)], ids=["deep", "long"]
+)
+def test_a_report_that_cannot_be_read_fails_its_run(http, poller, content, status):
+    job, headers = poller.job(), {} if content else {"content-encoding": "gzip"}
+    content = content or gzip.compress(bytes(REPORT_BYTES_MAX + 1), 1)
+    answer = http.put(f"{poller.path}/jobs/{job['job_id']}", content=content, headers=headers)
+    assert answer.status_code == status
+    assert answer.json()["message"] in call(http, "GetRun", id=job["run_id"])["error"]["message"]
+
+
+def test_an_overloaded_cluster_has_the_worker_report_again(poller, monkeypatch):
+    async def overloaded(*_):
+        raise flo.OverloadedError("too many")
+
+    job = poller.job()
+    monkeypatch.setattr(reports._Writer, "write", overloaded)
+    assert poller.put(job, status="completed").status_code == 503
+
+
+@pytest.mark.parametrize(
+    ("beats", "lease_s"),
+    [([0, 1], 120), ([0, 1, 2], 10), ([0, 5, 10], 20), ([0, 25, 25], 100), ([0, 50, 100], 120)],
+)
+async def test_a_lease_fits_the_heartbeats(beats, lease_s):
+    feed = feeds.Feed(None, None, b"w")
+    feed._loop = SimpleNamespace(time=iter(beats).__next__)
+    for _ in beats:
+        feed.beat()
+    assert feed._lease_ms == 1000 * lease_s
 
 
 @pytest.mark.row(119)

@@ -106,10 +106,11 @@ class Api:
         if isinstance(route, Watch):
             await exchange.watch(route, Call(self, gateway, headers, parts, query, b""))
             return
-        data = await exchange.read()
         if isinstance(route, Rest):
-            await exchange.rest(route, Call(self, gateway, headers, parts, query, data))
-        elif isinstance(route, Rpc):
+            await exchange.rest(route, Call(self, gateway, headers, parts, query, b""))
+            return
+        data = await exchange.read()
+        if isinstance(route, Rpc):
             await exchange.unary(route, Call(self, gateway, headers, parts, query, b""), data)
         else:
             await exchange.stream(route, Call(self, gateway, headers, parts, query, b""), data)

@@ -29,28 +29,37 @@ class Budget:
 class Body:
     """That of one call. It counts in the budget until `release`."""
 
-    __slots__ = ("_budget", "_size")
+    __slots__ = ("_budget", "_has_ended", "_size", "most")
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
+        self._has_ended = False
         self._size = 0
+        self.most = BODY_BYTES_MAX
 
     async def read(self, receive: Receive, headers: Mapping[str, str]) -> bytes:
         """Raises ApiError and GoneError."""
         length = headers.get("content-length", "").lstrip("0")
-        if length.isdecimal() and (len(length) > 18 or int(length) > BODY_BYTES_MAX):
-            raise _too_long("the body")
+        if length.isdecimal() and (len(length) > 18 or int(length) > self.most):
+            raise _too_long("the body", self.most)
         collected = bytearray()
         while True:
             message = await receive()
             if message["type"] != "http.request":
                 raise GoneError
             part: bytes = message.get("body", b"")
+            self._has_ended = not message.get("more_body")
             self._grow(len(collected) + len(part), "the body")
-            if not message.get("more_body"):
+            if self._has_ended:
                 whole = bytes(collected + part) if collected else part
                 return self.inflated(whole, headers.get("content-encoding", ""))
             collected += part
+
+    async def skip(self, receive: Receive) -> None:
+        """Drops what has not been read. The server limits the time."""
+        self.release()
+        while not self._has_ended:
+            self._has_ended = not (await receive()).get("more_body")
 
     def inflated(self, data: bytes, encoding: str) -> bytes:
         """Raises ApiError."""
@@ -61,7 +70,7 @@ class Body:
             raise ApiError("unimplemented", message, status=415)
         inflater = zlib.decompressobj(_GZIP)
         try:
-            plain = inflater.decompress(data, BODY_BYTES_MAX + 1)
+            plain = inflater.decompress(data, self.most + 1)
         except zlib.error as error:
             raise invalid(f"the body is no gzip: {error}") from None
         self._grow(len(plain), "the inflated body")
@@ -74,8 +83,8 @@ class Body:
         self._size = 0
 
     def _grow(self, size: int, what: str) -> None:
-        if size > BODY_BYTES_MAX:
-            raise _too_long(what)
+        if size > self.most:
+            raise _too_long(what, self.most)
         more = size - self._size
         if size > _SMALL_BYTES and self._budget.taken + more > BODIES_BYTES_MAX:
             message = "too many large calls are under way: try again later, or at another node"
@@ -84,5 +93,5 @@ class Body:
         self._size = size
 
 
-def _too_long(what: str) -> ApiError:
-    return too_large(f"{what} is too long: at most {BODY_BYTES_MAX} bytes")
+def _too_long(what: str, most: int) -> ApiError:
+    return too_large(f"{what} is too long: at most {most} bytes")

@@ -1,8 +1,8 @@
 """What a handler of the API gets and gives. Handlers know neither HTTP nor protobuf.
 
 A message of Connect is a `Message` with the field names in snake case. A field that the request
-lacks is absent, and one of a reply that is None is left out. Integers are `int`, a timestamp is unix
-milliseconds, a duration milliseconds, and an enum its short name in lower case (`"completed"`).
+lacks is absent, and one of a reply that is None is left out. Integers are `int`, a timestamp is
+unix milliseconds, a duration milliseconds, and an enum its short name in lower case (`"completed"`).
 A payload `x` and its twin `x_value` are the one field `x`, with any JSON value.
 """
 
@@ -90,6 +90,10 @@ class Rest(NamedTuple):
     pattern: str
     """Such as "/api/v1/config/{name}". A last part `{name*}` may contain slashes."""
     handle: Callable[[Call], Awaitable[Reply]]
+    bytes_max: int = 0
+    """For the body, if it has a limit of its own."""
+    unread: Callable[[Call, ApiError], Awaitable[None]] | None = None
+    """Hears of a body that is refused, and may raise another error."""
 
 
 class Watch(NamedTuple):

@@ -75,7 +75,9 @@ async def _failed(gateway: Gateway, ticket: Ticket, error: Message) -> Ending:
         return ending
     if ticket.fate == "pause":
         pause = RunOrder(gateway.namespace, ticket.run, Order.PAUSE.value)
-        return ending._replace(next=Next.AGAIN, amount=0, posts=(pause,))
+        # Only a step resets the state machine's count of failures, which would fail the run.
+        mark = NewStep(b"", b"attempts", StepKind.TRY.value, StepStatus.FAILED.value, ending.output)
+        return ending._replace(next=Next.AGAIN, amount=0, steps=(mark,), posts=(pause,))
     run = await _read(gateway, ticket, whole=False)
     assert run.summary is not None
     retry = (await definitions.recent(gateway, run.summary.function))["retry"]
@@ -106,11 +108,10 @@ async def _read(gateway: Gateway, ticket: Ticket, *, whole: bool) -> RunDetails:
 
 async def _wait(gateway: Gateway, ticket: Ticket, step_id: bytes, wanted: Message) -> NewStep:
     name, match = event_name(field(wanted, "event", "")), field(wanted, "match", "")
-    ms = amount_of(wanted.get("timeout") or _WAIT)
+    timeout = wanted.get("timeout") or _WAIT
+    ms = timeout if type(timeout) is int else amount_of(timeout)
     if ms is None:
-        raise invalid(
-            f'timeout of {wanted["timeout"]!r:.80}: give a duration such as "30s" or "7d"'
-        )
+        raise invalid(f'timeout of {timeout!r:.80}: give a duration such as "30s" or "7d"')
     given, path, value = wanted.get("match_value"), b"", b""
     if match:
         path = path_into("match", match)

@@ -40,6 +40,9 @@ class Exchange:
         await self._send({"type": f"{self._kind}.response.body", "body": body})
 
     async def refuse(self, error: ApiError) -> None:
+        if self._kind == "http" and self.headers.get("connection", "").lower() == "close":
+            # As urllib sends it. It reads only when it has sent all, and would get a reset.
+            await self.body.skip(self._receive)
         status = errors.status_of(error, is_connect=" " not in self.name)
         headers = [_JSON, _RETRY_AFTER] if status in (429, 503) else [_JSON]
         await self.answer(status, headers, values.dump(errors.document_of(error)))
@@ -57,7 +60,14 @@ class Exchange:
         return await self.body.read(self._receive, self.headers)
 
     async def rest(self, route: Rest, call: Call) -> None:
-        reply = await route.handle(call)
+        self.body.most = route.bytes_max or self.body.most
+        try:
+            body = await self.read()
+        except ApiError as error:
+            if route.unread is not None:
+                await route.unread(call, error)
+            raise
+        reply = await route.handle(call._replace(body=body))
         headers = [(name.encode(), value.encode()) for name, value in reply.headers]
         if reply.body is None or isinstance(reply.body, bytes):
             await self.answer(reply.status, headers, reply.body or b"")

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from contextlib import suppress
+from itertools import pairwise
 
 from flo.engine.ironflow.calls import Message, Site
 from flo.engine.ironflow.definitions import TAKE_LEASE_MS
@@ -41,7 +42,7 @@ class Feed:
         self._taking: set[int] = set()
         self._ready = deque[tuple[float, Task]]()
         self._changed = asyncio.Event()
-        self._beat_at: float | None = None
+        self._beats = deque[float](maxlen=3)
         self._is_releasing = False
         self._lease_ms = LEASE_MS_MAX
         self.confirmed_at = -float("inf")
@@ -55,10 +56,11 @@ class Feed:
             )
 
     def beat(self) -> None:
-        """Fits the lease to the time since the last heartbeat that came here."""
-        before, self._beat_at = self._beat_at, self._loop.time()
-        if before is not None:
-            ms = int(_BEATS_PER_LEASE * 1000 * (self._beat_at - before))
+        """Fits the lease to the longer of the last two gaps: after a stall two may come at once."""
+        self._beats.append(self._loop.time())
+        if len(self._beats) == self._beats.maxlen:
+            gap_s = max([later - earlier for earlier, later in pairwise(self._beats)])
+            ms = int(_BEATS_PER_LEASE * 1000 * gap_s)
             self._lease_ms = min(max(ms, TAKE_LEASE_MS), LEASE_MS_MAX)
 
     async def poll(self, count: int, wait_s: float) -> list[Message]:

@@ -45,11 +45,13 @@ async def _overdue(gateway: Gateway, task: Task, stored: list[Step]) -> bytes:
     """The error if a wait or a task has taken too long, which Ironflow does not try again."""
     if stored and steps.is_unanswered(stored[-1]):
         return steps.encoded(steps.error_of(stored[-1]))
-    if not task.failures:
+    # A task's time may also have passed because its worker has died, so only the second counts.
+    if task.failures < 2:
         return b""
     body = RunGet(gateway.namespace, task.run, whole=True)
     run: RunDetails = await gateway.ask(body, slot_of_id(task.run))
-    return run.error if run.error == TASK_OVER else b""
+    errors = [each.detail for each in run.notes if each.kind in (b"lost", b"failed")]
+    return TASK_OVER if errors[-2:] == [TASK_OVER] * 2 else b""
 
 
 async def _job(gateway: Gateway, task: Task, stored: list[Step], attempt: int) -> Message:

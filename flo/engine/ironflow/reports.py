@@ -2,15 +2,24 @@
 
 Flo numbers the reports of a task, and the SDKs do not. Most jobs report once, so the number is
 first taken to be 1. A report with a used number does nothing: if the answer leaves that open, the
-memo tells the number, and the stored steps tell what is left to do.
+memo tells the number, and how many of the steps are stored.
 """
+
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from flo.engine.ironflow import steps
 from flo.engine.ironflow.calls import ApiError, Message, invalid
 from flo.engine.ironflow.endings import Ending, ending_of, failure
-from flo.engine.ironflow.tickets import Memo, Ticket, memo_of, stale, ticket_of
+from flo.engine.ironflow.tickets import Memo, Ticket, job_named, memo_of, stale, ticket_of
 from flo.engine.ironflow.values import field
-from flo.exceptions import FloError, NotFoundError, ValidationError
+from flo.exceptions import (
+    FloError,
+    NotFoundError,
+    OverloadedError,
+    RateLimitedError,
+    ValidationError,
+)
 from flo.functions._gateway import Gateway
 from flo.wire.run_ids import format_id, slot_of_id
 from flo.wire.run_messages import NewStep, RunDetails, RunGet, RunReport, RunStart
@@ -21,7 +30,9 @@ _STATUSES = ("progress", "completed", "yielded", "failed")
 _ROOM_BYTES = DATA_BYTES_MAX + (32 << 10)
 _STEP_BYTES = 64
 """More than a step takes beside its id, name and output."""
-_ROUNDS_MAX = 64
+_OF_TASK = Memo._fields.index("attempt")
+"""The first fields of a memo are about its task."""
+_ROUNDS_MAX = 128
 """Far more than the pieces of the largest request."""
 
 
@@ -33,9 +44,26 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
     status = field(body, "status", "")
     if status not in _STATUSES:
         raise invalid(f"status of {status!r:.80}: give one of {', '.join(_STATUSES)}")
-    writer = _Writer(gateway, worker, ticket, field(body, "step_offset", 0))
+    offset = field(body, "step_offset", -1)
+    with _answers():
+        await _store(_Writer(gateway, worker, ticket, offset), status, body)
+
+
+async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> None:
+    """Fails the run of a report that cannot be read. Raises ApiError."""
+    if job := job_named(job_id):
+        ticket = Ticket(*job, attempt=1, base=0, fate="fail")
+        ending = failure(ticket, f"the worker's report was refused: {why}", "VALIDATION_ERROR")
+        with _answers():
+            await _Writer(gateway, worker, ticket, -1).write([], ending)
+
+
+@contextmanager
+def _answers() -> Iterator[None]:
     try:
-        await _store(writer, status, body)
+        yield
+    except (OverloadedError, RateLimitedError) as error:
+        raise ApiError("unavailable", str(error)) from error  # After a 429 the SDKs give up.
     except FloError as error:
         if isinstance(error, NotFoundError) or error.code == Reason.STALE_REPORT.name:
             raise stale() from None
@@ -44,76 +72,68 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
 
 async def _store(writer: "_Writer", status: str, body: Message) -> None:
     run, ending = format_id(writer.ticket.run), None
-    new: dict[bytes, NewStep] = {}
+    new: list[NewStep] = []
     try:
         for each in field(body, "steps", list[object]()):
-            step = steps.reported(run, each)
-            new.setdefault(step.id, step)
+            new.append(steps.reported(run, each))  # noqa: PERF401  (those before an error count)
         if status != "progress":
             ending = await ending_of(writer.gateway, writer.ticket, status, body)
     except (ApiError, ValidationError) as error:
-        await writer.write([*new.values()], failure(writer.ticket, str(error), "VALIDATION_ERROR"))
+        await writer.write(new, failure(writer.ticket, str(error), "VALIDATION_ERROR"))
         raise invalid(f"the run has failed: {error}") from None
-    await writer.write([*new.values()], ending)
+    await writer.write(new, ending)
 
 
 class _Writer:
     def __init__(self, gateway: Gateway, worker: bytes, ticket: Ticket, offset: int) -> None:
+        """Without an offset, which is -1, the steps follow those that are stored."""
         self.gateway = gateway
         self.ticket = ticket
         self._worker = worker
-        self._first = min(max(ticket.base, offset), STEPS_MAX)
-        """No step of this request has a lower number."""
+        self._offset = min(offset, STEPS_MAX)
 
     async def write(self, new: list[NewStep], ending: Ending | None) -> None:
-        ticket, number = self.ticket, 0
-        for round_number in range(_ROUNDS_MAX):
-            if round_number or self._first > ticket.base:
-                memo, stored = await self._read()
-                if memo.is_final:
-                    return
-                number, new = memo.number, [each for each in new if each.id not in stored]
-            if not new and ending is None:
+        memo, must_read = Memo(), not 0 <= self._offset <= self.ticket.base
+        for _ in range(_ROUNDS_MAX):
+            if must_read:
+                memo = await self._read()
+            if self._offset < 0:
+                self._offset = memo.received
+            first = max(memo.received, self._offset)
+            left = new[first - self._offset :]
+            if memo.is_final or (not left and ending is None):
                 return
-            piece, last = _piece(new, ending)
-            is_held = await self._send(number + 1, piece, last)
+            piece, last = _piece(left, ending)
+            after = Memo(self.ticket.task, memo.number + 1, first + len(piece), last is not None)
+            is_held = await self._send(after, piece, last)
             if not is_held and last is None:
                 raise stale()
             if not is_held:
                 return
+            must_read = True
         raise ApiError("unavailable", "other reports of this job keep coming first: send it again")
 
-    async def _read(self) -> tuple[Memo, set[bytes]]:
-        gateway, run = self.gateway, self.ticket.run
-        page: RunDetails = await gateway.ask(
-            RunGet(gateway.namespace, run, self._first, whole=True), slot_of_id(run)
-        )
-        memo = memo_of(page.memo)
-        if memo.task != self.ticket.task:
-            return Memo(), set()
-        assert page.summary is not None
-        found, count = list(page.steps), page.summary.step_count - self._first
-        while page.steps and len(found) < count:
-            body = RunGet(gateway.namespace, run, self._first + len(found))
-            page = await gateway.ask(body, slot_of_id(run))
-            found += page.steps
-        return memo, {each.id for each in found}
+    async def _read(self) -> Memo:
+        body = RunGet(self.gateway.namespace, self.ticket.run, whole=True)
+        run: RunDetails = await self.gateway.ask(body, slot_of_id(body.run))
+        memo = memo_of(run.memo)
+        return memo if memo.task == self.ticket.task else Memo()
 
-    async def _send(self, number: int, piece: list[NewStep], ending: Ending | None) -> bool:
+    async def _send(self, after: Memo, piece: list[NewStep], ending: Ending | None) -> bool:
         """Returns whether the task goes on."""
-        ticket, is_final = self.ticket, ending is not None
+        ticket = self.ticket
         ending = ending or Ending(Next.GO_ON, Memo(attempt=ticket.attempt))
         body = RunReport(
             self.gateway.namespace,
             ticket.run,
             ticket.task,
-            number,
+            after.number,
             self._worker,
             ending.next.value,
             ending.output,
             amount=ending.amount,
             steps=(*piece, *ending.steps),
-            memo=ending.memo._replace(task=ticket.task, number=number, is_final=is_final).encode(),
+            memo=Memo(*after[:_OF_TASK], *ending.memo[_OF_TASK:]).encode(),
             posts=ending.posts,
         )
         reported = await self.gateway.write(body, slot_of_id(ticket.run))

@@ -113,7 +113,7 @@ def present(steps: list[Step]) -> dict[bytes, list[int]]:
     """The numbers of each step's tries, without those that a retry has dropped."""
     numbers: dict[bytes, list[int]] = {}
     for number, step in enumerate(steps):
-        if step.status not in _GONE:
+        if step.status not in _GONE and step.kind != StepKind.TRY:
             numbers.setdefault(step.id, []).append(number)
     return numbers
 

@@ -68,6 +68,8 @@ class Memo(NamedTuple):
     task: int = 0
     number: int = 0
     """That of the task's latest report, which the SDKs do not count."""
+    received: int = 0
+    """The `step_offset` behind that report."""
     is_final: bool = False
     """That report has ended the task."""
     attempt: int = 1

@@ -28,11 +28,12 @@ from flo.functions._values import text_of
 from flo.wire import worker_messages as wire
 from flo.wire.labels import offered_labels
 from flo.wire.limits import U32_MAX
-from flo.wire.run_terms import TAKE_MAX, TEXT_BYTES_MAX
+from flo.wire.run_terms import RUN_BYTES_MAX, TAKE_MAX, TEXT_BYTES_MAX
 
 POLL_S_MAX = 25
 JOBS_MAX = 10_000
 """Of one heartbeat."""
+REPORT_BYTES_MAX = 2 * RUN_BYTES_MAX
 _FEEDS_MAX = 10_000
 _CONFIRM_S = 2.0
 _SDK = "ironflow"
@@ -130,8 +131,20 @@ async def acknowledge(call: Call) -> Reply:
 
 
 async def report(call: Call) -> Reply:
-    await reports.report(call.gateway, _worker(call), call.path["job"], load_object(call.body))
+    try:
+        body = load_object(call.body)
+    except ApiError as error:
+        await _unread(call, error)
+        raise
+    await reports.report(call.gateway, _worker(call), call.path["job"], body)
     return _OK
+
+
+async def _unread(call: Call, error: ApiError) -> None:
+    """The SDKs drop a report after any 4xx, and its steps would run again in each later job."""
+    if error.code == "resource_exhausted":
+        raise ApiError("unavailable", error.message)
+    await reports.give_up(call.gateway, _worker(call), call.path["job"], error.message)
 
 
 async def connected(gateway: Gateway) -> list[wire.WorkerEntry]:
@@ -172,6 +185,6 @@ ROUTES: tuple[Route, ...] = (
     *[Rest(verb, _WORKER + "/register", register) for verb in ("POST", "PUT")],
     *[Rest(verb, _WORKER + "/heartbeat", heartbeat) for verb in ("POST", "PUT")],
     Rest("GET", _WORKER + "/jobs", poll),
-    Rest("PUT", _WORKER + "/jobs/{job}", report),
+    Rest("PUT", _WORKER + "/jobs/{job}", report, REPORT_BYTES_MAX, _unread),
     Rest("PUT", _WORKER + "/jobs/{job}/ack", acknowledge),
 )

@@ -1,12 +1,11 @@
 """Ironflow's dialect: a call has the job of a polling worker, and its answer is the report."""
 
-from functools import partial
-
 from flo._persistence import insist
 from flo.engine.ironflow import jobs, reports
 from flo.engine.ironflow.calls import ApiError, Message
 from flo.engine.ironflow.values import dump, load
 from flo.engine.push.poster import CallError
+from flo.exceptions import FloError
 from flo.functions._gateway import Gateway
 from flo.functions._pushing import digest, signature
 
@@ -65,8 +64,18 @@ def failure(text: str) -> Message:
 async def report(gateway: Gateway, worker: bytes, job: Message, outcome: Message) -> None:
     """Raises CallError if the outcome is invalid."""
     fence = {name: job[name] for name in ("execution_seq", "lease_token")}
+    body = {**outcome, **fence, "step_offset": job["step_sequence_base"]}
+
+    async def send() -> None:
+        try:
+            await reports.report(gateway, worker, job["job_id"], body)
+        except ApiError as error:
+            if error.code == "unavailable":
+                raise FloError(error.message, retryable=True) from error
+            raise
+
     try:
-        await insist(partial(reports.report, gateway, worker, job["job_id"], outcome | fence))
+        await insist(send)
     except ApiError as error:
         if error.name != "STALE_EXECUTION":
             raise CallError(f"gave an answer that is refused: {error.message}") from None

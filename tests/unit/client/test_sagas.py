@@ -199,9 +199,13 @@ def test_other_branches_finish_what_they_have_begun_and_begin_nothing(agency, wa
 
 
 def test_a_function_without_undos_does_not_wait_for_its_branches(agency):
+    async def bill(ctx):
+        await ctx.step(asyncio.Event().wait)
+        agency.compensate("a method of the program's own")
+
     @App().function
     async def trip(ctx: Context) -> None:
-        await asyncio.gather(ctx.step(asyncio.Event().wait), ctx.step(agency.book, "car"))
+        await asyncio.gather(bill(ctx), ctx.step(agency.book, "car"))
 
     assert [step.name for step in record(trip).steps] == ["book"]
 
