@@ -10,6 +10,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from cluster.http_config import IRONFLOW_PORT_DISTANCE
 from cluster.testing import HeldPorts, free_ports
 
 __all__ = ["LocalCluster", "free_ports"]
@@ -127,6 +128,14 @@ class LocalCluster:
     @property
     def endpoints(self) -> str:
         return ",".join(f"127.0.0.1:{port}" for port in self.client_ports.values())
+
+    @property
+    def ironflow_urls(self) -> dict[int, str]:
+        """Where each node serves Ironflow's API. `HeldPorts` gives these ports to nobody."""
+        return {
+            node: f"http://127.0.0.1:{port + IRONFLOW_PORT_DISTANCE}"
+            for node, port in self.client_ports.items()
+        }
 
     def cpu_seconds(self) -> float:
         """CPU time of all nodes so far, user and system."""

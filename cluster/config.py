@@ -14,7 +14,7 @@ from cluster.addresses import (
     parse_members,
 )
 from cluster.errors import ConfigError as ConfigError
-from cluster.http_config import HttpConfig
+from cluster.http_config import HttpConfig, ironflow_port_of
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.peers.secret import checked_key
 from cluster.storage.wal_config import WalConfig
@@ -26,7 +26,6 @@ PARTITIONS_MAX = 1024
 
 
 PEER_PORT_DISTANCE = 500
-IRONFLOW_PORT_DISTANCE = 123
 _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
@@ -209,7 +208,7 @@ class NodeConfig:
             "secret": secret.encode() if isinstance(secret, str) else secret,
             "encryption_key": checked_key(encryption_key),
             "advertise": None if advertise is None else _address("advertise", advertise),
-            "ironflow_port": _ironflow_port(ironflow_port, listen, peer, found),
+            "ironflow_port": ironflow_port_of(ironflow_port, listen, peer, found),
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,
             "v1_append": v1_append,
@@ -375,22 +374,6 @@ def _is_namespace(name: object) -> bool:
     if not isinstance(name, str) or not name.isprintable():
         return False
     return 0 < len(name.encode()) <= NAMESPACE_BYTES_MAX
-
-
-def _ironflow_port(
-    given: int | None, listen: Address, peer: Address, members: tuple[Member, ...]
-) -> int:
-    if given is None:
-        port = listen.port + IRONFLOW_PORT_DISTANCE
-        is_taken = port == peer.port or any(port == each.address.port for each in members)
-        return port if listen.port and port <= 65_535 and not is_taken else 0
-    if type(given) is not int or not 0 <= given <= 65_535:
-        problem = f"must be 0 to 65535, not {given!r}"
-    elif given and given in (listen.port, peer.port):
-        problem = f"{given} is also that of listen or peer_listen: they need a port each"
-    else:
-        return given
-    raise ConfigError(f"ironflow_port {problem}", "ironflow_port")
 
 
 def _own_id(node_id: int | None, members: tuple[Member, ...]) -> int:

@@ -1,10 +1,13 @@
-"""The settings of HTTP and WebSocket on the client port."""
+"""The settings of HTTP and WebSocket on the client port, and the port of Ironflow's API."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from cluster.addresses import Address, Member
 from cluster.errors import ConfigError
 from flo._sites import checked_host, checked_origin
+
+IRONFLOW_PORT_DISTANCE = 123
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,3 +38,20 @@ class HttpConfig:
             value = getattr(self, name)
             if type(value) is not int or value < 1:
                 raise ConfigError(f"{name} must be a whole number above 0, not {value!r}", name)
+
+
+def ironflow_port_of(
+    given: int | None, listen: Address, peer: Address, members: tuple[Member, ...]
+) -> int:
+    """0 for none. Raises ConfigError."""
+    if given is None:
+        port = listen.port + IRONFLOW_PORT_DISTANCE
+        is_taken = port == peer.port or any(port == each.address.port for each in members)
+        return port if listen.port and port <= 65_535 and not is_taken else 0
+    if type(given) is not int or not 0 <= given <= 65_535:
+        problem = f"must be 0 to 65535, not {given!r}"
+    elif given and given in (listen.port, peer.port):
+        problem = f"{given} is also that of listen or peer_listen: they need a port each"
+    else:
+        return given
+    raise ConfigError(f"ironflow_port {problem}", "ironflow_port")

@@ -23,6 +23,7 @@ from cluster.config import NodeConfig
 from cluster.embedded import Node
 from cluster.engine.inline import was_busy
 from cluster.errors import StartError
+from cluster.http_config import IRONFLOW_PORT_DISTANCE
 from cluster.primitives.runs.record import Run, read_run
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
@@ -40,9 +41,10 @@ READY_TIMEOUT_S = 30.0
 _NODES = 3
 _PARTITIONS = 4
 _WAL = WalConfig(segment_bytes=5 << 20)
-_PORTS = range(20_000, 32_000)
+PORTS = [port for port in range(10_100, 32_000) if port // IRONFLOW_PORT_DISTANCE % 2]
 """Below the range that the kernel uses for outgoing connections: otherwise a node that dials a peer
-before it listens could be connected to itself, and occupy the peer's port."""
+before it listens could be connected to itself, and occupy the peer's port. None is 123 above
+another, where a `flo node` serves Ironflow's API."""
 _FOUNDING_TRIES = 5
 _LOOK_S = 0.002
 _UNSERVED_LOOKS = 50
@@ -71,7 +73,7 @@ class HeldPorts:
         rng = SystemRandom()
         while len(self.numbers) < count:
             each = socket.socket()
-            port = rng.choice(_PORTS)
+            port = rng.choice(PORTS)
             try:
                 each.bind((HOST, port))
             except OSError:

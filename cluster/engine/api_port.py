@@ -28,13 +28,16 @@ class ApiPort:
         self.listener: socket.socket | None = None
         self._retry_at: float | None = None
         self._was_called = False
+        self._host = ""
+        """As an IP address. A name is looked up once, since that blocks."""
 
     def open(self) -> None:
         """If the port is taken, `was_called` keeps trying."""
         if not self._address.port:
             return
         try:
-            listener = _listener(self._address)
+            self._host = self._host or _resolved(self._address.host)
+            listener = _listener(self._host, self._address.port)
         except OSError as error:
             if self._retry_at is None:
                 logger.warning(
@@ -70,12 +73,15 @@ class ApiPort:
             listener.close()
 
 
-def _listener(address: Address) -> socket.socket:
-    host, port = address.host, address.port
+def _resolved(host: str) -> str:
+    """Of a name with both kinds of address, that of IPv4."""
+    if ":" in host or is_every_interface(host):
+        return host
+    return str(min([(each[0], each[4][0]) for each in socket.getaddrinfo(host, None)])[1])
+
+
+def _listener(host: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    if family == socket.AF_INET and not is_every_interface(host):
-        # A name may have addresses of either kind.
-        family = min([each[0] for each in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)])
     both = ":" in host and is_every_interface(host) and socket.has_dualstack_ipv6()
     listener = socket.create_server(
         (host, port), family=family, backlog=_BACKLOG, dualstack_ipv6=both

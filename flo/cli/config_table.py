@@ -56,6 +56,18 @@ _NODE = (
     ),
     Setting(
         "node",
+        "ironflow_port",
+        Kind.WHOLE,
+        None,
+        "Port for Ironflow's SDKs, on the host of listen; 0 for none.",
+        unset="port + 123",
+        flag="--ironflow-port",
+        metavar="PORT",
+        least=0,
+        most=65_535,
+    ),
+    Setting(
+        "node",
         "data_dir",
         Kind.TEXT,
         "flo-data",

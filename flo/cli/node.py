@@ -127,7 +127,7 @@ def build_config(
     (databases,) = settings_of(["redis"])
     try:
         return node(
-            **_parameters(chosen, "node"),
+            **{"ironflow_port": None, **_parameters(chosen, "node")},
             redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
             secret=secret,
             encryption_key=encryption_key,

@@ -39,21 +39,25 @@ class Site:
 
     def translate(self, text: str) -> str:
         """The text with the cluster's real ports in the place of those it has in the pages."""
-        ports = dict(zip(DOCUMENTED_PORTS, self.cluster_ports, strict=True))
-        return _with_ports(text, ports)
+        return _with_ports(text, self._real_ports())
+
+    def _real_ports(self) -> dict[int, int]:
+        """For clients, and for Ironflow's API."""
+        pairs = zip(DOCUMENTED_PORTS, self.cluster_ports, strict=True)
+        return {shown + more: real + more for shown, real in pairs for more in (0, 123)}
 
     def translate_code(self, text: str) -> str:
         """The same; and programs that listen themselves get free ports in the place of theirs."""
         ports: dict[int, int] = {}
         if "NodeConfig(" not in text:
-            ports.update(zip(DOCUMENTED_PORTS, self.cluster_ports, strict=True))
+            ports.update(self._real_ports())
         named = {int(found[2]) for found in _ADDRESS.finditer(text)} - ports.keys()
         ports.update(zip(sorted(named), free_ports(len(named)), strict=True))
         return _with_ports(text, ports)
 
     def translate_back(self, text: str) -> str:
         """What a program printed, with the ports of the documentation."""
-        for real, documented in zip(self.cluster_ports, DOCUMENTED_PORTS, strict=True):
+        for documented, real in self._real_ports().items():
             text = re.sub(rf":{real}\b", f":{documented}", text)
         return text
 

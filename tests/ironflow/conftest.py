@@ -1,4 +1,4 @@
-"""One node with Ironflow's API for each pytest worker, and clients in a fresh environment."""
+"""One node with Ironflow's API for the tests of this package, and clients in a fresh environment."""
 
 import asyncio
 import os
@@ -85,19 +85,20 @@ def no_discovery(monkeypatch):
     monkeypatch.setenv("IRONFLOW_NO_DISCOVERY", "1")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def served(tmp_path_factory):
+    """Not for the session: other tests count threads, patch the server and read its log."""
     with running_node(tmp_path_factory.mktemp("ironflow")) as running:
         httpx.get(f"{running.url}/health", timeout=TIMEOUT_S, trust_env=False).raise_for_status()
         yield running
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def url(served):
     return served.url
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def endpoint(served):
     """For Flo's own client, whose namespace is the environment."""
     return served.endpoint

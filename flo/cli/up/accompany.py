@@ -13,6 +13,7 @@ from flo.cli.overview import Views, listed
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
 from flo.cli.up.picture import NOTHING_SEEN, Look, draw, moves
+from flo.cli.up.ports import HOST
 from flo.cli.up.screens import Screen
 from flo.client import FloClient
 from flo.exceptions import FloError
@@ -140,7 +141,17 @@ class Company:
         say(f"  flo --host {self._children[0].address} kv set greeting hello")
         say(f"  flo --host {self._children[-1].address} kv get greeting")
         say(f"console: http://{self._children[0].address}/")
+        say(f"Ironflow's SDKs: {_ironflow_urls(self._children)}")
         say("Ctrl-C stops all nodes and keeps the data.")
+
+
+def _ironflow_urls(children: Sequence[Child]) -> str:
+    return ", ".join(
+        f"http://{HOST}:{each.ironflow_port}"
+        if each.serves_ironflow
+        else f"port {each.ironflow_port} is taken"
+        for each in children
+    )
 
 
 def _activation() -> str | None:

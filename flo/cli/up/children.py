@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flo.cli.node import STOP_TIMEOUT_S
-from flo.cli.up.ports import HOST, PEER_PORT_DISTANCE
+from flo.cli.up.ports import HOST, IRONFLOW_PORT_DISTANCE, PEER_PORT_DISTANCE, is_free
 
 _SOURCES = Path(__file__).parents[3]
 _READY_LINE = b"flo node ready"
@@ -36,6 +36,9 @@ class Child:
         self.node_id = node_id
         self.port = base_port + node_id - 1
         self.peer_port = self.port + PEER_PORT_DISTANCE
+        self.ironflow_port = self.port + IRONFLOW_PORT_DISTANCE
+        self.serves_ironflow = True
+        """False if that port was taken at the start, which the node bears."""
         self.data_dir = data_dir / f"node-{node_id}"
         self.log = data_dir / f"node-{node_id}.log"
         self.ready = False
@@ -56,9 +59,11 @@ class Child:
         self, arguments: Sequence[str], *, program: tuple[str, ...] | None = None
     ) -> None:
         """Starts the process. The node ends when this process does."""
+        self.serves_ironflow = is_free(self.ironflow_port)
         self._arguments = (
             *("--id", str(self.node_id), "--data-dir", str(self.data_dir.absolute())),
             *("--listen", self.address, "--peer-listen", self.peer_address),
+            *("--ironflow-port", str(self.ironflow_port)),
             *arguments,
         )
         with self.log.open("ab") as log:

@@ -43,7 +43,7 @@ NODES_MAX = 99
     show_default=True,
     type=click.IntRange(BASE_PORT_MIN, 65_535 - PEER_PORT_DISTANCE - NODES_MAX),
     metavar="PORT",
-    help="Client port of the first node; others follow, peer ports are 500 higher.",
+    help="Client port of the first node; others follow. Ironflow's API is 123 higher, peers 500.",
 )
 @click.option(
     "--partitions",

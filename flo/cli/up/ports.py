@@ -12,6 +12,7 @@ HOST = "127.0.0.1"
 BASE_PORT_MIN = 1024
 DEFAULT_BASE_PORT = 9000
 DEFAULT_NODES = 3
+IRONFLOW_PORT_DISTANCE = 123
 PEER_PORT_DISTANCE = 500
 
 
@@ -20,16 +21,22 @@ def taken_port(base_port: int, nodes: int) -> str | None:
     for node_id in range(1, nodes + 1):
         port = base_port + node_id - 1
         for wanted, use in ((port, "clients"), (port + PEER_PORT_DISTANCE, "other nodes")):
-            with socket.socket() as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                try:
-                    probe.bind((HOST, wanted))
-                except OSError:
-                    return (
-                        f"port {wanted} is taken (node {node_id} wants it for {use}): stop what"
-                        " uses it, or give another --base-port"
-                    )
+            if not is_free(wanted):
+                return (
+                    f"port {wanted} is taken (node {node_id} wants it for {use}): stop what"
+                    " uses it, or give another --base-port"
+                )
     return None
+
+
+def is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((HOST, port))
+        except OSError:
+            return False
+    return True
 
 
 def _main() -> None:

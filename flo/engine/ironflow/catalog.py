@@ -55,8 +55,8 @@ AREAS = (
     _area(
         "Polling workers",
         _rest("workers", "GET"),
-        _rest("workers/{id}/register", "POST"),
-        _rest("workers/{id}/heartbeat", "POST"),
+        _rest("workers/{id}/register", "POST PUT"),
+        _rest("workers/{id}/heartbeat", "POST PUT"),
         _rest("workers/{id}/jobs", "GET"),
         _rest("workers/{id}/jobs/{job}", "PUT"),
         _rest("workers/{id}/jobs/{job}/ack", "PUT"),

@@ -10,7 +10,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 from uvicorn.server import ServerState
 
-from flo.engine.ironflow import errors, values
+from flo.engine.ironflow import errors, http_2, values
 from flo.engine.ironflow.app import ON_START
 from flo.engine.ironflow.calls import ApiError, invalid
 
@@ -21,7 +21,8 @@ IDLE_S = 120
 """Longer than the 90 s of the SDKs' pools, so the client is the one that closes."""
 _FRAMING_BYTES_MAX = 1 << 20
 """Of the chunk sizes and trailers of a body."""
-_HTTP_2 = b"PRI * HTTP/2"
+_HTTP_2_BYTES_MAX = 1_024
+"""Before the first request."""
 
 _logger = logging.getLogger("flo.engine.http")
 _logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
@@ -44,8 +45,14 @@ class HttpConnection(HttpToolsProtocol):
         """Received for this request, and not of its body."""
         self._objection: ApiError | None = None
         self._is_lost = False
+        self._http_2 = b""
 
     def look(self) -> None:
+        if self._is_lost:
+            self._looks += 1
+            if self._looks > HEAD_S:
+                self.transport.abort()
+            return
         is_serving = self._is_serving()
         self._looks = 0 if is_serving and self._part != "body" else self._looks + 1
         most = {"head": HEAD_S, "body": BODY_S}.get(self._part, IDLE_S)
@@ -56,9 +63,12 @@ class HttpConnection(HttpToolsProtocol):
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
-        if not self._part and data.startswith(_HTTP_2):
-            message = "Flo does not serve HTTP/2 and streaming workers yet: use HTTP/1.1"
-            self._refuse(ApiError("unimplemented", message))
+        if self._is_lost:
+            return
+        if self._http_2 or (data.startswith(http_2.PREFACE) and not self.scope):
+            self._http_2 += data
+            if (answer := http_2.answer(self._http_2)) or len(self._http_2) > _HTTP_2_BYTES_MAX:
+                self._end(answer or b"")
             return
         self._other_bytes += len(data)
         super().data_received(data)
@@ -78,8 +88,8 @@ class HttpConnection(HttpToolsProtocol):
             self._earlier.append(self.cycle)
         else:
             self._earlier.clear()
-        self._part, self._looks = "body", 0
         super().on_headers_complete()
+        self._part, self._looks = "body", 0
 
     def on_body(self, body: bytes) -> None:
         self._other_bytes -= len(body)
@@ -122,13 +132,20 @@ class HttpConnection(HttpToolsProtocol):
             self._task = None
 
     def _refuse(self, error: ApiError) -> None:
-        if self.transport.is_closing():
-            return
-        is_answered = self._part == "body" and self.cycle and self.cycle.response_started
-        if not (is_answered or self._earlier or (self._part != "body" and self._is_serving())):
-            self.transport.write(_last_answer(error))
-        self.transport.close()
-        self._abandon()
+        is_in_turn = (
+            not self.cycle.response_started if self._part == "body" else not self._is_serving()
+        )
+        self._end(_last_answer(error) if is_in_turn and not self._earlier else b"")
+
+    def _end(self, last: bytes) -> None:
+        """The client closes. If we did while it still sends, it might not get the answer."""
+        if not self._is_lost and not self.transport.is_closing():
+            self._looks = 0
+            self._abandon()
+            self.transport.write(last)
+            if not self._http_2:
+                self.transport.write_eof()
+            self.flow.resume_reading()
 
 
 class WebSocketConnection(WebSocketsSansIOProtocol):

@@ -1,23 +1,30 @@
 """Joins the routes of all modules of handlers."""
 
-from importlib import import_module
-
+from flo.engine.ironflow import (
+    buckets,
+    configs,
+    events,
+    functions,
+    probes,
+    run_lists,
+    runs,
+    secrets,
+    subscriptions,
+    topics,
+    workers,
+)
 from flo.engine.ironflow.calls import Route
 
-_MODULES = [
-    "probes",
-    "events",
-    "functions",
-    "run_lists",
-    "runs",
-    "workers",
-    "buckets",
-    "configs",
-    "secrets",
-    "topics",
-    "subscriptions",
-]
-
 ROUTES: list[Route] = [
-    route for name in _MODULES for route in import_module(f"flo.engine.ironflow.{name}").ROUTES
+    *probes.ROUTES,
+    *events.ROUTES,
+    *functions.ROUTES,
+    *run_lists.ROUTES,
+    *runs.ROUTES,
+    *workers.ROUTES,
+    *buckets.ROUTES,
+    *configs.ROUTES,
+    *secrets.ROUTES,
+    *topics.ROUTES,
+    *subscriptions.ROUTES,
 ]

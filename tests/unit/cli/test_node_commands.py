@@ -27,7 +27,7 @@ def test_alone_by_default() -> None:
     assert config.peer_listen == Address("127.0.0.1", 9500)
     assert config.members == (Member(1, Address("127.0.0.1", 9500), ""),)
     assert (config.partition_count, config.replication, config.secret) == (8, 1, None)
-    assert config == NodeConfig("flo-data")
+    assert config == NodeConfig("flo-data", ironflow_port=9123)
 
 
 def test_one_of_three() -> None:

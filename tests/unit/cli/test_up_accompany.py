@@ -81,6 +81,7 @@ async def test_it_waits_for_leaders_and_welcomes(tmp_path: Path) -> None:
         assert "leads 2 partitions" in screen.lines[0]
         assert any("kv set greeting hello" in line for line in screen.lines)
         assert any(line.startswith("console: http://127.0.0.1:") for line in screen.lines)
+        assert any(line.startswith("Ironflow's SDKs: http://127.0.0.1:") for line in screen.lines)
         await screen.until(lambda it: it.pictures[-1].progress == "")
         assert [row.state for row in screen.pictures[-1].rows] == ["up", "up"]
 

@@ -1,0 +1,365 @@
+"""The server around the handlers, with handlers of its own and no node."""
+
+import asyncio
+import gzip
+import json
+import logging
+import socket
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import httpx
+import ironflow
+import pyqwest
+import pytest
+from ironflow.rpc import v1
+from websockets.asyncio.client import connect
+from websockets.exceptions import ConnectionClosed, InvalidStatus
+
+from flo import exceptions
+from flo.engine.ironflow import app, bodies, connections, probes, server
+from flo.engine.ironflow.calls import ApiError, Reply, Rest, Rpc, ServerStream, Watch, not_found
+from flo.engine.ironflow.connect import frame
+from flo.wire.status import Ran
+
+PATIENCE_S = 60
+SYNC = "/ironflow.v1.IronflowService/TriggerSync"
+SUBSCRIBE = "/ironflow.v1.PubSubService/Subscribe"
+SHOP = "https://shop.example"
+
+
+async def until(condition):
+    async with asyncio.timeout(PATIENCE_S):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.002)
+
+
+class Door:
+    """Each of its handlers does what the word in its request says."""
+
+    def __init__(self):
+        self.waiting = 0
+        self.error = not_found("no such thing")
+        self.routes = [
+            *probes.ROUTES,
+            Rest("POST", "/echo/{word}/{rest*}", self.echo),
+            Rest("GET", "/do/{word}", self.echo),
+            Rpc("IronflowService/TriggerSync", self.sync),
+            ServerStream("PubSubService/Subscribe", lambda _, asked: self.items(asked["pattern"])),
+            Watch("/watch/{word}", self.watch),
+        ]
+
+    async def do(self, word):
+        if word == "fail":
+            raise self.error
+        if word == "wait":
+            self.waiting += 1
+            try:
+                await asyncio.Event().wait()
+            finally:
+                self.waiting -= 1
+
+    async def echo(self, call):
+        await self.do(call.path["word"])
+        seen = {"in": call.environment_id, "bytes": len(call.body), **call.path, **call.query}
+        return Reply(seen, 201, (("etag", "1"),))
+
+    async def sync(self, call, request):
+        await self.do(request.get("event"))
+        return {"results": [{"status": "failed", "output": request.get("data")}]}
+
+    async def items(self, word):
+        yield {"topic": "first"}
+        await self.do(word)
+        while word == "flood":
+            yield {"topic": "x" * 2**20}
+        yield {"topic": "last"}
+
+    async def watch(self, call):
+        await self.do(call.query.get("before"))
+        return self.items(call.path["word"])
+
+    async def ask(self, body, slot):
+        if slot:
+            raise exceptions.UnavailableError("no leader")
+
+    def gateway(self, namespace):
+        return SimpleNamespace(namespace=namespace, partition_count=2, ask=self.ask, now_ms=int)
+
+    @asynccontextmanager
+    async def raw(self, data):
+        reader, writer = await asyncio.open_connection(*self.address)
+        try:
+            writer.write(data)
+            async with asyncio.timeout(PATIENCE_S):
+                yield reader
+        finally:
+            writer.transport.abort()
+
+    def socket(self, path, **options):
+        url = self.url.replace("http", "ws") + path
+        return connect(url, proxy=None, open_timeout=PATIENCE_S, **options)
+
+
+@pytest.fixture
+async def door(caplog):
+    door = Door()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        door.address = listener.getsockname()
+        door.url = "http://{}:{}".format(*door.address)
+        door.api = app.Api(door.routes, door.gateway, [SHOP], ["flo.example"])
+        door.server = server.Server(door.api, listener)
+        door.serving = asyncio.create_task(door.server.run())
+        options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
+        async with httpx.AsyncClient(base_url=door.url, **options) as door.http:
+            yield door
+        door.serving.cancel()
+        await asyncio.wait([door.serving])
+    assert door.serving.cancelled()
+    logged = [each for each in caplog.get_records("call") if each.levelno >= logging.WARNING]
+    assert [each.message for each in logged if each.name.startswith(("flo.engine.", "uvi"))] == []
+
+
+def get(path):
+    return f"GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode()
+
+
+async def test_a_rest_handler_gets_decoded_parts_and_an_inflated_body(door):
+    answer = await door.http.post(
+        "/echo/a%2Fb/c/d:%C3%A9?q=1+2&empty=",
+        content=gzip.compress(b"x" * 300_000),
+        headers={"content-encoding": "gzip", "authorization": "Bearer any"},
+    )
+    assert (answer.status_code, answer.headers["etag"]) == (201, "1")
+    parts = {"word": "a/b", "rest": "c/d:é", "q": "1 2", "empty": ""}
+    assert answer.json() == {"in": "env_default", "bytes": 300_000, **parts}
+
+
+@pytest.mark.row(248)
+async def test_an_environment_has_three_places_and_two_spellings(door):
+    async def named(query="", **headers):
+        headers = {f"x-ironflow-{k}".replace("_", "-"): v for k, v in headers.items()}
+        answer = (await door.http.get(f"/do/x?{query}", headers=headers)).json()
+        return answer.get("code") or answer["in"]
+
+    assert await named(environment="a") == await named(environment_id="env_a") == "env_a"
+    assert await named("env=a") == await named("env=env_a", environment_id="a") == "env_a"
+    for wrong in ("_sys", "a b", "a" * 64, "env_"):
+        assert await named(environment=wrong) == "invalid_argument"
+    assert await named(environment="a", environment_id="b") == "invalid_argument"
+
+
+async def test_a_method_speaks_json_and_protobuf(door):
+    answer = await door.http.post(SYNC, json={"data": [1]})
+    assert answer.json() == {"results": [{"status": "failed", "outputValue": [1]}]}
+    async with ironflow.AsyncIronflowRPC(door.url, timeout=PATIENCE_S) as rpc:
+        (result,) = (await rpc.runs.trigger_sync(v1.TriggerSyncRequest(event="x"))).results
+        assert result.status == v1.RunStatus.FAILED
+        with pytest.raises(ironflow.IronflowRPCError, match="no such thing") as caught:
+            await rpc.runs.trigger_sync(v1.TriggerSyncRequest(event="fail"))
+        assert caught.value.code == "not_found"
+
+
+async def test_a_stream_ends_with_its_error_or_without(door):
+    async with ironflow.AsyncIronflowRPC(door.url, timeout=PATIENCE_S) as rpc:
+        items = rpc.pubsub.subscribe(v1.SubscribeRequest(pattern="x"))
+        assert [each.topic async for each in items] == ["first", "last"]
+        items = rpc.pubsub.subscribe(v1.SubscribeRequest(pattern="fail"))
+        assert (await anext(items)).topic == "first"
+        with pytest.raises(ironflow.IronflowRPCError, match="no such thing"):
+            await anext(items)
+    kind = {"content-type": "application/connect+json"}
+    answer = await door.http.post(SUBSCRIBE, content=frame(b'{"pattern":"x"}'), headers=kind)
+    frames = frame(b'{"topic":"first"}'), frame(b'{"topic":"last"}'), frame(b"{}", 2)
+    assert answer.content == b"".join(frames)
+    for wrong in (b"", frame(b"{}")[:-1], frame(b"{}", 1), frame(b"{}") * 2, frame(b"[")):
+        answer = await door.http.post(SUBSCRIBE, content=wrong, headers=kind)
+        assert json.loads(answer.content[5:])["error"]["code"] == "invalid_argument"
+
+
+@pytest.mark.parametrize(
+    ("body", "headers", "status"),
+    [
+        (b"{", {}, 400),
+        (b"{}", {"content-type": "text/plain"}, 415),
+        (b"{}", {"content-encoding": "br"}, 415),
+        (b"{}", {"content-encoding": "gzip"}, 400),
+        (gzip.compress(b"{}")[:-1], {"content-encoding": "gzip"}, 400),
+        (gzip.compress(b" " * 2000), {"content-encoding": "gzip"}, 413),
+        (b" " * 1001, {}, 413),
+        (b"{}", {"connect-timeout-ms": "soon"}, 400),
+        (b'{"event": "wait"}', {"connect-timeout-ms": "1"}, 504),
+    ],
+    ids=range(9),
+)
+async def test_a_bad_call_is_refused(door, monkeypatch, body, headers, status):
+    monkeypatch.setattr(bodies, "BODY_BYTES_MAX", 1000)
+    headers = {"content-type": "application/json", **headers}
+    assert (await door.http.post(SYNC, content=body, headers=headers)).status_code == status
+    assert (await door.http.post(SYNC, json={})).status_code == 200
+    assert door.waiting == 0
+
+
+async def test_errors_become_answers(door, caplog):
+    for door.error, status, code in (
+        (ApiError("failed_precondition", "no"), 412, "failed_precondition"),
+        (exceptions.ValidationError("no"), 400, "invalid_argument"),
+        (exceptions.ValueTooLargeError("no"), 413, "invalid_argument"),
+        (exceptions.NotFoundError("no"), 404, "not_found"),
+        (exceptions.ConflictError("no"), 409, "aborted"),
+        (exceptions.OverloadedError("no", ran=Ran.NO), 429, "resource_exhausted"),
+        (exceptions.UnavailableError("no", ran=Ran.NO), 503, "unavailable"),
+        (exceptions.ConnectionFailedError("no"), 503, "unavailable"),
+        (exceptions.UnavailableError("no", ran=Ran.UNKNOWN), 504, "deadline_exceeded"),
+        (exceptions.RequestTimeoutError("no"), 504, "deadline_exceeded"),
+        (KeyError("private"), 500, "internal"),
+    ):
+        answer = await door.http.get("/do/fail")
+        told = answer.json()
+        assert (answer.status_code, told["code"], told["error"]) == (status, code, told["message"])
+        assert told["retryable"] == (status in (429, 503, 504))
+        assert ("retry-after" in answer.headers) == (status in (429, 503))
+    assert "private" not in answer.text
+    assert "private" in caplog.text
+    door.error = ApiError("aborted", "too late", name="STALE")
+    assert (await door.http.get("/do/fail")).json()["error"] == "STALE"
+
+
+@pytest.mark.row(259)
+async def test_pages_of_other_sites_are_kept_away(door):
+    for headers in ({"origin": "https://other.example"}, {"host": "other.example"}):
+        assert (await door.http.get("/do/x", headers=headers)).status_code == 403
+    with pytest.raises(InvalidStatus, match="403"):
+        await door.socket("/watch/x", origin="https://other.example")
+    answer = await door.http.get("/do/x", headers={"origin": SHOP, "host": "flo.example"})
+    assert (answer.status_code, answer.headers["access-control-allow-origin"]) == (201, SHOP)
+    asked = {"origin": SHOP, "access-control-request-headers": "x-ironflow-environment"}
+    allowed = (await door.http.options(SYNC, headers=asked)).headers
+    assert allowed["access-control-allow-headers"] == "x-ironflow-environment"
+    assert allowed["access-control-allow-origin"] == SHOP
+
+
+async def test_a_watch_tells_its_items_and_its_end(door):
+    for word, second, code in (("x", "last", 1001), ("fail", "no such thing", 1011)):
+        async with door.socket(f"/watch/{word}") as watch:
+            assert json.loads(await watch.recv()) == {"topic": "first"}
+            assert second in json.loads(await watch.recv()).values()
+            with pytest.raises(ConnectionClosed, match=str(code)):
+                await watch.recv()
+    for path, status in (("/watch/x?before=fail", "404"), ("/ws", "501"), ("/health", "405")):
+        with pytest.raises(InvalidStatus, match=status):
+            await door.socket(path)
+
+
+async def test_a_handler_is_cancelled_when_its_client_leaves(door):
+    asked = frame(b'{"pattern":"wait"}')
+    stream = (
+        f"POST {SUBSCRIBE} HTTP/1.1\r\ncontent-type: application/connect+json\r\n"
+        f"content-length: {len(asked)}\r\n\r\n"
+    )
+    async with door.raw(get("/do/wait")), door.raw(stream.encode() + asked):
+        async with door.socket("/watch/wait"):
+            await until(lambda: door.waiting == 3)
+        await until(lambda: door.waiting == 2)
+    await until(lambda: not door.api.part(probes.Counts).under_way)
+    metrics = (await door.http.get("/metrics")).text
+    assert 'flo_ironflow_calls_total{call="GET /do/{word}",status="499"} 1\n' in metrics
+
+
+async def test_a_stop_ends_calls_watches_and_work(door, monkeypatch):
+    monkeypatch.setattr(server, "FINISH_S", 0.01)
+    door.api.spawn(door.do("wait"))
+    async with door.raw(get("/do/wait") * 2) as reader, door.socket("/watch/wait") as watch:
+        await until(lambda: door.waiting == 3)
+        door.serving.cancel()
+        await watch.wait_closed()
+        assert (watch.close_code, await reader.read()) == (1012, b"")
+    await until(lambda: door.serving.done() and not door.waiting)
+
+
+async def test_calls_and_bodies_at_once_are_limited(door, monkeypatch):
+    monkeypatch.setattr(bodies, "BODIES_BYTES_MAX", 30_000)
+    large = b"POST /echo/wait/x HTTP/1.1\r\ncontent-length: 20000\r\n\r\n" + b"x" * 20_000
+    async with door.raw(large):
+        await until(lambda: door.waiting)
+        assert (await door.http.post("/echo/x/x", content=b"x" * 20_000)).status_code == 429
+        assert (await door.http.post("/echo/x/x", content=b"x" * 16_000)).status_code == 201
+        monkeypatch.setattr(app, "CALLS_MAX", 1)
+        assert (await door.http.get("/do/x")).status_code == 503
+    await until(lambda: not door.waiting)
+    assert (await door.http.post("/echo/x/x", content=b"x" * 20_000)).status_code == 201
+
+
+async def test_connections_beyond_the_limit_wait(door):
+    door.server._most = 1
+    async with door.raw(get("/do/wait")):
+        await until(lambda: door.waiting)
+        second = asyncio.create_task(door.http.get("/do/x"))
+        assert not (await asyncio.wait([second], timeout=0.05))[0]
+    assert (await second).status_code == 201
+
+
+@pytest.mark.parametrize(
+    ("data", "status"),
+    [
+        (b"\x00\x01\x02", b"400"),
+        (b"GET http:// HTTP/1.1\r\n\r\n", b"400"),
+        (b"GET /do/x HTTP/1.1\r\na: " + b"x" * 33_000, b"431"),
+        (b"GET /do/x HTTP/1.1\r\na: " + b"x" * 33_000 + b"\r\n\r\n", b"431"),
+        (b"POST /echo/x/x HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\nwrong", b"400"),
+    ],
+    ids=range(5),
+)
+async def test_what_is_no_request_ends_its_connection(door, data, status):
+    async with door.raw(data) as reader:
+        assert (await reader.read()).split()[1] == status
+
+
+async def test_a_client_that_sends_all_before_it_reads_learns_of_the_limit(door):
+    client = ironflow.IronflowClient(door.url, timeout=PATIENCE_S)
+    with pytest.raises(ironflow.PayloadTooLargeError, match="at most 8388608 bytes"):
+        await asyncio.to_thread(client.request, "POST", "/echo/x/x", body="x" * (9 << 20))
+
+
+async def test_a_client_of_http_2_is_told_what_is_missing(door):
+    async with pyqwest.HTTPTransport(http_version=pyqwest.HTTPVersion.HTTP2) as transport:
+        answer = await pyqwest.Client(transport).post(f"{door.url}/x", content=b"x")
+    assert answer.status == 501
+    assert b"WorkerService/Connect" in answer.content
+
+
+async def test_slow_and_idle_clients_are_disconnected_but_not_those_that_wait(door):
+    known = door.server._state.connections
+    async with (
+        door.raw(b"GET /do") as head,
+        door.raw(b"POST /echo/x/x HTTP/1.1\r\ncontent-length: 2\r\n\r\nx") as body,
+        door.raw(b"") as idle,
+        door.raw(get("/do/wait")),
+        door.socket("/watch/flood", max_size=None, max_queue=1, close_timeout=0),
+    ):
+        await until(lambda: door.waiting and len(known) == 5)
+        await until(lambda: {"head", "body"} <= {getattr(each, "_part", "") for each in known})
+        for _ in range(connections.IDLE_S + 1):
+            door.server._look()
+        assert b"head of the request took more than 10 s" in await head.read()
+        assert (await body.read()).split()[1] == b"408"
+        assert await idle.read() == b""
+        await until(lambda: door.server._look() or len(known) == 1)
+        assert door.waiting == 1
+
+
+async def test_not_ready_names_the_partition(door):
+    answer = await door.http.get("/ready")
+    assert (answer.status_code, answer.json()["issues"]) == (503, ["partition 1: no leader"])
+
+
+@pytest.mark.row(97, 251)
+async def test_a_client_that_gives_up_ends_its_call(door):
+    client = ironflow.IronflowClient(door.url, timeout=0.05, max_attempts=1)
+    with pytest.raises(ironflow.IronflowError, match="timed out") as caught:
+        await asyncio.to_thread(client.request, "GET", "/do/wait")
+    assert caught.value.retryable
+    await until(lambda: "499" in door.api.part(probes.Counts).text())
+    assert door.waiting == 0

@@ -1,0 +1,176 @@
+"""Messages as JSON and protobuf, against the SDK's own classes and against garbage."""
+
+import json
+from importlib import import_module
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from ironflow.rpc import v1
+from protobuf.wkt import Struct, Value
+
+from flo.engine.ironflow import binary_form, json_form
+from flo.engine.ironflow.calls import ApiError
+from flo.engine.ironflow.schema import ENUMS, INTEGERS, ITEMS_MAX, MESSAGES, METHODS, fields_of
+
+FORMS = [json_form, binary_form]
+EMIT, LIST_RUNS = "TriggerRequest", METHODS["IronflowService/ListRuns"][0]
+REGISTER = METHODS["IronflowService/RegisterFunction"][0]
+SHAPES = sorted({shape for pair in METHODS.values() for shape in pair})
+
+quick = settings(max_examples=40, derandomize=True, database=None)
+payloads = st.recursive(
+    st.none()
+    | st.booleans()
+    | st.integers(-(2**53), 2**53)
+    | st.floats(allow_nan=False, allow_infinity=False)
+    | st.text(max_size=4),
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=2), inner),
+    max_leaves=8,
+)
+
+
+def sample(shape, payload):
+    """A message in which each field that protobuf has is set, each to another value."""
+    message = {}
+    for field in filter(lambda each: each.number, fields_of(shape).values()):
+        kind, number = field.kind, field.number
+        if kind in MESSAGES:
+            value = sample(kind, payload)
+        elif kind in ENUMS:
+            value = [*ENUMS[kind].numbers][-1]
+        elif kind in INTEGERS:
+            value = INTEGERS[kind].stop - number
+        else:
+            value = {
+                "str": f"é{number}",
+                "bool": True,
+                "f64": 1.5,
+                "time": 1_800_000_000_123 + number,
+                "object": {"of": [number, None]},
+            }.get(kind, payload)
+        message[field.name] = [value] * 2 if field.is_list else value
+    return message
+
+
+def sdk_classes():
+    """The request and the reply of each method that the SDK has."""
+    for module in ("ironflow", "pubsub"):
+        (service,) = import_module(f"ironflow._gen.{module}_pb").desc().services
+        for method in service.methods:
+            yield f"{service.name}/{method.name}", (method.input.type, method.output.type)
+
+
+@pytest.mark.parametrize("payload", [{"a": [1, 2.5, {"b": None}], "": {}}, [[], "x", False], 0])
+def test_the_sdk_reads_and_writes_each_field_as_we_do(payload):
+    classes = dict(sdk_classes())
+    assert METHODS.keys() - classes.keys() == {"IronflowService/RetryRun"}
+    for method in METHODS.keys() & classes.keys():
+        for shape, kind in zip(METHODS[method], classes[method], strict=True):
+            message = sample(shape, payload)
+            theirs = kind.from_binary(binary_form.encode(shape, message))
+            assert kind.from_json(json_form.encode(shape, message)) == theirs, method
+            assert binary_form.decode(shape, theirs.to_binary()) == message, method
+            assert json_form.decode(shape, theirs.to_json().encode()) == message, method
+
+
+def test_enums_have_the_numbers_of_the_sdk():
+    for name, enum in ENUMS.items():
+        theirs = {each.name.lower(): each.value for each in getattr(v1, name) if each.value}
+        assert enum.numbers == theirs
+
+
+@quick
+@given(payloads.filter(lambda each: each is not None))
+def test_a_payload_comes_back_as_it_was(payload):
+    for form in FORMS:
+        assert form.decode(EMIT, form.encode(EMIT, {"data": payload})) == {"data": payload}
+
+
+@quick
+@given(st.sampled_from(SHAPES), st.binary(max_size=6), st.integers(0, 400), payloads)
+def test_garbage_is_read_or_refused(shape, noise, at, wrong):
+    good = binary_form.encode(shape, sample(shape, [1]))
+    bodies = [(binary_form, good[:at] + noise + good[at + 1 :]), (json_form, noise)]
+    bodies += [(json_form, json.dumps({name: wrong}).encode()) for name in fields_of(shape)]
+    for form, body in bodies:
+        try:
+            message, code = form.decode(shape, body), "invalid_argument"
+        except ApiError as error:
+            message, code = {}, error.code
+        assert code == "invalid_argument"
+        assert all(each.encode(shape, message) is not None for each in FORMS)
+
+
+def test_a_whole_number_of_a_struct_is_an_int():
+    request = v1.TriggerRequest(data=Struct.from_python({"n": 3, "x": 0.5, "far": 1e300}))
+    data = binary_form.decode(EMIT, request.to_binary())["data"]
+    assert [type(data[name]) for name in ("n", "x", "far")] == [int, float, float]
+
+
+def test_the_twin_of_a_payload_wins():
+    both = v1.TriggerRequest(data=Struct.from_python({"a": 1}), data_value=Value.from_python(None))
+    assert binary_form.decode(EMIT, both.to_binary()) == {"data": None}
+    for text in (b'{"data": {}, "dataValue": 1}', b'{"data_value": 1, "data": {}}', b'{"data": 1}'):
+        assert json_form.decode(EMIT, text) == {"data": 1}
+
+
+def test_json_may_have_the_spellings_of_javascripts_sdk():
+    given = {
+        "preferredMode": "push",
+        "timeout_ms": "5",
+        "debounce": {"period_ms": 1.0, "maxWaitMs": 2},
+        "pauseBehavior": "release",
+        "recordingRetention": "7d",
+        "name": None,
+        "unknown": 1,
+    }
+    assert json_form.decode(REGISTER, json.dumps(given).encode()) == {
+        "preferred_mode": "push",
+        "timeout_ms": 5,
+        "debounce": {"period_ms": 1, "max_wait_ms": 2},
+        "pause_behavior": "release",
+        "recording_retention": "7d",
+    }
+    assert json_form.decode(LIST_RUNS, b'{"status": "RUN_STATUS_UNSPECIFIED"}') == {}
+
+
+@pytest.mark.parametrize(
+    ("given", "said"),
+    [
+        ({"limit": 2**31}, "limit must be a whole number from"),
+        ({"limit": True}, "limit must be a whole number from"),
+        ({"status": "done"}, "status must be one of running, completed"),
+        ({"since": "today"}, "give a time such as"),
+        ({"cursor": "\ud800"}, "cursor must be text without half"),
+        ({"statuses": [2] * (ITEMS_MAX + 1)}, "statuses must be a list of at most"),
+    ],
+)
+def test_a_wrong_field_is_named(given, said):
+    with pytest.raises(ApiError, match=said):
+        json_form.decode(LIST_RUNS, json.dumps(given).encode())
+
+
+def nested(depth):
+    return {"a": nested(depth - 1)} if depth else 1
+
+
+def test_the_limits_of_protobuf(monkeypatch):
+    def again(data):
+        return binary_form.decode(EMIT, binary_form.encode(EMIT, {"data": data}))["data"]
+
+    assert again(nested(30)) == nested(30)
+    monkeypatch.setattr(binary_form, "VALUES_MAX", 50)
+    for data, said in ((nested(40), "nests"), ([[0] * 30] * 2, "values")):
+        with pytest.raises(ApiError, match=said):
+            again(data)
+    endless = v1.TriggerRequest(data_value=Value.from_python(float("inf")))
+    with pytest.raises(ApiError, match="no finite number"):
+        binary_form.decode(EMIT, endless.to_binary())
+
+
+def test_a_reply_survives_what_its_fields_cannot_hold():
+    result = {"duration_ms": 2**40, "output": [10**400, "\ud800"], "run_id": None}
+    read = v1.RunResult.from_binary(binary_form.encode("RunResult", result))
+    assert read.duration_ms == 2**31 - 1
+    assert read.output_value.to_python()[1] == "?"
