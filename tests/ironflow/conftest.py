@@ -1,4 +1,4 @@
-"""One node with Ironflow's API for the tests of this package, and clients in a fresh environment."""
+"""One node with Ironflow's API for these tests, and clients in a fresh environment."""
 
 import asyncio
 import os
