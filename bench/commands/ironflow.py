@@ -10,11 +10,11 @@ from bench.runs import systems
 from bench.window import Window
 
 # By name, since the program needs the SDK and the other commands do not.
-_SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.ironflow_program")}
+SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.ironflow_program")}
 
 
 @click.command("ironflow")
-@contest_options(_SYSTEMS, ("first", "sync", "five"), Window(3.0, 2.0))
+@contest_options(SYSTEMS, ("first", "sync", "five"), Window(3.0, 2.0))
 def ironflow(**given: Unpack[Given]) -> None:
     """Measure events and functions through Ironflow's official SDK.
 
@@ -25,4 +25,4 @@ def ironflow(**given: Unpack[Given]) -> None:
     """
     if find_spec("ironflow") is None:
         raise click.ClickException("the SDK is missing: pip install ironflow-py==0.53.0")
-    hold_contest(_SYSTEMS, given, {})
+    hold_contest(SYSTEMS, given, {})

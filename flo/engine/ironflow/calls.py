@@ -2,7 +2,7 @@
 
 A message of Connect is a `Message` with the field names in snake case. A field that the request
 lacks is absent, and one of a reply that is None is left out. Integers are `int`, a timestamp is
-unix milliseconds, a duration milliseconds, and an enum its short name in lower case (`"completed"`).
+unix milliseconds, a duration milliseconds, and an enum its short name, as `"completed"`.
 A payload `x` and its twin `x_value` are the one field `x`, with any JSON value.
 """
 

@@ -133,7 +133,7 @@ class _Writer:
             ending.output,
             amount=ending.amount,
             steps=(*piece, *ending.steps),
-            memo=Memo(*after[:_OF_TASK], *ending.memo[_OF_TASK:]).encode(),
+            memo=Memo._make(after[:_OF_TASK] + ending.memo[_OF_TASK:]).encode(),
             posts=ending.posts,
         )
         reported = await self.gateway.write(body, slot_of_id(ticket.run))
