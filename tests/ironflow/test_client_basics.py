@@ -84,7 +84,8 @@ async def test_a_worker_from_variables_and_how_its_runs_end(url, env, http, monk
     working = asyncio.create_task(worker.start())
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            while not (await asyncio.to_thread(post, "ListFunctions", {})).get("functions"):
+            # A function is listed before its triggers are set, and the worker only after that.
+            while not (await asyncio.to_thread(http.get, "/api/v1/workers")).json()["workers"]:
                 assert not working.done()
         for how, status in (("final", "failed"), ("schema", "failed"), ("cancel", "cancelled")):
             asked = {"event": "go", "data": {"how": how}, "timeout_ms": TIMEOUT_S * 1000}

@@ -44,6 +44,7 @@ async def test_writers_at_all_nodes_and_a_watch_through_a_change_of_leader(three
     clients = {n: BoundClient(url, env) for n, url in urls.items()}
     leader = await leader_of(nodes, env, b"@bucket/b")
     watching, writing = (each for n, each in clients.items() if n != leader)
+    watching.health()  # It starts the engine: the SDK gives the handshake of a watch only 10 s.
     writing.kv_buckets({"name": "b"})
     revisions = [writing.kv_update_buckets_keys("b", "k", 0)["revision"]]
 

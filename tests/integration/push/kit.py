@@ -23,7 +23,7 @@ class Port:
     @asynccontextmanager
     async def serving(self, application, **options):
         options = {"lifespan": "off", "ws": "none", "log_config": None, **options}
-        config = uvicorn.Config(application, interface="asgi3", **options)
+        config = uvicorn.Config(application, interface="asgi3", timeout_keep_alive=600, **options)
         config.load()
         server = uvicorn.Server(config)
         server.lifespan = config.lifespan_class(config)
