@@ -165,6 +165,15 @@ def test_events_and_system_messages(rpc, client, endpoint, env):
     assert counts(rpc) == [("secret.token.created", 1)]
 
 
+def test_the_sdk_decodes_data_up_to_the_documented_depth(rpc, http):
+    for depth in (50, 60):
+        data = json.loads('{"a":' * depth + "1" + "}" * depth)
+        http.post(PUBLISH, json={"topic": f"deep.{depth}", "data": data}).raise_for_status()
+    assert first(rpc, "topic:deep.50", 1, replay=1)
+    with pytest.raises(IronflowRPCError, match="depth"):
+        first(rpc, "topic:deep.60", 1, replay=1)
+
+
 @pytest.mark.row(248)
 def test_environments_have_their_own_topics_and_keys(rpc, url, env):
     publish(rpc, "a", 1, "key")
