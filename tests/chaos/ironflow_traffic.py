@@ -6,7 +6,7 @@ import time
 from base64 import b64decode
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from random import Random
 from typing import Any
 
@@ -24,7 +24,7 @@ PATIENCE_S = 240.0
 _CALL_S = 10
 _PAUSE_S = 0.2
 _NAME = "counter"
-_OUTAGES = ("unavailable", "deadline_exceeded", "canceled")
+_OUTAGES = ("unavailable", "deadline_exceeded", "canceled", "resource_exhausted", "NETWORK_ERROR")
 
 
 async def until(what: str, condition: Callable[[], object]) -> None:
@@ -60,7 +60,7 @@ class Calls:
             await asyncio.sleep(_PAUSE_S)
 
     def excuse(self, error: IronflowError) -> None:
-        if error.code not in _OUTAGES and error.status_code not in (0, 503, 504):
+        if (error.code or error.status_code) and error.code not in _OUTAGES:
             raise error
         self.failed[error.code or "no connection"] += 1
 
@@ -84,9 +84,14 @@ class Tally:
         self.is_closing = False
 
     def create(self, client: IronflowClient) -> None:
-        if not client.kv_list_buckets()["buckets"]:
+        """May be repeated, and an earlier try may take effect late."""
+        try:
             client.kv_buckets({"name": _NAME})
-        client.kv_update_buckets_keys(_NAME, _NAME, {})
+        except IronflowError as error:
+            if error.status_code != 409:
+                raise
+        with suppress(PreconditionFailedError):
+            client.kv_update_buckets_keys(_NAME, _NAME, {}, if_none_match="*")
 
     def read(self, client: IronflowClient) -> tuple[dict[str, int], int]:
         entry = client.kv_get_buckets_keys(_NAME, _NAME)
@@ -152,7 +157,8 @@ class ConfigTally(Tally):
     """The same in a config document. A patch has only the fields of its writer."""
 
     def create(self, client: IronflowClient) -> None:
-        client.config_create(_NAME, {"nobody": 0})
+        with suppress(PreconditionFailedError):
+            client.config_create(_NAME, {"nobody": 0}, if_none_match="*")
 
     def read(self, client: IronflowClient) -> tuple[dict[str, int], int]:
         found = client.config_get(_NAME)
