@@ -46,7 +46,7 @@ def test_flags_win_over_environment_over_file_over_defaults(tmp_path: Path) -> N
 def test_each_setting_can_be_given_in_each_place(tmp_path: Path) -> None:
     for setting in SETTINGS:
         default = "1=a:1" if setting.default is None else setting.default
-        if setting.name in ("id", "replication"):
+        if setting.name in ("id", "replication", "ironflow_port"):
             default = 1
         text = str(default)
         quoted = f'"{default}"' if isinstance(default, str) else default

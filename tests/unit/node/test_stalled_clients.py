@@ -7,6 +7,7 @@ from typing import cast
 from cluster.config import Limits
 from cluster.doors.client_connection import ClientConnection
 from cluster.doors.gateway import Gateway
+from cluster.doors.intake import Intake
 from tests.unit.node.gateway_kit import ScriptedRouter, get
 
 STALL_S = 30.0
@@ -88,6 +89,10 @@ class Stalled:
         self.router = ScriptedRouter(limits)
         loop = cast(asyncio.AbstractEventLoop, self.loop)
         self.gateway = Gateway(self.router, limits, loop)
+        # By the real clock, a pass would be over whenever this process loses the processor.
+        self.gateway.intake = Intake(
+            loop, bytes_max=limits.requests_bytes_max, stall_s=STALL_S, clock=self.loop.time
+        )
         self.transport = FakeTransport()
         self.connection = ClientConnection(self.gateway)
         self.connection.connection_made(self.transport)
