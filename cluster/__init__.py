@@ -15,6 +15,7 @@ These names are public; everything else in this package may change at any time.
 """
 
 from cluster import _names  # noqa: F401
+from cluster.access_config import TlsConfig
 from cluster.addresses import Address, Member
 from cluster.config import ConfigError, Limits, NodeConfig
 from cluster.embedded import Node
@@ -31,4 +32,5 @@ __all__ = [
     "NodeConfig",
     "NodeFailedError",
     "StartError",
+    "TlsConfig",
 ]

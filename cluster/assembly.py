@@ -16,6 +16,7 @@ from cluster.control.keyring import Keyring
 from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
 from cluster.gate.admission import Admission
+from cluster.gate.gate import Gate
 from cluster.levels import LEVELS
 from cluster.partition.alarm import Alarm
 from cluster.partition.partition import Partition
@@ -208,7 +209,13 @@ class Assembly:
     def _serve(self, keyring: Keyring) -> None:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
-        admission = Admission(config.limits)
+        gate = Gate(
+            is_required=config.access == "required",
+            secret=config.secret,
+            networks=config.trusted_networks,
+            clock=devices.clock,
+        )
+        admission = Admission(config.limits, gate)
         self.forwarding = Forwarding(
             devices.network,
             self.partitions,

@@ -1,9 +1,10 @@
 """The configuration of a node: typed, and validated when it is created."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from pathlib import Path
 
+from cluster.access_config import TlsConfig, check_access, trusted_networks_of
 from cluster.addresses import (
     NODE_ID_MAX,
     Address,
@@ -14,8 +15,10 @@ from cluster.addresses import (
     parse_members,
 )
 from cluster.errors import ConfigError as ConfigError
+from cluster.gate.grants import TrustedNetwork
 from cluster.http_config import HttpConfig, ironflow_port_of
-from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
+from cluster.limits import Limits as Limits
+from cluster.limits import check_whole
 from cluster.peers.secret import checked_key
 from cluster.storage.wal_config import WalConfig
 from flo._sites import is_host_name
@@ -30,82 +33,6 @@ _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
 """A year."""
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    """Limits on everything that could grow. Requests beyond a limit are refused and have not
-    run."""
-
-    value_bytes_max: int = 1 << 20
-    batch_bytes_max: int = 1 << 20
-    """Maximum size of the commands in one log entry; a larger single command gets its own."""
-    batch_commands_max: int = 1024
-    partition_wait_s: float = 1.0
-    """Maximum waiting time in a partition, by its present throughput; requests that would wait
-    longer are refused."""
-    partition_commands_max: int = 65_536
-    """Maximum commands that wait in one partition, proposed or not, whatever its throughput."""
-    partition_bytes_max: int = 64 << 20
-    partition_waiting_max: int = 10_000
-    """Maximum blocked calls in one partition."""
-    connection_requests_max: int = 4_096
-    """Maximum unanswered requests of one client connection; at this limit, it is not read until
-    some are answered."""
-    connection_unsent_bytes_max: int = 64 << 20
-    """Maximum bytes of answers that a client has not read. Beyond it, its reads are refused, and if
-    it reads nothing for `connection_stall_s`, it is disconnected."""
-    connection_stall_s: float = 30.0
-    connection_close_s: float = 2.0
-    """How long a stopping node waits for its clients to read their last answers."""
-    connections_max: int = 10_000
-    requests_bytes_max: int = 64 << 20
-    """Maximum bytes of all clients' requests that are incomplete or waiting to run; beyond it,
-    large ones are read one at a time."""
-    answers_bytes_max: int = 128 << 20
-    """Maximum bytes of all clients' unread answers; beyond it, reads are refused."""
-    calls_bytes_max: int = 128 << 20
-    """Maximum bytes of a node's unanswered writes. Writes that wait in the partitions it leads have
-    a separate budget of the same size."""
-    calls_max: int = 50_000
-    """Maximum unanswered calls of one node."""
-    waiting_max: int = 25_000
-    """Maximum blocked calls among them, so that there is room for others."""
-    peer_calls_max: int = 4_096
-    """Maximum calls being sent to one other node, without those that are blocked there."""
-    apply_bytes_per_turn: int = 256 << 10
-    scan_page_bytes_max: int = 200_000
-    log_bytes_max: int = 256 << 20
-    """Size at which the log is compacted, or half of the states' size if that is more."""
-    answer_bytes_max: int = 8 << 20
-    """Maximum bytes of values in one answer, which is sent in one frame when another node leads the
-    partition."""
-
-    def __post_init__(self) -> None:
-        for each in fields(self):
-            value = getattr(self, each.name)
-            if not value > 0:
-                raise ConfigError(f"{each.name} must be above 0, not {value}", each.name)
-            if each.type is int:
-                _check_whole(each.name, value)
-        self.check_order("batch_bytes_max", "partition_bytes_max")
-        entry, frame = WalConfig().entry_bytes_max // 2, DEFAULT_FRAME_BYTES_MAX // 2
-        for name, value, most, holder in (
-            ("value_bytes_max", self.value_bytes_max, entry, "an entry of the log"),
-            ("batch_bytes_max", self.batch_bytes_max, entry, "an entry of the log"),
-            ("answer_bytes_max", self.answer_bytes_max, frame, "a frame between nodes"),
-            ("scan_page_bytes_max", self.scan_page_bytes_max, frame, "a frame between nodes"),
-        ):
-            if value > most:
-                raise ConfigError(
-                    f"{name} ({value}) must not exceed {most}, half of what {holder} holds", name
-                )
-
-    def check_order(self, lower: str, upper: str) -> None:
-        """Raises ConfigError when the first limit is above the second."""
-        low, high = getattr(self, lower), getattr(self, upper)
-        if low > high:
-            raise ConfigError(f"{lower} ({low}) must not exceed {upper} ({high})", lower, upper)
 
 
 @dataclass(frozen=True, slots=True, init=False)
@@ -124,6 +51,13 @@ class NodeConfig:
     secret: what all nodes of the cluster share; without it only local peers are accepted.
     encryption_key: what encrypts the secrets of functions, in place of `secret`; the same on all
         nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt.
+    access: with "required", clients need a key from the start; with "optional", once the first
+        one is created.
+    is_open: the network is private, so it is no finding that clients need no key.
+    trusted_networks: addresses whose clients of Flo's binary protocol have a right without a key,
+        as "10.1.0.0/16 write shop".
+    tls: with it, clients connect over TLS alone.
+    plain_listen: with `tls`, a second address without it, for Flo's binary protocol alone.
     advertise: where clients reach this node; by default where it listens, or, when that is
         every interface, the host of its own peer address.
     ironflow_port: where Ironflow's SDKs connect, on the host of `listen`; 0 for nowhere. None
@@ -152,6 +86,11 @@ class NodeConfig:
     replication: int
     secret: bytes | None = field(repr=False)
     encryption_key: bytes | None = field(repr=False)
+    access: str
+    is_open: bool
+    trusted_networks: tuple[TrustedNetwork, ...]
+    tls: TlsConfig | None
+    plain_listen: Address | None
     advertise: Address | None
     ironflow_port: int
     request_timeout_ms: int
@@ -176,6 +115,11 @@ class NodeConfig:
         replication: int | None = None,
         secret: bytes | str | None = None,
         encryption_key: bytes | str | None = None,
+        access: str = "optional",
+        is_open: bool = False,
+        trusted_networks: Iterable[str | TrustedNetwork] | str = (),
+        tls: TlsConfig | None = None,
+        plain_listen: Address | str | None = None,
         advertise: Address | str | None = None,
         ironflow_port: int | None = 0,
         request_timeout_ms: int = 4_500,
@@ -189,13 +133,9 @@ class NodeConfig:
         http: HttpConfig | None = None,
     ) -> None:
         """Raises ConfigError for invalid settings."""
-        listen = _address("listen", listen)
-        found = _members(members)
+        listen, found = _address("listen", listen), _members(members)
         own_id = _own_id(node_id, found)
-        if peer_listen is None:
-            peer = _peer_listen(listen, own_id, found)
-        else:
-            peer = _address("peer_listen", peer_listen)
+        peer = _optional_address("peer_listen", peer_listen) or _peer_listen(listen, own_id, found)
         found = found or (Member(own_id, peer, ""),)
         values: dict[str, object] = {
             "data_dir": Path(data_dir),
@@ -207,7 +147,12 @@ class NodeConfig:
             "replication": min(_REPLICATION, len(found)) if replication is None else replication,
             "secret": secret.encode() if isinstance(secret, str) else secret,
             "encryption_key": checked_key(encryption_key),
-            "advertise": None if advertise is None else _address("advertise", advertise),
+            "access": access,
+            "is_open": is_open,
+            "trusted_networks": trusted_networks_of(trusted_networks),
+            "tls": tls,
+            "plain_listen": _optional_address("plain_listen", plain_listen),
+            "advertise": _optional_address("advertise", advertise),
             "ironflow_port": ironflow_port_of(ironflow_port, listen, peer, found),
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,
@@ -219,14 +164,15 @@ class NodeConfig:
             "wal": wal or WalConfig(),
             "http": http or HttpConfig(),
         }
+        self._set_and_check(values)
+
+    def _set_and_check(self, values: dict[str, object]) -> None:
         for name, value in values.items():
             object.__setattr__(self, name, value)
-        self._check()
-
-    def _check(self) -> None:
         for name in ("node_id", "partition_count", "replication", "request_timeout_ms"):
-            _check_whole(name, getattr(self, name))
+            check_whole(name, getattr(self, name))
         self._check_founding()
+        check_access(self.access, is_open=self.is_open, secret=self.secret)
         if self.listen == self.peer_listen and self.listen.port:
             raise ConfigError(
                 f"listen and peer_listen are both {self.listen}: they need a port each",
@@ -324,12 +270,6 @@ def _on_this_machine(address: Address) -> Address:
     return address._replace(host="::1" if ":" in address.host else "127.0.0.1")
 
 
-def _check_whole(setting: str, value: object) -> None:
-    """Compiled code would raise a TypeError where it uses the value."""
-    if type(value) is not int:
-        raise ConfigError(f"{setting} must be a whole number, not {value!r}", setting)
-
-
 def _address(setting: str, given: Address | str) -> Address:
     if not isinstance(given, str):
         return given
@@ -337,6 +277,10 @@ def _address(setting: str, given: Address | str) -> Address:
         return parse_address(given)
     except AddressError as error:
         raise ConfigError(str(error), setting) from error
+
+
+def _optional_address(setting: str, given: Address | str | None) -> Address | None:
+    return None if given is None else _address(setting, given)
 
 
 def _members(given: tuple[Member, ...] | str) -> tuple[Member, ...]:

@@ -48,6 +48,7 @@ LEVELS: tuple[Level, ...] = (
         "0.7.0",
         "Rules of functions, lanes, waits for events; runs and system keys of the engine.",
     ),
+    Level(10, "0.8.0", "The control partition with API keys and the audit; TLS between nodes."),
 )
 """All levels that this program knows, in order."""
 
@@ -65,6 +66,9 @@ REDIS: Final = 8
 
 ENGINE: Final = 9
 """From this level on there are rules of functions, events, and runs of the engine."""
+
+ACCESS: Final = 10
+"""A data directory of this level has a replica of the control partition."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

@@ -9,11 +9,8 @@ from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
 from flo.wire import messages as wire
-from flo.wire.action_messages import ActionComplete, ActionFail, ActionTouch
-from flo.wire.deliveries import TAKES, without_deliveries
-from flo.wire.group_messages import GroupAck, GroupNack, GroupTouch
+from flo.wire.deliveries import REPORTS, TAKES, without_deliveries
 from flo.wire.messages import CancelWait
-from flo.wire.queue_messages import QueueAck, QueueNack, QueueTouch
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
 
@@ -23,6 +20,7 @@ if TYPE_CHECKING:
     from cluster.config import Limits
     from cluster.doors.door import Received
     from cluster.doors.runner import RequestRunner
+    from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
     from cluster.room import Room
     from cluster.routing.relay import Blocked
@@ -34,21 +32,6 @@ _PROGRESS_BYTES: Final = 64 << 10
 
 _SMALL: Final = frozenset((wire.Pong, wire.Done))
 """Short answers that the node gives itself; they are never refused."""
-
-_REPORTS: Final = frozenset(
-    (
-        QueueAck,
-        QueueNack,
-        QueueTouch,
-        GroupAck,
-        GroupNack,
-        GroupTouch,
-        ActionComplete,
-        ActionFail,
-        ActionTouch,
-    )
-)
-"""What a worker says about messages or runs that it has, while it waits for more."""
 
 
 class AnswerOwner(Protocol):
@@ -153,6 +136,7 @@ class ClientAnswers:
         "_unread",
         "_written_bytes",
         "blocked",
+        "caller",
         "is_paused",
         "pinging",
     )
@@ -161,12 +145,14 @@ class ClientAnswers:
         self,
         gateway: AnswerOwner,
         transport: asyncio.Transport,
+        caller: "Caller",
         *,
         on_flush: "Callable[[], None]",
         on_stall: "Callable[[], None]",
         on_silence: "Callable[[], None]",
     ) -> None:
         self._gateway = gateway
+        self.caller = caller
         self._unread = gateway.unread
         self._transport: asyncio.Transport | None = transport
         self._on_flush = on_flush
@@ -215,13 +201,18 @@ class ClientAnswers:
         if pings:
             self.pinging += 1
             self._presence.watch()
+        received.caller = caller = self.caller
+        refusal = caller.refuse(body)
+        if refusal is not None:
+            slot.done(refusal)
+            return
         if type(body) is CancelWait:
             self.stop_blocking(body.request_id)
             slot.done(wire.Done())
             return
         for held in self._given.held.values():
             held.settled(body)
-        if not pings and self.blocked and received.in_order and type(body) in _REPORTS:
+        if not pings and self.blocked and received.in_order and type(body) in REPORTS:
             # The answer to this one must follow that of the blocked request.
             self._stop_taking()
         call = router.run(received, slot.done)

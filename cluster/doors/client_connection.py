@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.client_requests import ClientRequests
-from cluster.doors.connection import Seen, address_of, has_send_queue
+from cluster.doors.connection import Seen, address_of, enter, has_send_queue
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
 from flo._keepalive import keep_alive
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from cluster.doors.door import Link, PushingDoor
     from cluster.doors.owner import ConnectionOwner
+    from cluster.gate.callers import Caller
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")
@@ -92,10 +93,13 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._answers = ClientAnswers(
             self._gateway,
             self._transport,
+            enter(self._gateway.router.admission.gate, self._transport, self._withdrawn),
             on_flush=self._flushed,
             on_stall=self._stalled,
             on_silence=self._fell_silent,
         )
+        if self._pusher is not None:
+            self.caller.speaks(self._pusher.introduce().protocol)
         self._refusal = self._gateway.admit(self)
         if (
             self._refusal is not None
@@ -117,6 +121,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._lost = True
         self._drop_requests()
         self._answers.lose()
+        self.caller.leave()
         # An incomplete request would stay until the next collection of garbage.
         self._requests = ClientRequests(self._gateway.new_door(self._gateway.limits))
         if self._pusher is not None:
@@ -146,8 +151,10 @@ class ClientConnection(asyncio.BufferedProtocol):
                 self._tell_refusal(None if successor is None else successor.refuse)
                 return
             if successor is not None:
+                self.caller.leave()
                 successor.take_over(self, self._transport, data)
                 return
+            self.caller.speaks(self._requests.door.introduce().protocol)
         serial = self._requests.serial
         if serial is not None and not self._answers.unanswered and not self._requests.are_pending:
             serial.begin_anew()
@@ -295,6 +302,14 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.pause_writing()  # It is still writing its pipeline.
         else:
             self.cut_off("read no answer for too long")
+
+    def _withdrawn(self) -> None:
+        self._answers.leave()
+        self.cut_off("has no valid key any more")
+
+    @property
+    def caller(self) -> "Caller":
+        return self._answers.caller
 
     def has_room(self, nbytes: int) -> bool:
         return self._answers.has_room(nbytes)

@@ -7,9 +7,14 @@ import sys
 import termios
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
+from cluster.gate.callers import origin_of
+
 if TYPE_CHECKING:
     import asyncio
+    from collections.abc import Callable
 
+    from cluster.gate.callers import Caller
+    from cluster.gate.gate import Gate
     from flo.wire.status import Refusal
 
 _TEXT_BYTES_MAX: Final = 200
@@ -66,6 +71,13 @@ class Successor(Protocol):
 def address_of(transport: asyncio.Transport, end: str = "peername") -> str:
     name = cast("tuple[object, ...] | None", transport.get_extra_info(end))
     return f"{name[0]}:{name[1]}" if name else "unknown"
+
+
+def enter(gate: Gate, transport: asyncio.Transport, on_withdrawn: Callable[[], None]) -> Caller:
+    """The caller of a new connection, whose protocol is not known yet."""
+    peer, own = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+    is_encrypted = transport.get_extra_info("ssl_object") is not None
+    return gate.enter("unknown", origin_of(peer, own, is_encrypted=is_encrypted), on_withdrawn)
 
 
 def has_send_queue(transport: asyncio.Transport) -> bool:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from cluster.doors.connection import Introduction
     from cluster.doors.runner import RequestRunner
     from cluster.gate.ask import Asker
+    from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
     from flo.wire.messages import Body, CallContext
     from flo.wire.status import Refusal
@@ -39,6 +40,7 @@ class Received(Ask):
         self.body = body
         self.context = context
         self.asker = asker
+        self.caller = None
         self.encode = encode
         self.in_order = in_order
         """True if the answer must follow those of all earlier requests."""
@@ -87,6 +89,11 @@ class Door(Protocol):
 
 class Link(Protocol):
     """What a `SerialDoor` or a `PushingDoor` may ask of its connection."""
+
+    @property
+    def caller(self) -> Caller:
+        """The client's key and rights, by which the connection checks each request."""
+        ...
 
     def address(self, end: str) -> str:
         """Host and port of "peername" or "sockname"."""

@@ -27,6 +27,7 @@ from flo.wire.status import Ran, Refusal
 if TYPE_CHECKING:
     from cluster.config import Limits
     from cluster.doors.runner import RequestRunner
+    from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
     from cluster.routing.relay import Blocked
     from flo._endpoints import Endpoint
@@ -36,7 +37,8 @@ class LocalConnector:
     """Implements `Connector` for the client of an embedded node.
 
     The partition table tells the client that this node leads everything, so it never connects to
-    another one: the node forwards requests to the leaders.
+    another one: the node forwards requests to the leaders. Without `caller` the client has all
+    rights.
     """
 
     def __init__(
@@ -47,8 +49,9 @@ class LocalConnector:
         *,
         partition_count: int,
         door: str = "flo",
+        caller: "Caller | None" = None,
     ) -> None:
-        self._door = door
+        self._caller = caller or router.admission.gate.own_caller(door)
         self._endpoint = endpoint
         self._router = router
         self._limits = limits
@@ -60,7 +63,7 @@ class LocalConnector:
         if endpoint != self._endpoint:
             raise OSError("the client of an embedded node asks that node only")
         self._channel = LocalChannel(
-            endpoint, self._router, self._limits, self._table, on_lost, door=self._door
+            endpoint, self._router, self._limits, self._table, on_lost, caller=self._caller
         )
         return self._channel
 
@@ -97,9 +100,10 @@ class LocalChannel:
         table: PartitionTable,
         on_lost: LostCallback,
         *,
-        door: str,
+        caller: "Caller",
     ) -> None:
-        self._asker = Asker(door=door)
+        self._caller = caller
+        self._asker = Asker(door=caller.door)
         """Objects are not encoded, so only the node's own limits apply."""
         self._endpoint = endpoint
         self._router = router
@@ -205,7 +209,11 @@ class LocalChannel:
         except ProtocolError as error:
             self._answer(reply, error.refusal)
             return
-        ask = Ask(body, context, self._asker)
+        refusal = self._caller.refuse(body)
+        if refusal is not None:
+            self._answer(reply, refusal)
+            return
+        ask = Ask(body, context, self._asker, self._caller)
         call = self._router.run(ask, partial(self._finish, body, reply))
         if call is not None:
             # Also if its caller was cancelled. What it has taken by then goes back.

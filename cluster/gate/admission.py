@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from cluster.gate import refusals
 from cluster.gate.counts import Counts
+from cluster.gate.gate import Gate
 from cluster.room import Room
 
 if TYPE_CHECKING:
@@ -31,10 +32,12 @@ class AdmissionLimits(Protocol):
 class Admission:
     """One per node, shared by all protocols and the in-process client."""
 
-    __slots__ = ("_limits", "blocked", "calls", "counts", "gathered", "unread", "writes")
+    __slots__ = ("_limits", "blocked", "calls", "counts", "gate", "gathered", "unread", "writes")
 
-    def __init__(self, limits: AdmissionLimits) -> None:
+    def __init__(self, limits: AdmissionLimits, gate: Gate | None = None) -> None:
         self._limits = limits
+        self.gate = gate or Gate()
+        """Who gets in at all."""
         self.calls = 0
         """Unanswered calls: one for each partition that a request needs."""
         self.blocked = 0

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo.wire.limits import V1_CURSOR_BYTES_MAX
 
 if TYPE_CHECKING:
+    from cluster.gate.callers import Caller
     from flo.wire.messages import Body, CallContext
 
 
@@ -28,11 +29,15 @@ class Asker(NamedTuple):
 class Ask:
     """One request."""
 
-    __slots__ = ("asker", "body", "context")
+    __slots__ = ("asker", "body", "caller", "context")
 
-    def __init__(self, body: Body, context: CallContext | None, asker: Asker) -> None:
+    def __init__(
+        self, body: Body, context: CallContext | None, asker: Asker, caller: Caller | None = None
+    ) -> None:
         self.body = body
         """Checked by the codec that read it, or by `flo.wire.rules.checked`."""
         self.context = context
         """Sent by our own client only: session, deadline, whether a follower may answer."""
         self.asker = asker
+        self.caller = caller
+        """Who was allowed to send it; None if the node has made it."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.state.commands import GROUP_LOCKED
+from flo.wire.access_messages import RIGHT_NAMES
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 if TYPE_CHECKING:
@@ -33,6 +34,36 @@ STOPPING = Refusal(_BUSY, Ran.NO, "this node is stopping")
 def failed(message: str) -> Refusal:
     """The node had to stop."""
     return Refusal(Reason.INTERNAL, Ran.NO, message)
+
+
+# --- no right ---
+
+
+def _denied(message: str, status: Status = Status.UNAUTHORIZED) -> Refusal:
+    # Without a reason of its own, which official SDKs and earlier clients could not read.
+    return Refusal(Reason.UNCLASSIFIED, Ran.NO, message, status)
+
+
+NO_KEY = _denied("this cluster needs an API key: make one with `flo key create`, and send it")
+WRONG_KEY = _denied("the API key is unknown, withdrawn or expired: see `flo key list`")
+ROOT_IN_CLEAR = _denied(
+    "the cluster's secret gives access only on a node's machine or over TLS: run the command there"
+)
+TOO_MANY_WRONG_KEYS = _denied(
+    "too many wrong API keys from this address: send a valid one", Status.RATE_LIMITED
+)
+KEYS_BEHIND = Refusal(
+    Reason.LEADER_UNKNOWN, Ran.NO, f"this node is catching up with the cluster's keys: {_AGAIN}"
+)
+
+
+def forbidden(who: str, what: str, right: int, namespace: bytes | None) -> Refusal:
+    """The caller is known, and lacks a right; None stands for all namespaces."""
+    where = "all namespaces"
+    if namespace is not None:
+        where = f"the namespace {namespace.decode(errors='replace')!r}"
+    caller = f"the {who[1:-1]}" if who.startswith("(") else f"the key {who!r}"
+    return _denied(f"{what} needs the right {RIGHT_NAMES[right]} in {where}, which {caller} lacks")
 
 
 # --- requests that no partition is asked for ---

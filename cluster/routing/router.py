@@ -27,6 +27,7 @@ from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from cluster.routing.workflow_calls import WorkflowCalls
 from flo.wire import messages as wire
+from flo.wire.access_messages import Auth
 from flo.wire.export import pack_place, unpack_place
 from flo.wire.export_messages import (
     KNOWS_ENGINE,
@@ -155,6 +156,7 @@ class Router:
         self.secrets = SecretCalls(relay, dispatcher.timeout_s, keyring, disk)
         self._others: dict[type[wire.Body], Callable[[Ask, DoneCallback], Blocked | None]] = {
             wire.Ping: self._ping,
+            Auth: _authenticate,
             WorkerRegister: workers.register,
             WorkerHeartbeat: workers.heartbeat,
             WorkerDeregister: workers.deregister,
@@ -344,6 +346,11 @@ class Router:
 
     def _no_such_partition(self, partition: int) -> Refusal:
         return refusals.no_such_partition(partition, self._partition_count)
+
+
+def _authenticate(ask: "Ask", done: "DoneCallback") -> None:
+    refusal = None if ask.caller is None else ask.caller.present(cast(Auth, ask.body).key)
+    done(refusal or wire.Done())
 
 
 def _not_served(ask: "Ask", done: "DoneCallback") -> None:

@@ -7,17 +7,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
-from flo.wire.action_messages import ActionAwait, Awaited
+from flo.wire.action_messages import ActionAwait, ActionComplete, ActionFail, ActionTouch, Awaited
 from flo.wire.engine_messages import EngineTake, EngineTasks
 from flo.wire.engine_terms import ENGINE
 from flo.wire.group_messages import (
     Claimed,
+    GroupAck,
     GroupClaim,
+    GroupNack,
     GroupRead,
     GroupSettle,
+    GroupTouch,
     SettledRecord,
 )
-from flo.wire.queue_messages import QueueDequeue, QueueMessages, QueueSettle, SettledMessage
+from flo.wire.queue_messages import (
+    QueueAck,
+    QueueDequeue,
+    QueueMessages,
+    QueueNack,
+    QueueSettle,
+    QueueTouch,
+    SettledMessage,
+)
 from flo.wire.run_ids import parse_id, slot_of_id
 from flo.wire.run_messages import Lease, RunTake, RunTouch, Tasks
 from flo.wire.stream_messages import Records
@@ -28,6 +39,10 @@ if TYPE_CHECKING:
 
 TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait, EngineTake))
 """Requests that lease messages, records or runs."""
+
+_OF_MESSAGES = (QueueAck, QueueNack, QueueTouch, GroupAck, GroupNack, GroupTouch)
+REPORTS = frozenset((*_OF_MESSAGES, ActionComplete, ActionFail, ActionTouch))
+"""What a worker says about messages or runs that it has, while it waits for more."""
 
 Settle: TypeAlias = QueueSettle | GroupSettle | RunTouch
 

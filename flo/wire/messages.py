@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
+from flo.wire.access_messages import AccessBody, AccessResult
 from flo.wire.action_messages import ActionAnswer, ActionBody
 from flo.wire.engine_messages import EngineBody, EngineResult
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
@@ -321,6 +322,7 @@ Body: TypeAlias = (
     | WorkflowBody
     | SecretSeal
     | SecretOpen
+    | AccessBody
     | PartitionTableRequest
     | OpenSession
     | CancelWait
@@ -357,6 +359,7 @@ Result: TypeAlias = (
     | WorkerPage
     | WorkflowAnswer
     | SecretBytes
+    | AccessResult
     | PartitionTable
     | SessionOpened
     | ClusterStatus

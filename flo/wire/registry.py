@@ -8,6 +8,7 @@ Codes below 0xF000 belong to the protocol, the others are ours. A code is never 
 from __future__ import annotations
 
 from flo.wire import (
+    access_ops,
     action_ops,
     export,
     kv_history,
@@ -155,6 +156,7 @@ _ROWS = (
     *action_ops.ROWS,
     *workflow_ops.ROWS,
     *redis_ops.ROWS,
+    *access_ops.ROWS,
     row(
         0xF000,
         "cluster.partition_table",

@@ -6,7 +6,6 @@ from flo.wire.errors import ProtocolError, refused
 from flo.wire.status import Reason
 
 _RANGES = (
-    (range(0x003, 0x004), "authentication is"),
     (range(0x010, 0x020), "operations on namespaces are"),
     (range(0x030, 0x040), "administration of the cluster by clients is"),
     (range(0x1A0, 0x1C0), "time series are"),

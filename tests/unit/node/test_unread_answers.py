@@ -8,6 +8,7 @@ from cluster.config import Limits
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.door import Received
 from cluster.gate.ask import Asker
+from cluster.gate.gate import Gate
 from cluster.room import Room
 from flo.wire import OPS, Refusal, Status
 from flo.wire.connection import encode_answer
@@ -65,7 +66,8 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
     revision, answer = ANSWERS.get(op.code, (1, None))
     if answer is None:
         return
-    answers = ClientAnswers(FullNode(), Transport(), on_flush=list, on_stall=list, on_silence=list)
+    hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
+    answers = ClientAnswers(FullNode(), Transport(), Gate().own_caller("flo"), **hooks)
     # Compiled code checks the types of the names that it needs to give a task back.
     fields = (b"" if name in ("namespace", "worker") else 0 for name in op.request._fields)
     body = tuple.__new__(op.request, fields)

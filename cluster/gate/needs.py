@@ -1,0 +1,106 @@
+"""The rights that each request needs.
+
+A request with a namespace needs `read` or `write` there, as its operation's kind says. The
+exceptions are listed here. A request that is in neither table needs every right.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
+
+from flo.wire import access_messages as access
+from flo.wire import messages as wire
+from flo.wire.access_messages import ADMIN, READ, WRITE
+from flo.wire.engine_messages import EngineTake, SystemCommit
+from flo.wire.export_messages import ExportRead, ImportRows
+from flo.wire.group_messages import GroupDlqPurge
+from flo.wire.kv_messages import NamespaceList, NamespaceSet
+from flo.wire.queue_messages import QueueDelete, QueueDlqPurge, QueuePurge
+from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.run_messages import Commit, RunReport, TxnCommitPosts
+from flo.wire.stream_messages import StreamDelete
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+Need: TypeAlias = tuple[int, bytes | None]
+"""A right, and its namespace; None stands for all."""
+
+AUDITED: Final[dict[type, tuple[str, ...]]] = {
+    QueuePurge: ("queue",),
+    QueueDlqPurge: ("queue",),
+    QueueDelete: ("queue",),
+    StreamDelete: ("stream",),
+    GroupDlqPurge: ("stream", "group"),
+    NamespaceSet: (),
+    ImportRows: (),
+}
+"""What needs `admin` outside of the control partition, with the fields that name its object."""
+
+OF_NODE: Final[frozenset[type]] = frozenset(
+    (wire.Ping, wire.PartitionTableRequest, wire.ClusterStatusRequest, wire.CancelWait)
+)
+"""Requests that touch no data."""
+
+
+def _any_key(_body: object) -> list[Need]:
+    return []
+
+
+def _all_rights(_body: object) -> list[Need]:
+    return [(ADMIN, None)]
+
+
+def _writes_everywhere(_body: object) -> list[Need]:
+    return [(WRITE, None)]
+
+
+def _export(body: ExportRead) -> list[Need]:
+    return [(READ, body.namespace or None)]
+
+
+def _with_posts(body: Commit | TxnCommitPosts | RunReport | SystemCommit) -> list[Need]:
+    """Each change and each post has a namespace of its own."""
+    nested = (body, *getattr(body, "changes", ()), *body.posts)
+    return [(WRITE, each.namespace) for each in nested]
+
+
+_SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
+    **dict.fromkeys(OF_NODE, _any_key),
+    wire.OpenSession: _any_key,
+    NamespaceList: _any_key,
+    ExportRead: _export,
+    ImportRows: _all_rights,
+    EngineTake: _writes_everywhere,
+    Commit: _with_posts,
+    TxnCommitPosts: _with_posts,
+    RunReport: _with_posts,
+    SystemCommit: _with_posts,
+    access.KeyCreate: _all_rights,
+    access.KeyRemove: _all_rights,
+    access.KeyRequire: _all_rights,
+    access.KeyList: _all_rights,
+    access.AuditRead: _all_rights,
+}
+
+
+def _right_in_namespace(request: type, kind: str) -> int:
+    if request in AUDITED:
+        return ADMIN
+    return READ if kind == "read" else WRITE
+
+
+IN_NAMESPACE: Final[dict[type, int]] = {
+    request: _right_in_namespace(request, op.kind)
+    for request, op in OP_OF_REQUEST.items()
+    if request not in _SPECIAL and "namespace" in request._fields
+}
+"""Requests that need one right in their namespace, and nothing else."""
+
+
+def needs_of(body: object) -> list[Need]:
+    """With none, any key will do."""
+    right = IN_NAMESPACE.get(type(body))
+    if right is not None:
+        return [(right, cast("Any", body).namespace)]
+    return _SPECIAL.get(type(body), _all_rights)(body)

@@ -1,0 +1,89 @@
+"""The limits of a node."""
+
+from dataclasses import dataclass, fields
+
+from cluster.errors import ConfigError
+from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
+from cluster.storage.wal_config import WalConfig
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """Limits on everything that could grow. Requests beyond a limit are refused and have not
+    run."""
+
+    value_bytes_max: int = 1 << 20
+    batch_bytes_max: int = 1 << 20
+    """Maximum size of the commands in one log entry; a larger single command gets its own."""
+    batch_commands_max: int = 1024
+    partition_wait_s: float = 1.0
+    """Maximum waiting time in a partition, by its present throughput; requests that would wait
+    longer are refused."""
+    partition_commands_max: int = 65_536
+    """Maximum commands that wait in one partition, proposed or not, whatever its throughput."""
+    partition_bytes_max: int = 64 << 20
+    partition_waiting_max: int = 10_000
+    """Maximum blocked calls in one partition."""
+    connection_requests_max: int = 4_096
+    """Maximum unanswered requests of one client connection; at this limit, it is not read until
+    some are answered."""
+    connection_unsent_bytes_max: int = 64 << 20
+    """Maximum bytes of answers that a client has not read. Beyond it, its reads are refused, and if
+    it reads nothing for `connection_stall_s`, it is disconnected."""
+    connection_stall_s: float = 30.0
+    connection_close_s: float = 2.0
+    """How long a stopping node waits for its clients to read their last answers."""
+    connections_max: int = 10_000
+    requests_bytes_max: int = 64 << 20
+    """Maximum bytes of all clients' requests that are incomplete or waiting to run; beyond it,
+    large ones are read one at a time."""
+    answers_bytes_max: int = 128 << 20
+    """Maximum bytes of all clients' unread answers; beyond it, reads are refused."""
+    calls_bytes_max: int = 128 << 20
+    """Maximum bytes of a node's unanswered writes. Writes that wait in the partitions it leads have
+    a separate budget of the same size."""
+    calls_max: int = 50_000
+    """Maximum unanswered calls of one node."""
+    waiting_max: int = 25_000
+    """Maximum blocked calls among them, so that there is room for others."""
+    peer_calls_max: int = 4_096
+    """Maximum calls being sent to one other node, without those that are blocked there."""
+    apply_bytes_per_turn: int = 256 << 10
+    scan_page_bytes_max: int = 200_000
+    log_bytes_max: int = 256 << 20
+    """Size at which the log is compacted, or half of the states' size if that is more."""
+    answer_bytes_max: int = 8 << 20
+    """Maximum bytes of values in one answer, which is sent in one frame when another node leads the
+    partition."""
+
+    def __post_init__(self) -> None:
+        for each in fields(self):
+            value = getattr(self, each.name)
+            if not value > 0:
+                raise ConfigError(f"{each.name} must be above 0, not {value}", each.name)
+            if each.type is int:
+                check_whole(each.name, value)
+        self.check_order("batch_bytes_max", "partition_bytes_max")
+        entry, frame = WalConfig().entry_bytes_max // 2, DEFAULT_FRAME_BYTES_MAX // 2
+        for name, value, most, holder in (
+            ("value_bytes_max", self.value_bytes_max, entry, "an entry of the log"),
+            ("batch_bytes_max", self.batch_bytes_max, entry, "an entry of the log"),
+            ("answer_bytes_max", self.answer_bytes_max, frame, "a frame between nodes"),
+            ("scan_page_bytes_max", self.scan_page_bytes_max, frame, "a frame between nodes"),
+        ):
+            if value > most:
+                raise ConfigError(
+                    f"{name} ({value}) must not exceed {most}, half of what {holder} holds", name
+                )
+
+    def check_order(self, lower: str, upper: str) -> None:
+        """Raises ConfigError when the first limit is above the second."""
+        low, high = getattr(self, lower), getattr(self, upper)
+        if low > high:
+            raise ConfigError(f"{lower} ({low}) must not exceed {upper} ({high})", lower, upper)
+
+
+def check_whole(setting: str, value: object) -> None:
+    """Compiled code would raise a TypeError where it uses the value."""
+    if type(value) is not int:
+        raise ConfigError(f"{setting} must be a whole number, not {value!r}", setting)

@@ -1,0 +1,52 @@
+"""The forms of API keys, which clients and nodes share."""
+
+import hashlib
+import hmac
+import os
+import re
+from base64 import b32encode
+
+KEY_PREFIX = "flo_"
+ROOT_PREFIX = "flo_root_"
+"""Begins a key that is derived from a cluster's secret."""
+SECRET_LENGTH_MIN = 32
+
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+
+
+def new_key() -> str:
+    """256 random bits, in characters that need no quoting in a URL or a shell."""
+    return KEY_PREFIX + _text(os.urandom(32))
+
+
+def root_key(secret: bytes) -> str:
+    """The key with all rights that follows from one of `secret_lines`."""
+    return ROOT_PREFIX + _text(hmac.digest(secret, b"flo root key", "sha256"))
+
+
+def digest_of(key: bytes) -> bytes:
+    """What a cluster stores of a key. Keys are random, so a slow hash would protect nothing."""
+    return hashlib.sha256(key).digest()
+
+
+def secret_lines(content: bytes) -> list[bytes]:
+    """The secrets in a secret file: the first is used, and all are accepted.
+
+    A file with a short line, as base64 wraps it, is one secret.
+    """
+    lines = [line.strip() for line in content.splitlines() if line.strip()]
+    return lines if min(map(len, lines), default=0) >= SECRET_LENGTH_MIN else [content]
+
+
+def name_problem(name: str) -> str | None:
+    """Why a key cannot have this name; None if it can."""
+    if _NAME.fullmatch(name):
+        return None
+    return (
+        f"{name[:80]!r} is no name for a key: use up to 64 letters, digits, dots, dashes and"
+        " underscores, and begin with a letter or digit"
+    )
+
+
+def _text(bits: bytes) -> str:
+    return b32encode(bits).decode().rstrip("=").lower()

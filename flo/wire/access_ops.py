@@ -1,0 +1,92 @@
+"""The operations on keys and the audit.
+
+`auth` has the key as the value of its payload, or as its key if there is no value; it has this
+payload in both revisions. The others are our own (v1 frames): their value and their answer are
+msgpack arrays of all fields.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from flo.wire import access_messages as access
+from flo.wire.codec import Codec
+from flo.wire.limits import NAMESPACE_BYTES_MAX, U32_MAX, check_length
+from flo.wire.messages import Done
+from flo.wire.op import NODE, Op, Traits, messages, row
+from flo.wire.payload import EMPTY_PAYLOAD, Payload
+from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Record, Shape, pack, unpack
+
+_REQUEST_BYTES_MAX: Final = 4096
+
+
+def _decode_auth(payload: Payload, _value_bytes_max: int) -> access.Auth:
+    key = payload.value or payload.key
+    check_length("API key", key, access.KEY_BYTES_MAX)
+    return access.Auth(key)
+
+
+def _encode_auth(request: access.Auth) -> Payload:
+    return EMPTY_PAYLOAD._replace(value=request.key)
+
+
+def _encode_done(_done: Done) -> bytes:
+    return b""
+
+
+def _decode_done(_data: bytes, _request: access.Auth) -> Done:
+    return Done()
+
+
+class _Packed:
+    """Encodes and decodes one operation."""
+
+    def __init__(self, request: Record, answer: Answer) -> None:
+        self._request = request
+        self._answer = answer
+
+    def decode_request(self, payload: Payload, _value_bytes_max: int) -> object:
+        check_length("request", payload.value, _REQUEST_BYTES_MAX)
+        return self._request.read(unpack(payload.value), "the request")
+
+    def encode_request(self, body: tuple[Any, ...]) -> Payload:
+        return EMPTY_PAYLOAD._replace(value=pack(body))
+
+    def decode_result(self, data: bytes, _request: object) -> object:
+        return self._answer.read(unpack(data), "the answer")
+
+
+def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+    packed = _Packed(request, answer)
+    codec: Any = Codec(packed.decode_request, packed.encode_request, pack, packed.decode_result)
+    kinds: Any = (request.kind, answer.kind)
+    return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
+
+
+_AUTH: Codec[access.Auth, Done] = Codec(_decode_auth, _encode_auth, _encode_done, _decode_done)
+_NAME = Blob(1, access.KEY_NAME_BYTES_MAX)
+_LIMIT = Int(1, access.PAGE_MAX)
+_CREATE = Record(
+    access.KeyCreate,
+    _NAME,
+    Blob(32, 32),
+    Int(access.READ, access.ADMIN),
+    Blob(0, NAMESPACE_BYTES_MAX),
+    Int(0, access.KEY_TTL_MS_MAX),
+    Bool(),
+)
+_LIST = Record(access.KeyList, Blob(0, access.KEY_NAME_BYTES_MAX), _LIMIT)
+_AUDIT = Record(access.AuditRead, Blob(0, 64), _LIMIT)
+_CHANGED = Answer(access.KeysChanged, unconfirmed=Many(Shape(), U32_MAX))
+_KEYS = Answer(access.KeyPage, keys=Many(Answer(access.KeyRow), U32_MAX))
+_RECORDS = Answer(access.AuditPage, records=Many(Answer(access.AuditRow), U32_MAX))
+_READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
+
+ROWS: Final[tuple[Op, ...]] = (
+    row(0x003, "auth", NODE, messages(access.Auth, Done, _AUTH, _AUTH)),
+    _row(0xF090, "key.create", _WRITE, _CREATE, _CHANGED),
+    _row(0xF091, "key.remove", _WRITE, Record(access.KeyRemove, _NAME), _CHANGED),
+    _row(0xF092, "key.require", _WRITE, Record(access.KeyRequire, Bool()), _CHANGED),
+    _row(0xF093, "key.list", _READ, _LIST, _KEYS),
+    _row(0xF094, "audit.read", _READ, _AUDIT, _RECORDS),
+)
