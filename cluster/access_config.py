@@ -1,10 +1,11 @@
 """The settings that say who gets in, and what is encrypted for clients."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_network
 from pathlib import Path
 
+from cluster.addresses import Address
 from cluster.errors import ConfigError
 from cluster.gate.grants import TrustedNetwork
 from flo.wire.access_messages import RIGHTS
@@ -34,6 +35,37 @@ class TlsConfig:
         object.__setattr__(self, "certificate", Path(certificate))
         object.__setattr__(self, "key", Path(key))
         object.__setattr__(self, "client_ca", None if client_ca is None else Path(client_ca))
+
+
+def tls_of(certificate: str = "", key: str = "", client_ca: str = "") -> TlsConfig | None:
+    """None if no file is named. Raises ConfigError."""
+    if certificate and key:
+        return TlsConfig(certificate, key, client_ca or None)
+    if certificate or key or client_ca:
+        raise ConfigError(
+            "[tls] needs both certificate (--tls-certificate) and key (--tls-key)",
+            "certificate",
+            "key",
+        )
+    return None
+
+
+def check_plain_listen(plain: Address | None, tls: object, taken: Mapping[str, int]) -> None:
+    """`taken`: the node's other ports, by their settings. Raises ConfigError."""
+    if tls is not None and not isinstance(tls, TlsConfig):
+        raise ConfigError(f"tls must be a cluster.TlsConfig, not {type(tls).__name__}", "tls")
+    if plain is None:
+        return
+    if tls is None:
+        raise ConfigError(
+            "plain_listen is a second address for a node with [tls]; without [tls], listen itself"
+            " is plain: leave plain_listen out, or name a certificate and its key",
+            "plain_listen",
+        )
+    for name, port in taken.items():
+        if port and port == plain.port:
+            problem = f"plain_listen and {name} both have port {port}: they need a port each"
+            raise ConfigError(problem, "plain_listen", name)
 
 
 def trusted_networks_of(given: Iterable[str | TrustedNetwork] | str) -> tuple[TrustedNetwork, ...]:

@@ -1,16 +1,18 @@
 """The configuration of a node: typed, and validated when it is created."""
 
+import socket
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cluster.access_config import TlsConfig, check_access, trusted_networks_of
+from cluster.access_config import TlsConfig, check_access, check_plain_listen, trusted_networks_of
 from cluster.addresses import (
     NODE_ID_MAX,
     Address,
     AddressError,
     Member,
     is_every_interface,
+    own_member,
     parse_address,
     parse_members,
 )
@@ -40,12 +42,12 @@ class NodeConfig:
     """One node. Fields hold parsed values; the constructor also takes what a person types.
 
     data_dir: where the node keeps its data; created if missing.
-    node_id: one of those in `members`; 1 when the node is alone.
+    node_id: one of those in `members`; by default the one with this machine's host name, or 1.
     listen: where clients connect, "host:port".
     peer_listen: where other nodes connect; by default the host of `listen` with the port that
         `members` names for this node, or the client port + 500 when it is alone.
     members: peer addresses of all founding nodes, this one included: "1=a:9500,2=b:9500@zone".
-        Empty: this node alone.
+        Without ids they count from 1. Empty: this node alone.
     partition_count: fixed when the cluster is founded.
     replication: replicas of each partition; 3, or the number of nodes if less.
     secret: what all nodes of the cluster share; without it only local peers are accepted.
@@ -173,6 +175,9 @@ class NodeConfig:
             check_whole(name, getattr(self, name))
         self._check_founding()
         check_access(self.access, is_open=self.is_open, secret=self.secret)
+        ports = {"listen": self.listen.port, "peer_listen": self.peer_listen.port}
+        ports["ironflow_port"] = self.ironflow_port
+        check_plain_listen(self.plain_listen, self.tls, ports)
         if self.listen == self.peer_listen and self.listen.port:
             raise ConfigError(
                 f"listen and peer_listen are both {self.listen}: they need a port each",
@@ -321,13 +326,12 @@ def _is_namespace(name: object) -> bool:
 
 
 def _own_id(node_id: int | None, members: tuple[Member, ...]) -> int:
-    if node_id is None and members:
-        raise ConfigError(
-            f"which of the nodes {sorted(each.node_id for each in members)} is this one?"
-            " give its node_id (--id)",
-            "members",
-        )
-    return 1 if node_id is None else node_id
+    if node_id is not None or not members:
+        return 1 if node_id is None else node_id
+    try:
+        return own_member(socket.gethostname(), members).node_id
+    except AddressError as error:
+        raise ConfigError(str(error), "members") from error
 
 
 def _peer_listen(listen: Address, node_id: int, members: tuple[Member, ...]) -> Address:

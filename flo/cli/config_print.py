@@ -36,7 +36,7 @@ def _line(setting: Setting, value: Value | None, source: str) -> str:
     if setting.kind is Kind.NUMBERED:
         pairs = [f"{at} = {_text(setting, name)}" for at, name in pairs_of(setting, str(value))]
         return f"{setting.name} = {{ {', '.join(pairs)} }}  # {source}"
-    written = _text(setting, value) if isinstance(value, str) else str(value)
+    written = _text(setting, value) if isinstance(value, str) else str(value).lower()
     return f"{setting.name} = {written}  # {source}"
 
 

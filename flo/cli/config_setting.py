@@ -15,6 +15,7 @@ class Kind(Enum):
     TEXT = "text in quotes"
     LIST = "text in quotes, or an array of such texts"
     NUMBERED = 'a table such as { 5 = "cache" }, or text such as "5=cache,6=web"'
+    SWITCH = "true or false"
     WHOLE = "a whole number"
     BYTES = 'a whole number of bytes, or text with a unit such as "64 MiB"'
     MILLISECONDS = 'a number of milliseconds, or text with a unit such as "5s"'

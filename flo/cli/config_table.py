@@ -5,6 +5,7 @@ with `cluster.config` and with docs/configuration.md.
 """
 
 from flo._caller import TIMEOUT_MS_MAX
+from flo.cli.config_access import ACCESS, TLS
 from flo.cli.config_setting import COUNT_MAX, Kind, Setting
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
@@ -18,7 +19,7 @@ _NODE = (
         Kind.WHOLE,
         None,
         "Id of this node.",
-        unset="1 if alone",
+        unset="by host name, or 1 if alone",
         flag="--id",
         metavar="N",
         most=65_535,
@@ -80,7 +81,7 @@ _NODE = (
         "cluster",
         Kind.LIST,
         None,
-        "Peer addresses of all nodes, as 1=H:P@ZONE,2=H:P.",
+        "Peer addresses of all nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P.",
         unset="this node alone",
         flag="--cluster",
         metavar="NODES",
@@ -391,5 +392,5 @@ _CLIENT = (
     ),
 )
 
-SETTINGS = (*_NODE, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT)
-TABLES = ("node", "limits", "wal", "redis", "http", "client")
+SETTINGS = (*_NODE, *ACCESS, *TLS, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT)
+TABLES = ("node", "tls", "limits", "wal", "redis", "http", "client")

@@ -20,6 +20,7 @@ _BYTES = _PLAIN | {
 }
 _TIMES = {Kind.MILLISECONDS: 1, Kind.SECONDS: 1_000}
 """The milliseconds of a plain number."""
+_SWITCHED = {"true": True, "1": True, "false": False, "0": False}
 _SHOWN_LENGTH_MAX = 60
 
 
@@ -29,6 +30,10 @@ class ValueProblemError(ValueError):
 
 def from_text(setting: Setting, text: str) -> Value:
     """Parses the value of an option or an environment variable. Raises ValueProblemError."""
+    if setting.kind is Kind.SWITCH:
+        if text.lower() not in _SWITCHED:
+            raise _unexpected(setting, text)
+        return _SWITCHED[text.lower()]
     return _checked(setting, text, text if _is_text(setting) else _number(setting, text))
 
 
@@ -45,7 +50,10 @@ def from_toml(setting: Setting, given: object) -> Value:
     """Checks a value from the file. Raises ValueProblemError."""
     if setting.kind is Kind.NUMBERED and isinstance(given, dict):
         return _table_as_text(setting, cast("dict[str, object]", given))
-    if _is_text(setting):
+    if setting.kind is Kind.SWITCH:
+        if isinstance(given, bool):
+            return given
+    elif _is_text(setting):
         text = _joined(given) if setting.kind is Kind.LIST else given
         if isinstance(text, str):
             return _checked(setting, given, text)

@@ -21,20 +21,22 @@ from flo.cli.config_setting import Value
 from flo.cli.config_table import TABLES
 from flo.cli.config_values import pairs_of
 from flo.cli.output import EXIT_FAILED, need_server
+from flo.cli.service_manager import ServiceManager
 from flo.cli.settings import Settings, check_host, config_option, option_of
 
 if TYPE_CHECKING:
+    from cluster.access_config import TlsConfig
     from cluster.config import ConfigError, NodeConfig
 
 STOP_TIMEOUT_S = 10.0
-NODE_TABLES = ("node", "limits", "wal", "redis", "http")
+NODE_TABLES = ("node", "tls", "limits", "wal", "redis", "http")
 _STDIN = 0
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
 
 def _node_options(command: _C) -> _C:
-    for setting in reversed(settings_of(["node"])):
+    for setting in reversed(settings_of(["node", "tls"])):
         if setting.flag:
             command = option_of(setting)(command)
     return command
@@ -64,19 +66,23 @@ def node_command(
     the file. docs/configuration.md has all settings, also those without an option.
 
     \b
-    Example: flo node --id 1 --listen 10.0.0.1:9000 --data-dir /var/lib/flo \\
-        --cluster 1=10.0.0.1:9500,2=10.0.0.2:9500,3=10.0.0.3:9500
+    Example: flo node --listen 0.0.0.0:9000 --data-dir /var/lib/flo \\
+        --cluster flo1:9500,flo2:9500,flo3:9500 \\
+        --secret-file /etc/flo/secret --access required
     """
     signals = ctx.with_resource(StopSignals())
     need_server()
-    flags = {f"node.{name}": value for name, value in options.items()}
+    flags = {row.place: options[row.name] for row in settings_of(NODE_TABLES) if row.flag}
     given = ctx.ensure_object(Settings).given(flags)
     warnings = list(unknown_variables(given.environment, near_only=False))
     if print_config:
         _warn(warnings)
         chosen = load(TABLES, given)
         check_host(chosen)
-        click.echo(to_toml(chosen, _effective(chosen, build_config(chosen))), nl=False)
+        # The secret is not read; access = "required" only asks that there is one.
+        secret = None if chosen["node.secret_file"].value is None else b"-" * 32
+        config = build_config(chosen, secret=secret)
+        click.echo(to_toml(chosen, _effective(chosen, config)), nl=False)
         return
     chosen = load(NODE_TABLES, given)
     from cluster.log_lines import log_to_stderr
@@ -91,7 +97,7 @@ def node_command(
 
     if exit_with_parent:
         threading.Thread(target=_stop_at_end_of_input, daemon=True).start()
-    raise SystemExit(run(config, _typed(sys.argv[1:]), signals))
+    raise SystemExit(run(config, _typed(sys.argv[1:]), signals, ServiceManager().notify))
 
 
 def _warn(warnings: list[str], *, as_json: bool = False) -> None:
@@ -131,6 +137,7 @@ def build_config(
             redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
             secret=secret,
             encryption_key=encryption_key,
+            tls=_tls(chosen),
             repair=repair,
             limits=limits(**_parameters(chosen, "limits")),
             wal=wal(**_parameters(chosen, "wal")),
@@ -138,6 +145,12 @@ def build_config(
         )
     except ConfigError as error:
         raise ConfigurationError(_with_sources(error, chosen)) from error
+
+
+def _tls(chosen: Configuration) -> "TlsConfig | None":
+    from cluster.access_config import tls_of
+
+    return tls_of(**{name: str(path) for name, path in _parameters(chosen, "tls").items()})
 
 
 def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
@@ -165,6 +178,8 @@ def _effective(chosen: Configuration, config: "NodeConfig") -> dict[str, Value |
                 f"{each.node_id}={each.address}{each.zone and f'@{each.zone}'}"
                 for each in config.members
             )
+        elif row.field == "trusted_networks":
+            value = chosen[row.place].value
         found[row.place] = value if isinstance(value, int | float | None) else str(value)
     return found
 

@@ -76,6 +76,16 @@ def option_of(
     default = setting.unset if setting.default is None else setting.default
     units = f" {TAKES_UNITS}" if setting.kind in (Kind.MILLISECONDS, Kind.SECONDS) else ""
     short = [_SHORT[setting.flag]] if setting.flag in _SHORT else []
+    if setting.kind is Kind.SWITCH:
+        return click.option(
+            setting.flag,
+            setting.name,
+            flag_value="true",
+            default=None,
+            expose_value=expose_value,
+            callback=callback,
+            help=f"{setting.help} [{str(default).lower()}; {setting.environment}]",
+        )
     return click.option(
         *short,
         setting.flag,

@@ -49,7 +49,7 @@ def test_each_setting_can_be_given_in_each_place(tmp_path: Path) -> None:
         if setting.name in ("id", "replication", "ironflow_port"):
             default = 1
         text = str(default)
-        quoted = f'"{default}"' if isinstance(default, str) else default
+        quoted = f'"{default}"' if isinstance(default, str) else text.lower()
         found = load_text(tmp_path, f"[{setting.table}]\n{setting.name} = {quoted}\n")
         where = f"{tmp_path}/flo.toml, line 2"
         assert found[setting.place] == Chosen(default, where)
@@ -85,7 +85,7 @@ def test_the_environment_names_the_file_and_the_option_wins(tmp_path: Path) -> N
         ("[node]\nquite_else = 1", "unknown setting node.quite_else: `flo node --print-config`"),
         (
             "[shop]\nid = 1",
-            "unknown table [shop]: there are [node], [limits], [wal], [redis], [http], [client]",
+            "unknown table [shop]: there are [node], [tls], [limits], [wal], [redis], [http], [cl",
         ),
         ("[nodes]\nid = 1", "line 1: unknown table [nodes]: did you mean [node]?"),
         ("node = 1", "line 1: node is a table: write [node]"),

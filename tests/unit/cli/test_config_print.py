@@ -38,6 +38,8 @@ def test_every_setting_is_printed_with_its_source(tmp_path: Path) -> None:
     given = {f"{table}.{name}" for table in TABLES for name in document[table]}
     unset = {"node.advertise", "node.secret_file", "redis.databases", "http.origins", "http.hosts"}
     unset.add("node.encryption_key_file")
+    unset |= {"node.trusted_networks", "node.plain_listen"}
+    unset |= {"tls.certificate", "tls.key", "tls.client_ca"}
     assert given == {setting.place for setting in SETTINGS} - unset
     for name, value, source in (
         ("listen", '"127.0.0.1:9100"', "--listen"),

@@ -29,13 +29,15 @@ def rows(table: str) -> list[Setting]:
 def row_in_document(setting: Setting) -> str:
     """The line of docs/configuration.md for a setting."""
     default = setting.unset if setting.default is None else f"`{setting.default}`"
+    if setting.kind is Kind.SWITCH:
+        default = default.lower()
     if setting.kind is Kind.BYTES and isinstance(setting.default, int):
         for power, unit in ((30, "GiB"), (20, "MiB"), (10, "KiB")):
             if setting.default >= 1 << power and setting.default % (1 << power) == 0:
                 default = f'`"{setting.default >> power} {unit}"`'
                 break
     cells = [f"`{setting.name}`"]
-    if setting.table in ("node", "client"):
+    if setting.table in ("node", "tls", "client"):
         cells.append(f"`{setting.flag}`" if setting.flag else "")
     cells += [f"`{setting.environment}`", default, setting.help]
     return f"| {' | '.join(cells)} |"
@@ -64,7 +66,7 @@ def test_each_field_of_the_server_has_a_row_with_its_default(
 def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     parameters = dict(signature(NodeConfig).parameters)
     # Repairing is done once; it is no setting that stays.
-    for other in ("secret", "encryption_key", "repair", "limits", "wal", "http"):
+    for other in ("secret", "encryption_key", "repair", "tls", "limits", "wal", "http"):
         del parameters[other]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
     del settings["secret_file"], settings["encryption_key_file"], settings["log_format"]
@@ -101,4 +103,4 @@ def test_no_two_settings_share_a_name() -> None:
     assert {setting.table for setting in SETTINGS} == set(TABLES)
     for setting in SETTINGS:
         assert setting.unset or setting.default is not None
-        assert bool(setting.flag) == bool(setting.metavar)
+        assert bool(setting.metavar) == bool(setting.flag and setting.kind is not Kind.SWITCH)

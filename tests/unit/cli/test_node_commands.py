@@ -123,8 +123,9 @@ def test_the_file_may_be_named_before_the_command(tmp_path: Path) -> None:
 def test_help_names_defaults_and_variables() -> None:
     text = " ".join(CliRunner().invoke(main, ["node", "--help"]).stdout.split())
     for setting in SETTINGS:
-        if setting.table == "node" and setting.flag:
+        if setting.table in NODE_TABLES and setting.flag:
             default = setting.unset if setting.default is None else setting.default
+            default = "false" if default is False else default
             assert f"[{default}; {setting.environment}]" in text.replace("flo- data", "flo-data")
 
 
