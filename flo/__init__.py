@@ -120,6 +120,8 @@ from flo.functions.schedules import ScheduleOperations
 from flo.functions.secret_types import SecretInfo
 from flo.functions.secrets import SecretOperations
 from flo.functions.worker import FunctionWorker
+from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
+from flo.keys import KeyOperations
 from flo.kv_txn import Transaction
 from flo.lock import Lock
 from flo.namespace_types import (
@@ -258,6 +260,8 @@ __all__ = [
     "ActionWorker",
     "ActionWorkerOptions",
     "App",
+    "AuditRecord",
+    "AuditResult",
     "BadRequestError",
     "BlockTooLongError",
     "CallFinished",
@@ -313,6 +317,10 @@ __all__ = [
     "KVIncrOptions",
     "KVJsonOptions",
     "KVMGetOptions",
+    "KeyChange",
+    "KeyInfo",
+    "KeyListResult",
+    "KeyOperations",
     "KeyTooLargeError",
     "Leader",
     "LeaseLostError",
@@ -329,6 +337,7 @@ __all__ = [
     "NamespaceListOptions",
     "NamespaceListResult",
     "NamespaceTooLargeError",
+    "NewKey",
     "NoSuchTransactionError",
     "NodeHealth",
     "NonRetryableError",

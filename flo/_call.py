@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 from flo._names import decode_key
 from flo._sessions import Session
 from flo.exceptions import Outcome
+from flo.wire.access_messages import KeyCreate, KeyRemove, KeyRequire
 from flo.wire.group_messages import GroupClaim, GroupInfo, GroupRead
 from flo.wire.kv_messages import KvHistory
 from flo.wire.messages import Body, CallContext, KvGet, KvMget
@@ -25,6 +26,8 @@ _DETAILED: Final = frozenset(
     (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, QueueDequeue)
 )
 """Requests whose answers have fields that earlier clients do not read."""
+_REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire))
+"""Requests that change something, and need no session: a second copy changes nothing."""
 
 
 class Era:
@@ -97,7 +100,12 @@ class Call:
     def outcome(self) -> Outcome:
         """The outcome to report if the call ended now. A read changes nothing, so it is never
         unknown."""
-        return "unknown" if self.is_write and self.may_have_run else "not_applied"
+        return "unknown" if self.may_have_run and self.changes else "not_applied"
+
+    @property
+    def changes(self) -> bool:
+        """Whether it changes something if it runs."""
+        return self.is_write or type(self.body) in _REPEATABLE
 
     def enter(self, session: Session) -> None:
         """Takes a sequence number in a session. The floor is read now, as it must not pass the

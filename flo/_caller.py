@@ -23,6 +23,7 @@ from flo.argument_types import Duration
 from flo.exceptions import (
     FloError,
     NotConnectedError,
+    UnauthorizedError,
     UnexpectedEofError,
     ValidationError,
 )
@@ -307,7 +308,10 @@ class Caller:
         while True:
             channel = self._router.other_channel(call.partition, call.channel)
             if channel is None:
-                await self._router.pool.wait_ready()
+                try:
+                    await self._router.pool.wait_ready()
+                except UnauthorizedError as refused:
+                    raise failures.key_error(call, refused) from None
             elif channel.congested:
                 await channel.writable()
             else:

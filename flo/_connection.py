@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, cast
 
 from flo._endpoints import Endpoint
 from flo._keepalive import keep_alive
-from flo._reaching import create_connection
+from flo._reaching import create_connection, is_own_host, stays_on_machine
+from flo._tls import USE_TLS, handshake_problem, silent_end_advice
 from flo._transport import Channel, Expired, Lost, LostCallback, Reply
 from flo.exceptions import (
     FloError,
@@ -29,6 +30,7 @@ from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     import socket
+    from ssl import SSLContext
 
 # Higher than a client's in-flight limit: requests of cancelled calls stay here until they are
 # answered, and this limits them.
@@ -43,6 +45,11 @@ PING_INTERVAL_S = 5.0
 # for one after 2 s, so it gets it in any case.
 _SIGN_AFTER_S = 1.0
 _RETURN_MS = 10_000
+_TLS_ALERT = b"\x15\x03"
+_NOT_OWN = (
+    "it is another machine, and the cluster's secret is not sent there without TLS: run this on a"
+    " node's machine, use TLS, or use an API key"
+)
 
 _ERROR_OF_FAULT: dict[Fault, type[ProtocolError]] = {
     "magic": InvalidMagicError,
@@ -57,19 +64,40 @@ _ERROR_OF_FAULT: dict[Fault, type[ProtocolError]] = {
 class TcpConnector:
     """Implements `Connector` over TCP.
 
-    Replies longer than `answer_bytes_max` end the connection.
+    Replies longer than `answer_bytes_max` end the connection. With `is_local`, it connects only
+    within this machine.
     """
 
-    def __init__(self, *, answer_bytes_max: int = 64 << 20) -> None:
+    def __init__(
+        self,
+        *,
+        answer_bytes_max: int = 64 << 20,
+        tls: "SSLContext | None" = None,
+        is_local: bool = False,
+    ) -> None:
         self._answer_bytes_max = answer_bytes_max
+        self._tls = tls
+        self._is_local = is_local
 
     async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
         codec = ClientConnection(
             max_frame_bytes=self._answer_bytes_max, max_outstanding=UNANSWERED_MAX + 1
         )
-        _, connection = await create_connection(
-            lambda: Connection(endpoint, codec, on_lost), endpoint.host, endpoint.port
-        )
+        if self._is_local and not await is_own_host(endpoint.host):
+            raise OSError(_NOT_OWN)
+        try:
+            transport, connection = await create_connection(
+                lambda: Connection(endpoint, codec, on_lost), *endpoint, self._tls
+            )
+        except OSError as error:
+            problem = None if self._tls is None else handshake_problem(error)
+            if problem is None:
+                raise
+            raise OSError(problem) from error
+        # A name may have other addresses too, and some systems let programs bind any address.
+        if self._is_local and not stays_on_machine(transport):
+            connection.close("it leaves this machine")
+            raise OSError(_NOT_OWN)
         return connection
 
 
@@ -104,6 +132,8 @@ class Connection(asyncio.Protocol):
         self._writable.set()
         self._closed = asyncio.Event()
         self._lost = Lost(UnexpectedEofError, f"the connection to {endpoint} ended")
+        self._is_encrypted = False
+        self._is_closed_here = False
         self._last_received_s = 0.0
         self._sent_since_bytes = 0
         self._busy_since_s = 0.0
@@ -206,11 +236,15 @@ class Connection(asyncio.Protocol):
         connected = cast("socket.socket | None", transport.get_extra_info("socket"))
         if connected is not None:
             keep_alive(connected)
+        self._is_encrypted = transport.get_extra_info("sslcontext") is not None
         address = transport.get_extra_info("peername")
         if address is not None:
             self._peer = Endpoint(address[0], address[1])
 
     def data_received(self, data: bytes) -> None:
+        if not self._last_received_s and data.startswith(_TLS_ALERT):
+            self._end(InvalidMagicError, f"{self._endpoint} speaks TLS: {USE_TLS}")
+            return
         self._last_received_s = self._loop.time()
         self._sent_since_bytes = 0
         codec = self._codec
@@ -245,6 +279,9 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if exc is not None:
             self._lost = self._lost._replace(message=f"{self._lost.message}: {exc}")
+        if self._last_sent_s and not self._last_received_s and not self._is_closed_here:
+            advice = silent_end_advice(is_encrypted=self._is_encrypted)
+            self._lost = self._lost._replace(message=f"{self._lost.message}; {advice}")
         self._transport = None
         self._closed.set()
         self._writable.set()
@@ -324,4 +361,5 @@ class Connection(asyncio.Protocol):
     def _end(self, error: type[FloError], message: str) -> None:
         if self._transport is not None and not self._transport.is_closing():
             self._lost = Lost(error, message)
+            self._is_closed_here = True
             self._transport.abort()

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from flo.exceptions import InvalidEndpointError
 
 ENDPOINTS_MAX = 64
-_SCHEME = "flo://"
+_SCHEMES = ("flo", "flos")
 
 
 class Endpoint(NamedTuple):
@@ -19,7 +19,7 @@ class Endpoint(NamedTuple):
 
 
 def parse_endpoint(text: str) -> Endpoint:
-    """Reads `host:port`, `[ipv6]:port` or `flo://host:port`. Raises InvalidEndpointError."""
+    """Reads `host:port`, `[ipv6]:port`, also after a scheme. Raises InvalidEndpointError."""
     address = _without_scheme(text.strip())
     host, separator, port = address.rpartition(":")
     if not separator or not host:
@@ -48,17 +48,18 @@ def parse_endpoints(text: str) -> tuple[Endpoint, ...]:
     return tuple(dict.fromkeys(parse_endpoint(part) for part in parts))
 
 
+def asks_for_tls(text: str) -> bool:
+    """Whether one of these endpoints has the scheme flos://, which then holds for all."""
+    return any(part.strip().lower().startswith("flos://") for part in text.split(","))
+
+
 def _without_scheme(text: str) -> str:
     scheme, separator, rest = text.partition("://")
     if not separator:
         return text
-    if scheme.lower() == "flos":
+    if scheme.lower() not in _SCHEMES:
         raise InvalidEndpointError(
-            f"endpoint {text!r} asks for TLS, which is not supported: write flo://host:port, and"
-            " protect the network another way"
-        )
-    if f"{scheme.lower()}://" != _SCHEME:
-        raise InvalidEndpointError(
-            f"endpoint {text!r} has scheme {scheme}://: write flo://host:port or host:port"
+            f"endpoint {text!r} has scheme {scheme}://: write flo://host:port or host:port, or"
+            " flos://host:port for TLS"
         )
     return rest.split("/", 1)[0] if "," not in rest else rest

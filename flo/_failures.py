@@ -92,9 +92,16 @@ def refusal_error(call: Call, refusal: Refusal) -> ServerError:
 
 
 def _outcome_of(call: Call, refusal: Refusal) -> Outcome:
-    if call.is_write and refusal.ran is not Ran.NO:
+    if call.changes and refusal.ran is not Ran.NO:
         return "unknown"
-    return call.outcome if is_of_the_node(refusal) else "not_applied"
+    # An earlier copy may have run while the caller still had the right.
+    lacks_right = refusal.status is Status.UNAUTHORIZED and refusal.reason is Reason.UNCLASSIFIED
+    return call.outcome if lacks_right or is_of_the_node(refusal) else "not_applied"
+
+
+def key_error(call: Call, refused: UnauthorizedError) -> FloError:
+    """The exception for a call that has no connection, because the nodes refuse the key."""
+    return UnauthorizedError(f"{call}: {refused}{_advice(call)}", ran=Ran.NO, outcome=call.outcome)
 
 
 def lost_error(call: Call, lost: Lost) -> FloError:

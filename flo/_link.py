@@ -34,6 +34,8 @@ class LinkSettings:
     connector: Connector
     observer: ClientObserver | None
     tracing: bool | None
+    stays: bool = False
+    """Whether it connects to the `endpoints` alone."""
 
 
 class Link:
@@ -52,6 +54,7 @@ class Link:
             self._tasks,
             self._router.changed,
             reporter=reporter,
+            stays=settings.stays,
         )
         self._router.attach(self.pool)
         self.caller = Caller(

@@ -1,15 +1,13 @@
 """The connections of one client: at most one per node, opened on demand, closed when silent."""
 
 import asyncio
-import os
-import socket
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from flo._endpoints import Endpoint
 from flo._health import NodeHealth
 from flo._observe import Connected, ConnectFailed, Disconnected, Reporter
-from flo._pool_node import PoolNode, health_of
+from flo._pool_node import REFUSED_PAUSE_S, PoolNode, health_of, refusal_among
 from flo._tasks import TaskOwner
 from flo._transport import Channel, Connector, Lost, Reply
 from flo.exceptions import ConnectionFailedError, NotConnectedError
@@ -34,6 +32,7 @@ _PING_MS = 1000
 # How long closing a client may take because it gives back messages that no caller has got.
 _FINISH_MAX_S = 1.0
 _SILENCE_CHECK_S = 0.5
+NOT_DIALLED = "is not asked: without TLS, the cluster's secret is sent to the given endpoints only"
 _RECONNECT = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=2_000)
 
 
@@ -41,7 +40,8 @@ class Pool:
     """Channels by address.
 
     The user's `endpoints` are kept forever; other addresses come from the partition table, and are
-    removed with it. `on_change` is called after each connect and disconnect.
+    removed with it. `on_change` is called after each connect and disconnect. A pool that `stays`
+    uses no address of the table.
     """
 
     def __init__(
@@ -52,7 +52,9 @@ class Pool:
         on_change: Callable[[], None],
         *,
         reporter: Reporter,
+        stays: bool = False,
     ) -> None:
+        self._stays = stays
         self._reporter = reporter
         self._endpoints = tuple(endpoints)
         self._connector = connector
@@ -79,12 +81,22 @@ class Pool:
     async def connect_first(self, timeout_s: float) -> None:
         """Tries every endpoint once, with this timeout, and returns after the first connection.
 
-        Raises ConnectionFailedError if none can be reached.
+        A node that cannot check the key yet is tried again. Raises ConnectionFailedError if none
+        can be reached, and UnauthorizedError.
         """
-        self._connect_timeout_s = timeout_s
+        clock = asyncio.get_running_loop().time
+        self._connect_timeout_s, deadline = timeout_s, clock() + timeout_s
         pending = {task for endpoint in self._endpoints if (task := self._start(endpoint))}
-        while pending and not self._ready:
-            _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+        wait_s: float | None = None
+        while pending and not self._ready and wait_s != 0:
+            _, pending = await asyncio.wait(pending, timeout=wait_s, return_when="FIRST_COMPLETED")
+            busy = [endpoint for endpoint, node in self._nodes.items() if node.is_busy]
+            pending |= {task for endpoint in busy if (task := self._start(endpoint))}
+            wait_s = max(0.0, deadline - clock()) if busy else None
+            if not self._ready and (refused := refusal_among(self._nodes, clock())):
+                wait_s = refused.patience_s
+                if not wait_s:
+                    raise refused.error
         self._connect_timeout_s = CONNECT_TIMEOUT_S
         if not self._ready:
             raise ConnectionFailedError(
@@ -95,7 +107,7 @@ class Pool:
     def set_known(self, addresses: Iterable[Endpoint]) -> None:
         """Sets the addresses of the newest partition table, and removes old ones that the user did
         not give."""
-        known = {*self._endpoints, *addresses}
+        known = {*self._endpoints, *(() if self._stays else addresses)}
         for endpoint in known - self._nodes.keys():
             self._nodes[endpoint] = PoolNode()
         for endpoint in self._nodes.keys() - known:
@@ -112,7 +124,8 @@ class Pool:
         channel = node.channel or self._by_other_name(endpoint)
         if channel is not None:
             return channel
-        if node.not_before_s <= asyncio.get_running_loop().time():
+        is_worth_it = node.refused_s is None or self.connected
+        if is_worth_it and node.not_before_s <= asyncio.get_running_loop().time():
             self._start(endpoint)
         return None
 
@@ -129,12 +142,20 @@ class Pool:
         return avoid
 
     async def wait_ready(self) -> None:
-        """Returns when a node is connected; tries every known address until then."""
+        """Returns when a node is connected, or perhaps earlier; tries every known address until
+        then. Raises UnauthorizedError."""
+        now = asyncio.get_running_loop().time()
+        for endpoint, node in self._nodes.items():
+            if not node.refuses(now):
+                self._start(endpoint)
+        refused = None if self._any_ready.is_set() else refusal_among(self._nodes, now)
+        if refused is not None and not refused.patience_s:
+            raise refused.error
         self._waiters += 1
         try:
-            for endpoint in self._nodes:
-                self._start(endpoint)
-            await self._any_ready.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if refused is None else refused.patience_s):
+                    await self._any_ready.wait()
         finally:
             self._waiters -= 1
 
@@ -143,12 +164,16 @@ class Pool:
         known = self._by_other_name(endpoint)
         if known is not None:
             return known
-        node = self._nodes.setdefault(endpoint, PoolNode())
-        if node.channel is None:
+        if self._stays and endpoint not in self._endpoints:
+            raise ConnectionFailedError(f"{endpoint} {NOT_DIALLED}")
+        node, clock = self._nodes.setdefault(endpoint, PoolNode()), asyncio.get_running_loop().time
+        if node.channel is None and not node.refuses(clock()):
             task = self._start(endpoint)
             if task is None:
                 raise NotConnectedError("the client is closed")
             await asyncio.wait((task,))
+        if refused := refusal_among({endpoint: node}, clock()):
+            raise refused.error
         if node.channel is None:
             raise ConnectionFailedError(
                 f"{endpoint} could not be reached: {node.error}. Check the address, and that the"
@@ -192,8 +217,11 @@ class Pool:
         for channel in list(self._ready):
             channel.close("interrupted by the program")
             self._lost(channel)
-        if not self._ready:
-            # Wakes all tasks that wait for a connection once, so that they notice the interruption.
+        self._wake_waiters()
+
+    def _wake_waiters(self) -> None:
+        """Lets all tasks that wait for a connection look once at what has happened."""
+        if not self._ready and not self._closed:
             self._any_ready.set()
             self._any_ready.clear()
 
@@ -228,12 +256,15 @@ class Pool:
                 if await self._try(endpoint, node):
                     return
                 node.failures += 1
-                pause_s = _RECONNECT.pause_s(node.failures)
+                is_refused = node.refused_s is not None
+                pause_s = REFUSED_PAUSE_S if is_refused else _RECONNECT.pause_s(node.failures)
                 node.not_before_s = loop.time() + pause_s
                 self._reporter.report(
                     ConnectFailed(str(endpoint), node.error, node.failures, pause_s * 1000)
                 )
-                if self._ready or not self._waiters:
+                if is_refused:
+                    self._wake_waiters()
+                if is_refused or self._ready or not self._waiters:
                     return
         finally:
             node.connecting = None
@@ -249,9 +280,9 @@ class Pool:
                     await self._expect_answer(channel)
         except TimeoutError:
             missing = "answer" if node.fell_silent else "connection"
-            node.error = f"no {missing} within {timeout_s:g} s"
+            node.note_error(OSError(f"no {missing} within {timeout_s:g} s"), loop.time())
         except OSError as error:
-            node.error = _reason(error)
+            node.note_error(error, loop.time())
         else:
             self._take(node, channel, loop.time() - began_s)
             return True
@@ -275,7 +306,7 @@ class Pool:
         node.round_trip_s = round_trip_s
         node.channel = channel
         node.failures = 0
-        node.fell_silent = False
+        node.fell_silent, node.is_busy, node.refused_s = False, False, None
         self._ready.append(channel)
         self._any_ready.set()
         self._on_change()
@@ -364,10 +395,3 @@ class Pool:
             was_late = not was_late and loop.time() > due_s + _SILENCE_CHECK_S
             if not was_late:
                 self.drop_silent(loop.time())
-
-
-def _reason(error: OSError) -> str:
-    """The system's message, without the address that asyncio adds."""
-    if isinstance(error, socket.gaierror) or not error.errno:
-        return error.strerror or str(error)
-    return os.strerror(error.errno)

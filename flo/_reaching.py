@@ -8,7 +8,10 @@ answer (RFC 8305). uvloop's `create_connection` tries one after the other instea
 import asyncio
 import socket
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
 NEXT_AFTER_S = 0.25
 """How long an address is tried alone."""
@@ -19,22 +22,46 @@ _Found = tuple[int, int, int, str, Any]
 
 
 async def create_connection(
-    make_protocol: Callable[[], _Made], host: str, port: int
+    make_protocol: Callable[[], _Made], host: str, port: int, tls: "SSLContext | None" = None
 ) -> tuple[asyncio.Transport, _Made]:
     """Like the event loop's method. Raises OSError, and UnicodeError for an impossible name."""
     loop = asyncio.get_running_loop()
+    secure: dict[str, Any] = {} if tls is None else {"ssl": tls, "server_hostname": host}
     if _is_literal(host):
-        return await loop.create_connection(make_protocol, host, port)
+        return await loop.create_connection(make_protocol, host, port, **secure)
     found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     connected = await _first(_alternate(found))
     handed_over = False
     try:
-        made = await loop.create_connection(make_protocol, sock=connected)
+        made = await loop.create_connection(make_protocol, sock=connected, **secure)
         handed_over = True
     finally:
         if not handed_over:
             connected.close()
     return made
+
+
+async def is_own_host(host: str) -> bool:
+    """Whether one of the name's addresses is of this machine; sends nothing to them. Raises
+    OSError."""
+    found = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    return any(_can_bind(each) for each in found)
+
+
+def stays_on_machine(transport: asyncio.BaseTransport) -> bool:
+    """Whether both ends of a connection are on this machine."""
+    peer, own = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+    return bool(peer and own and (peer[0] == own[0] or peer[0].startswith("127.")))
+
+
+def _can_bind(found: _Found) -> bool:
+    family, kind, protocol, _, address = found
+    try:
+        with socket.socket(family, kind, protocol) as probe:
+            probe.bind(address)
+    except OSError:
+        return False
+    return True
 
 
 def _is_literal(host: str) -> bool:

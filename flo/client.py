@@ -6,12 +6,12 @@ import json
 import logging
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from time import perf_counter
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
+from flo._access import checked_key, connector_of
 from flo._caller import Caller, timeout_s
 from flo._checks import number_of, whole
-from flo._connection import TcpConnector
-from flo._endpoints import parse_endpoint, parse_endpoints
+from flo._endpoints import asks_for_tls, parse_endpoint, parse_endpoints
 from flo._export import export_objects
 from flo._health import ClientHealth
 from flo._import import import_objects
@@ -20,6 +20,7 @@ from flo._names import encode_namespace
 from flo._new_locks import LockFactory
 from flo._new_workers import WorkerFactory
 from flo._observe import ClientObserver
+from flo._tls import context_of
 from flo._transport import Connector
 from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration
@@ -29,6 +30,7 @@ from flo.functions._client import FunctionCalls
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
 from flo.functions.secrets import SecretOperations
+from flo.keys import KeyOperations
 from flo.kv import KVOperations
 from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
@@ -36,6 +38,9 @@ from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.streams import StreamOperations
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest, Ping
 from flo.workflows import WorkflowOperations
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
 
 IN_FLIGHT_MAX_DEFAULT = 10_000
 
@@ -58,6 +63,8 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self,
         endpoint: str,
         *,
+        key: str | None = None,
+        tls: "bool | SSLContext" = False,
         namespace: str = "default",
         timeout_ms: Duration = 5000,
         debug: bool = False,
@@ -69,7 +76,10 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
     ) -> None:
         """Creates a client; `connect` opens the connections.
 
-        endpoint: `host:port`, several with commas between; `flo://` may stand before.
+        endpoint: `host:port`, several with commas between; `flo://` may stand before, or `flos://`
+            for TLS.
+        key: the API key, as `flo key create` has printed it.
+        tls: True trusts the system's authorities; an `ssl.SSLContext` can name others.
         namespace: where the keys are, unless an operation's options say otherwise.
         timeout_ms: how long a call may take with all its tries, unless it says otherwise; the time
             it is told to wait comes on top. At most a day: more counts as a day.
@@ -88,16 +98,20 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         if not isinstance(retry, RetryPolicy):
             raise ValidationError(f"retry of {retry!r}: give a RetryPolicy")
         timeout_s(timeout_ms)
+        endpoints = parse_endpoints(endpoint)
+        context = context_of(tls, is_asked_for=asks_for_tls(endpoint))
+        connector, stays = connector_of(connector, checked_key(key), context)
         # For a view, the client that it was made from, which alone holds the connections.
         self._origin = self
         self._settings = LinkSettings(
-            endpoints=parse_endpoints(endpoint),
+            endpoints=endpoints,
             timeout_ms=timeout_ms,
             retry=retry,
             in_flight_max=in_flight_max,
-            connector=TcpConnector() if connector is None else connector,
+            connector=connector,
             observer=observer,
             tracing=tracing,
+            stays=stays,
         )
         self._link: Link | None = None
         self._opening = asyncio.Lock()
@@ -147,7 +161,7 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         """Connects to the cluster and fetches the partition table; returns the client.
 
         This needs one reachable node, and takes at most `timeout_ms`. Raises ConnectionFailedError,
-        or the node's refusal.
+        or the node's refusal, such as UnauthorizedError.
 
         Example:
             client = await FloClient("localhost:9000").connect()
@@ -349,6 +363,7 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
         self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
         self.workflow: WorkflowOperations = WorkflowOperations(self._open_caller, namespace)
+        self.keys: KeyOperations = KeyOperations(self._open_caller)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)
 
 

@@ -296,10 +296,15 @@ class ConflictError(ServerError):
 
 
 class UnauthorizedError(ServerError):
-    """The key is reserved, or the operation is not permitted."""
+    """The API key is missing or not valid, or lacks the right; or the name is reserved."""
 
     default_message = "Unauthorized"
     default_status = StatusCode.UNAUTHORIZED
+
+    @property
+    def code(self) -> str:
+        """UNAUTHORIZED, or the name of the server's reason if it has one."""
+        return "UNAUTHORIZED" if self.reason is Reason.UNCLASSIFIED else self.reason.name
 
 
 class OverloadedError(ServerError):

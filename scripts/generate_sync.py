@@ -33,6 +33,7 @@ CLASSES = (
     Row("flo.lock", "Lock", "flo.sync._lock"),
     Row("flo.election", "Election", "flo.sync._election"),
     Row("flo.namespaces", "NamespaceOperations", "flo.sync._namespaces"),
+    Row("flo.keys", "KeyOperations", "flo.sync._keys"),
     Row("flo.actions", "ActionOperations", "flo.sync._actions"),
     Row("flo._action_tasks", "WorkerOperations", "flo.sync._action_tasks"),
     Row("flo.workflows", "WorkflowOperations", "flo.sync._workflows"),
@@ -364,7 +365,11 @@ class _Twin:
             known |= _imported(part, row.module)
         known |= twins
         names = sorted(name for name in self.used - {row.name} if name in known)
-        return "\n".join([*lines, *(f"from {known[name]} import {name}" for name in names)])
+        lines += [f"from {known[name]} import {name}" for name in names]
+        if "| SSLContext" in body:
+            lines += ["from typing import TYPE_CHECKING", "if TYPE_CHECKING:"]
+            lines.append("    from ssl import SSLContext")
+        return "\n".join(lines)
 
 
 def _imported(tree: ast.Module, module: str) -> dict[str, str]:

@@ -17,6 +17,7 @@ from flo.sync._action_tasks import WorkerOperations
 from flo.sync._actions import ActionOperations
 from flo.sync._client import FloClient
 from flo.sync._election import Election
+from flo.sync._keys import KeyOperations
 from flo.sync._kv import KVOperations
 from flo.sync._kv_txn import Transaction
 from flo.sync._lock import Lock
@@ -38,6 +39,7 @@ __all__ = [
     "FloClient",
     "FunctionWorker",
     "KVOperations",
+    "KeyOperations",
     "Lock",
     "NamespaceOperations",
     "QueueOperations",

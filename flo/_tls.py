@@ -1,0 +1,69 @@
+"""TLS to nodes: the client's context, and the words for what can go wrong.
+
+`ssl` is imported only where it is used, as Python can be built without it.
+"""
+
+from typing import TYPE_CHECKING
+
+from flo.exceptions import ValidationError
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+USE_TLS = "connect with flos:// or tls=True (--tls)"
+_USE_NO_TLS = "connect without flos:// and tls (--tls), or give the node [tls] settings"
+_CLIENT_CERTIFICATE = (
+    "if the node has client_ca, give a certificate of that authority (--tls-cert and --tls-key,"
+    " or load_cert_chain of an ssl.SSLContext)"
+)
+_WRONG_NAME = (62, 64)
+"""OpenSSL's codes for a certificate of another host name or IP address."""
+_OUT_OF_DATE = (9, 10)
+_NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "UNKNOWN_PROTOCOL")
+
+
+def context_of(tls: object, *, is_asked_for: bool) -> "SSLContext | None":
+    """None for plain connections. `is_asked_for`: the endpoint says flos://. Raises
+    ValidationError."""
+    if tls is None or tls is False:
+        if not is_asked_for:
+            return None
+        tls = True
+    import ssl
+
+    if tls is True:
+        return ssl.create_default_context()
+    if not isinstance(tls, ssl.SSLContext):
+        raise ValidationError(
+            f"tls: give True or an ssl.SSLContext, not a {type(tls).__name__}; for an authority of"
+            " your own, ssl.create_default_context(cafile=...)"
+        )
+    if tls.protocol == ssl.PROTOCOL_TLS_SERVER:
+        raise ValidationError("tls is a context for servers: use ssl.create_default_context()")
+    return tls
+
+
+def handshake_problem(error: OSError) -> str | None:
+    """Why TLS could not be begun, and the remedy; None if the error has another cause."""
+    import ssl
+
+    if isinstance(error, ssl.SSLCertVerificationError):
+        remedy = "name its authority with --tls-ca, or tls=ssl.create_default_context(cafile=...)"
+        if error.verify_code in _WRONG_NAME:
+            remedy = "connect by a name that the certificate has, or add this one to it"
+        elif error.verify_code in _OUT_OF_DATE:
+            remedy = "renew it, or check this machine's clock"
+        why = error.verify_message.rstrip(".")
+        return f"the node's certificate is not trusted: {why}; {remedy}"
+    if isinstance(error, ConnectionResetError | ssl.SSLEOFError):
+        return f"it ended the TLS handshake: if it has no TLS, {_USE_NO_TLS}; {_CLIENT_CERTIFICATE}"
+    if not isinstance(error, ssl.SSLError):
+        return None
+    if error.reason in _NO_TLS:
+        return f"it does not speak TLS: {_USE_NO_TLS}"
+    return f"the TLS handshake failed: {error.reason or error}; {_CLIENT_CERTIFICATE}"
+
+
+def silent_end_advice(*, is_encrypted: bool) -> str:
+    """For a connection that the node has ended without a word."""
+    return _CLIENT_CERTIFICATE if is_encrypted else f"if the node has TLS, {USE_TLS}"
