@@ -9,6 +9,7 @@ EVERY_INTERFACE = ("", "0.0.0.0", "::", "*")
 _HOST_LENGTH_MAX = 253
 _LABEL_LENGTH_MAX = 63
 _ZONE_LENGTH_MAX = 64
+_LISTED_MAX = 9
 
 
 def is_every_interface(host: str) -> bool:
@@ -60,14 +61,18 @@ def parse_address(text: str) -> Address:
 
 
 def parse_members(text: str) -> tuple[Member, ...]:
-    """Read `1=host:port@zone,2=host:port,...`, in order of node id.
+    """Read `1=host:port@zone,2=host:port,...`, in order of node id. In a list without ids,
+    `host:port@zone,host:port,...`, they count from 1.
 
-    Raises AddressError on a duplicate id or address, an id outside 1..65535, or a missing port.
+    Raises AddressError on a duplicate id or address, an id outside 1..65535, a missing port, or a
+    list in which only some members have ids.
     """
     members: dict[int, Member] = {}
     holders: dict[Address, int] = {}
-    for part in text.split(","):
-        member = _parse_member(part.strip())
+    parts = [part.strip() for part in text.split(",")]
+    _check_form(parts)
+    for position, part in enumerate(parts, 1):
+        member = _parse_member(part, position)
         if member.node_id in members:
             raise AddressError(f"node id {member.node_id} appears twice in {text!r}")
         holder = holders.setdefault(member.address, member.node_id)
@@ -79,12 +84,71 @@ def parse_members(text: str) -> tuple[Member, ...]:
     return tuple(members[node_id] for node_id in sorted(members))
 
 
-def _parse_member(part: str) -> Member:
-    id_text, separator, rest = part.partition("=")
-    if not separator:
+def own_member(host_name: str, members: tuple[Member, ...]) -> Member:
+    """The member with the host name of this machine. Raises AddressError unless there is exactly
+    one."""
+    found = _members_named(host_name, members)
+    if len(found) == 1:
+        return found[0]
+    if found:
         raise AddressError(
-            f"member {part!r} has no node id: write ID=HOST:PORT or ID=HOST:PORT@ZONE"
+            f"this machine's host name {host_name!r} fits several nodes ({_listed(found)}):"
+            " give this one's node_id (--id)"
         )
+    raise AddressError(
+        f"this machine's host name {host_name!r} is not among the cluster's nodes"
+        f" ({_listed(list(members))}), and a node cannot join a cluster that was founded without"
+        " it. If it is one of them, give its node_id (--id)"
+    )
+
+
+def _listed(members: list[Member]) -> str:
+    shown = ", ".join(f"{each.node_id}={each.address}" for each in members[:_LISTED_MAX])
+    return shown if len(members) <= _LISTED_MAX else f"{shown}, ..."
+
+
+def _members_named(host_name: str, members: tuple[Member, ...]) -> list[Member]:
+    """Those with the whole name, or else those where one name is the other with a domain, as flo-0
+    and flo-0.flo. Names in different domains are different machines."""
+    own = _labels(host_name)
+    named = [(each, _labels(each.address.host)) for each in members]
+    whole = [each for each, labels in named if labels == own]
+    return whole or [
+        each
+        for each, labels in named
+        if labels[: len(own)] == own[: len(labels)] and not _is_ip_address(each.address.host)
+    ]
+
+
+def _labels(host: str) -> list[str]:
+    return host.lower().removesuffix(".").split(".")
+
+
+def _is_ip_address(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _check_form(parts: list[str]) -> None:
+    if not all(parts):
+        raise AddressError("the list of members has an empty entry: remove the extra comma")
+    without_id = [part for part in parts if not _has_id(part)]
+    if 0 < len(without_id) < len(parts):
+        raise AddressError(
+            f"member {without_id[0]!r} has no node id, but others have one: write all as"
+            " ID=HOST:PORT, or all as HOST:PORT"
+        )
+
+
+def _has_id(part: str) -> bool:
+    return "=" in part.partition("@")[0]
+
+
+def _parse_member(part: str, position: int) -> Member:
+    id_text, rest = part.split("=", 1) if _has_id(part) else [str(position), part]
     address_text, at_sign, zone = rest.partition("@")
     if at_sign:
         _check_zone(zone, part)

@@ -30,27 +30,37 @@ _COLLECT_AFTER_OBJECTS = 20_000
 
 
 def run(
-    config: "NodeConfig", command: str = "flo node ...", signals: StopSignals | None = None
+    config: "NodeConfig",
+    command: str = "flo node ...",
+    signals: StopSignals | None = None,
+    notify: "Callable[[str], None] | None" = None,
 ) -> int:
     """Runs a node until SIGTERM or SIGINT; returns the exit code. Prints one line when it is ready.
 
     `command` is the command line, for messages that tell how to start this node again.
+    `notify` gets "READY=1" when the node serves, whatever other nodes do, and "STOPPING=1".
     """
     if signals is None:
         with StopSignals() as own:
-            return run(config, command, own)
+            return run(config, command, own, notify)
     # If LMDB reads what a broken disk no longer has, the kernel ends the process: say where.
     faulthandler.enable()
     log_to_stderr()
     allow_files()
     try:
-        return uvloop.run(_run(config, command, signals))
+        return uvloop.run(_run(config, command, signals, notify or _tell_nobody))
     except StartError as error:
         _say_why_it_ends(error)
         return 3
 
 
-async def _run(config: "NodeConfig", command: str, signals: StopSignals) -> int:
+def _tell_nobody(_state: str) -> None:
+    pass
+
+
+async def _run(
+    config: "NodeConfig", command: str, signals: StopSignals, notify: "Callable[[str], None]"
+) -> int:
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[NodeFailedError | None] = loop.create_future()
 
@@ -71,7 +81,9 @@ async def _run(config: "NodeConfig", command: str, signals: StopSignals) -> int:
         f"flo node ready: id {config.node_id}, clients {config.listen}, peers"
         f" {config.peer_listen}, data {config.data_dir}, {build()}",
     )
+    notify("READY=1")
     failure = await ended
+    notify("STOPPING=1")
     if failure is not None:
         _say_why_it_ends(failure)
         return 3

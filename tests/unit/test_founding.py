@@ -72,7 +72,7 @@ def test_members_come_in_order_of_node_id() -> None:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("h:1", "has no node id"),
+        ("1=i:1,h:1", "'h:1' has no node id, but others have one"),
         ("x=h:1", "must be a whole number"),
         ("0=h:1", "must be 1..65535"),
         ("65536=h:1", "must be 1..65535"),
@@ -82,7 +82,7 @@ def test_members_come_in_order_of_node_id() -> None:
         ("1=h:1,2=h:1", "nodes 1 and 2 have the same address h:1"),
         ("1=h:1@", "has an empty zone"),
         ("1=h:1@a@b", "a zone is one word"),
-        ("1=h:1,", "has no node id"),
+        ("1=h:1,", "has an empty entry"),
     ],
 )
 def test_a_bad_member_list_is_explained(text: str, complaint: str) -> None:
