@@ -9,15 +9,17 @@ import logging
 from dataclasses import replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING
 
 from cluster.clock import Pauses
 from cluster.control.keyring import Keyring
+from cluster.control.repairs import Repairs
+from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
 from cluster.gate.admission import Admission
 from cluster.gate.gate import Gate
-from cluster.levels import LEVELS
+from cluster.levels import ACCESS, LEVELS
 from cluster.partition.alarm import Alarm
 from cluster.partition.partition import Partition
 from cluster.partition.postman import Postman
@@ -26,9 +28,10 @@ from cluster.partition.transactions import Budget
 from cluster.partition.turn import Turns
 from cluster.primitives.runs.posts import POSTED
 from cluster.raft.group import RaftGroup
-from cluster.raft.learning import Learner
 from cluster.raft.types import GroupConfig
 from cluster.room import Room
+from cluster.routing.access import Access
+from cluster.routing.access_calls import AccessCalls
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import Forwarding
 from cluster.routing.leadership import Leadership
@@ -38,22 +41,19 @@ from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
 from flo._version import full_version
+from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from concurrent.futures import Executor
+    from collections.abc import Callable, Sequence
 
-    from cluster.clock import Clock
     from cluster.config import NodeConfig
-    from cluster.control.data_directory import DataDirectory
     from cluster.control.topology import Topology
+    from cluster.devices import Data, Devices
     from cluster.levels import Level
-    from cluster.partition.replica import Replica
     from cluster.partition.snapshot_transfer import TransferConfig
     from cluster.raft.types import NodeId
+    from cluster.routing.access import ControlData
     from cluster.routing.peer_handler import NodePeerHandler
-    from cluster.storage.snapshots import Snapshots
-    from cluster.storage.wal import Wal
 
 logger = logging.getLogger("flo.node")
 
@@ -61,74 +61,14 @@ TICK_S = 0.02
 IDLE_TICK_S = 0.06
 """Interval while no partition needs ticks: short enough for heartbeats and to notice missing
 nodes."""
-_ARRIVAL_BITS = 61
-_FINISH_AGAIN_S = 5.0
-"""Delay before retrying to record the end of a repair on disk."""
-
-
-class Network(Protocol):
-    def connected(self, node_id: NodeId) -> bool: ...
-
-    def has_room(self, node_id: NodeId) -> bool: ...
-
-    def send(self, node_id: NodeId, message: list[object]) -> bool: ...
-
-    def send_packed(self, node_id: NodeId, packed: bytes) -> bool: ...
-
-    def flush(self) -> None: ...
-
-
-class Devices(NamedTuple):
-    """The clock, network and threads that a node uses."""
-
-    # Quoted, since mypyc would look for these names in this module.
-    clock: "Clock"  # noqa: UP037
-    rng: Random
-    network: Network
-    executor: "Executor"  # noqa: UP037
-    """Syncs the log."""
-    snapshot_executor: "Executor"  # noqa: UP037
-    """Writes snapshots. It is separate, as these take long and would delay syncs."""
-    call_soon: Callable[[Callable[[], None]], object]
-    call_soon_threadsafe: Callable[[Callable[[], None]], object]
-    call_later: Callable[[float, Callable[[], None]], object] | None = None
-    """Without it, timers run only with ticks."""
-
-
-class Data(Protocol):
-    """The stored data of a node; see `cluster.data.NodeData`."""
-
-    @property
-    def directory(self) -> DataDirectory: ...
-
-    @property
-    def wal(self) -> Wal: ...
-
-    @property
-    def replicas(self) -> Mapping[int, Replica]: ...
-
-    @property
-    def snapshots(self) -> Mapping[int, Snapshots]: ...
-
-    @property
-    def is_new(self) -> bool:
-        """True if the data directory was empty at this start."""
-        ...
-
-    @property
-    def can_rebuild(self) -> bool: ...
-
-    def state_bytes(self) -> int: ...
-
-    def reopen_from_snapshot(self, number: int) -> None: ...
-
-    def can_note_level(self, level: int) -> bool: ...
+_OPEN_AGAIN_S = 5.0
 
 
 class Assembly:
     """A node without its sockets. Call `tick` often; it calls `on_failure` if the node has to stop.
 
-    `group_config` and `transfer_config` let tests provoke rare cases.
+    Without `control` it has no control partition and no keys. `group_config` and `transfer_config`
+    let tests provoke rare cases.
     """
 
     def __init__(
@@ -144,6 +84,7 @@ class Assembly:
         transfer_config: TransferConfig | None = None,
         levels: Sequence[Level] = LEVELS,
         keyring: Keyring | None = None,
+        control: ControlData | None = None,
     ) -> None:
         """Raises InvariantBrokenError if the data of a partition is inconsistent."""
         self._config = config
@@ -155,12 +96,18 @@ class Assembly:
         self._group_config = group_config or GroupConfig(0, config.node_id, (config.node_id,))
         self._transfer_config = transfer_config
         self._clock = devices.clock
-        self._finish_repair_at = 0.0
+        self._repairs = Repairs(data.directory, devices.clock, devices.rng)
         self._flush_scheduled = False
         self._transaction_budget = Budget()
         self._commands_room = Room(config.limits.calls_bytes_max)
         self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
+        self._control = control
+        self._open_control_at = 0.0
+        self.groups: dict[int, Partition] = {}
+        """All replicas of this node."""
         self.partitions: dict[int, Partition] = {}
+        """Those that clients and operators see: all but the control partition."""
+        self.access: Access | None = None
         self._assemble(levels)
         self._serve(keyring or Keyring())
 
@@ -178,7 +125,7 @@ class Assembly:
         )
         self.compaction = Compaction(
             wal=data.wal,
-            partitions=self.partitions,
+            partitions=self.groups,
             host=self,
             clock=clock,
             executor=devices.snapshot_executor,
@@ -187,11 +134,11 @@ class Assembly:
             on_failure=self._on_failure,
             log_bytes_max=config.limits.log_bytes_max,
         )
-        self.storing = Storing(self.partitions, clock)
+        self.storing = Storing(self.groups, clock)
         self.upgrade = Upgrade(
             config.node_id,
             [each.node_id for each in self._topology.members],
-            self.partitions,
+            self.groups,
             clock,
             self.request_turn,
             note_level=data.directory.note_level,
@@ -200,31 +147,29 @@ class Assembly:
             levels=levels,
         )
         for number in data.replicas:
-            self.partitions[number] = self._partition(number)
+            self._add(number)
         self.clocks = ClockWatch(config.node_id, self.partitions, clock, self._handler.clocks)
         self.leadership = Leadership(
-            config.node_id, self.partitions, devices.network, clock, self.request_turn
+            config.node_id, self.groups, devices.network, clock, self.request_turn
         )
 
     def _serve(self, keyring: Keyring) -> None:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
+        is_required, networks = config.access == "required", config.trusted_networks
         gate = Gate(
-            is_required=config.access == "required",
-            secret=config.secret,
-            networks=config.trusted_networks,
-            clock=devices.clock,
+            is_required=is_required, secret=config.secret, networks=networks, clock=devices.clock
         )
         admission = Admission(config.limits, gate)
         self.forwarding = Forwarding(
             devices.network,
-            self.partitions,
+            self.groups,
             flush_soon=self._flush_soon,
             request_turn=self.request_turn,
         )
         self.dispatcher = Dispatcher(
             topology=self._topology,
-            partitions=self.partitions,
+            partitions=self.groups,
             forwarding=self.forwarding,
             clock=devices.clock,
             rng=devices.rng,
@@ -247,14 +192,33 @@ class Assembly:
             version=full_version(),
             pending_upgrade=self.upgrade.pending,
         )
-        for partition in self.partitions.values():
+        self._route(admission, keyring)
+
+    def _route(self, admission: Admission, keyring: Keyring) -> None:
+        """Lets messages of other nodes and requests of clients in."""
+        config, devices = self._config, self._devices
+        for partition in self.groups.values():
             self._connect(partition)
+        keys: AccessCalls | None = None
+        if self._control is not None:
+            self.access = Access(
+                admission.gate,
+                self._control,
+                devices,
+                groups=self.groups,
+                dispatcher=self.dispatcher,
+                peers=self._topology.peer_addresses(),
+            )
+            keys = AccessCalls(self.access, self.dispatcher, config.node_id, self._want_control)
+            self.dispatcher.on_tick.append(keys.tick)
         self._handler.attach(
-            partitions=self.partitions,
+            partitions=self.groups,
             forwarding=self.forwarding,
             dispatcher=self.dispatcher,
             request_turn=self.request_turn,
             upgrade=self.upgrade,
+            access=self.access,
+            on_control=self._join_control,
         )
         self.router = Router(
             self.dispatcher,
@@ -266,14 +230,48 @@ class Assembly:
             admission=admission,
             keyring=keyring,
             disk=devices.executor,
+            keys=keys,
         )
+
+    def _add(self, number: int) -> Partition:
+        if number == CONTROL and self._data.wal.group(CONTROL).last_index <= 1:
+            self._data.directory.repair_too(CONTROL)
+        partition = self.groups[number] = self._partition(number)
+        if number != CONTROL:
+            self.partitions[number] = partition
+        return partition
+
+    def _want_control(self) -> Refusal | None:
+        """For the first key, which does not wait for the end of `level_wait`."""
+        if CONTROL not in self.groups and self._data.directory.level < ACCESS:
+            lacking = self.upgrade.lacking(ACCESS)
+            if lacking is not None:
+                return Refusal(Reason.UNKNOWN_OP, Ran.NO, lacking)
+        self._join_control()
+        return None
+
+    def _join_control(self) -> None:
+        """Creates the replica of the control partition, unless it exists."""
+        now = self._clock.monotonic()
+        if CONTROL in self.groups or self._control is None or now < self._open_control_at:
+            return
+        try:
+            self._control.open_control()
+            partition = self._add(CONTROL)
+        except DataDirectoryError as error:
+            self._open_control_at = now + _OPEN_AGAIN_S
+            logger.error("this node has no replica of the control partition yet: %s", error)
+            return
+        self._begin(partition)
+        self._handler.find_who_takes_part()
+        partition.tick()
 
     def _partition(self, number: int) -> Partition:
         """Creates a replica from its log and stored state."""
         data, devices = self._data, self._devices
         log, replica = data.wal.group(number), data.replicas[number]
         group = RaftGroup(
-            replace(self._group_config, group_id=number, replicas=self._topology.replicas[number]),
+            replace(self._group_config, group_id=number, replicas=self._topology.groups[number]),
             wal=data.wal,
             log=log,
             clock=devices.clock,
@@ -281,7 +279,7 @@ class Assembly:
             rng=Random(devices.rng.getrandbits(64)),
             applied_index=replica.applied_index,
             has_room=devices.network.has_room,
-            learner=self._learner(number),
+            learner=self._repairs.learner(number, self.groups.get(number)),
             note_level=data.can_note_level,
         )
         return Partition(
@@ -298,43 +296,29 @@ class Assembly:
             transaction_budget=self._transaction_budget,
         )
 
-    def _learner(self, number: int) -> Learner | None:
-        """Returns a learner while the partition is under repair; the old one if a snapshot replaced
-        the replica."""
-        if number not in self._data.directory.repairing:
-            return None
-        retired = self.partitions.get(number)
-        known = retired.group.learner if retired is not None else None
-        return known or Learner(self._devices.rng.getrandbits(_ARRIVAL_BITS))
-
     def _connect(self, partition: Partition) -> None:
         """Sets the callbacks of a partition."""
         partition.on_leader = self._leader_changed
         partition.refuse_new = self.upgrade.refuse_new
         partition.on_snapshot = self.compaction.snapshot_received
         partition.on_learned = self._learned
-        partition.waiting.watchers[POSTED] = partial(self.postman.look_at, partition.partition_id)
+        if partition.partition_id != CONTROL:
+            look = partial(self.postman.look_at, partition.partition_id)
+            partition.waiting.watchers[POSTED] = look
         if self._devices.call_later is not None:
             Alarm(partition, self.turns, self._devices.call_later)
 
     def _leader_changed(self, partition: int, leader: NodeId) -> None:
         if leader == self._config.node_id:
-            self.upgrade.look_at(self.partitions[partition])
+            self.upgrade.look_at(self.groups[partition])
         self.dispatcher.leader_changed(partition, leader)
-        self.postman.look_at(partition)
+        if partition != CONTROL:
+            self.postman.look_at(partition)
 
     def _learned(self, partition: Partition) -> None:
-        now = self._clock.monotonic()
-        if now < self._finish_repair_at:
-            return
-        try:
-            self._data.directory.finish_repair(partition.partition_id)
-        except DataDirectoryError as error:
-            self._finish_repair_at = now + _FINISH_AGAIN_S
-            logger.error("partition %d is not repaired yet: %s", partition.partition_id, error)
-            return
-        partition.group.end_learning()
-        logger.debug("partition %d is repaired: it votes again", partition.partition_id)
+        # The control partition's replica must begin while the repair is under way.
+        if not self._lacks_control:
+            self._repairs.finish(partition)
 
     # --- ReplicaHost, for compaction ---
 
@@ -349,9 +333,12 @@ class Assembly:
         self._data.reopen_from_snapshot(partition)
 
     def replace(self, partition: int) -> None:
-        retired = self.partitions[partition]
-        new = self.partitions[partition] = self._partition(partition)
+        retired = self.groups[partition]
+        new = self._add(partition)
         new.takes_part = retired.takes_part
+        self._begin(new)
+
+    def _begin(self, new: Partition) -> None:
         self._connect(new)
         for peer in new.group.config.peers:
             if self._devices.network.connected(peer):
@@ -362,18 +349,22 @@ class Assembly:
 
     def request_turn(self, partition: int) -> None:
         """Notes that a partition has work; a turn runs before the event loop polls again."""
-        self.turns.request(self.partitions[partition])
+        self.turns.request(self.groups[partition])
 
     @property
     def is_idle(self) -> bool:
         """True if no partition needs the next tick."""
-        return all(map(self._waits_for_nothing, self.partitions.values()))
+        return all(map(self._waits_for_nothing, self.groups.values()))
 
     def tick(self) -> None:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
         if self._pauses.noticed():
             return
-        for number, partition in self.partitions.items():
+        if self._lacks_control:
+            self._join_control()
+        if self.access is not None:
+            self.access.tick()
+        for number, partition in self.groups.items():
             if self._handler.may_take_part(number):
                 partition.tick()
                 self.turns.request(partition)
@@ -388,6 +379,11 @@ class Assembly:
         except Exception as error:
             # After a failed sync or a bug, the content of the store is uncertain.
             self._on_failure(error)
+
+    @property
+    def _lacks_control(self) -> bool:
+        is_due = self._control is not None and self._data.directory.level >= ACCESS
+        return is_due and CONTROL not in self.groups
 
     def _waits_for_nothing(self, partition: Partition) -> bool:
         if partition.broken:

@@ -1,16 +1,18 @@
 """The data directory of a node: opens its parts in order and closes them in reverse.
 
 founding.json, peers.json    the node's identity, and the peers it knows
+keys.json                    the API keys last in force (`cluster/control/key_file.py`)
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 initialized                  the write-ahead log has existed: if it is missing, data is lost
 wal/                         the log of all partitions
-state/NNNN/                  the LMDB state of partition NNNN
+state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
 snapshots/NNNN/              its newest snapshot (`cluster/storage/snapshots.py`)
 """
 
 import logging
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,10 +21,12 @@ import lmdb
 from cluster.clock import SystemClock
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
+from cluster.control.key_file import load_keys, store_keys
 from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
+from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, StartError
-from cluster.levels import NEWEST
+from cluster.levels import ACCESS, NEWEST
 from cluster.partition.replica import Replica
 from cluster.peers.secret import secret_fingerprint
 from cluster.primitives.table import new_machine
@@ -40,6 +44,7 @@ from cluster.upkeep.damage import state_folder
 
 if TYPE_CHECKING:
     from cluster.config import NodeConfig
+    from cluster.gate.grants import KeyTable
 
 logger = logging.getLogger("flo.node")
 
@@ -48,6 +53,7 @@ _MAP_BYTES_MAX = 1 << 40
 _MAPS_BYTES = 1 << 45
 """Address space for the states of all partitions: a process has 128 TiB, and may run several nodes.
 A map is never resized."""
+_CONTROL_MAP_BYTES = 1 << 35
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 """Limit of applied changes kept in memory, shared by all partitions, and the minimum for each."""
 
@@ -75,13 +81,15 @@ class NodeData:
         self._unstored_bytes_max = max(_UNSTORED_BYTES_LEAST, share)
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
-            self.keyring.keep_in(self._path)
+            self.keyring.keep_in(self._path, lambda: self.directory.level < ACCESS)
             self.wal = self._open_wal(config)
             numbers = [
                 number
                 for number, nodes in enumerate(self.directory.founding.replicas)
                 if config.node_id in nodes
             ]
+            if self.directory.level >= ACCESS:
+                numbers.append(CONTROL)
             self.snapshots = {number: self._open_snapshots(number) for number in numbers}
             for number in numbers:
                 self.replicas[number] = self._open_undamaged(number)
@@ -164,6 +172,24 @@ class NodeData:
             return False
         return True
 
+    def open_control(self) -> None:
+        """Adds the replica of the control partition. Raises DataDirectoryError."""
+        self.directory.note_level(ACCESS)
+        if CONTROL in self.replicas:
+            return
+        try:
+            self.snapshots[CONTROL] = self._open_snapshots(CONTROL)
+            self.replicas[CONTROL] = self._open_replica(CONTROL)
+        except (OSError, lmdb.Error, StoreFull, SyncFailed, SnapshotDamaged, CorruptState) as error:
+            self._forget_store(CONTROL)
+            raise DataDirectoryError(f"{state_folder(self._path, CONTROL)}: {error}") from error
+
+    def load_keys(self) -> "KeyTable":
+        return load_keys(self._path)
+
+    def store_keys(self, table: "KeyTable") -> None:
+        store_keys(self._path, table)
+
     def _open_wal(self, config: "NodeConfig") -> Wal:
         data_dir = config.data_dir
         folder = data_dir / "wal"
@@ -174,7 +200,10 @@ class NodeData:
                 " Restore the directory, or leave the node stopped: the others go on without it"
             )
         self._storage = DiskStorage(str(folder))
-        return Wal.open(self._storage, config.wal, where=str(folder))
+        groups_max = max(config.wal.groups_max, config.partition_count + 1)
+        return Wal.open(
+            self._storage, replace(config.wal, groups_max=groups_max), where=str(folder)
+        )
 
     def state_bytes(self) -> int:
         """Size of all partitions' states on disk."""
@@ -298,7 +327,7 @@ class NodeData:
             with opening(path):
                 store = LmdbStore(
                     path,
-                    map_bytes=self._map_bytes,
+                    map_bytes=_CONTROL_MAP_BYTES if number == CONTROL else self._map_bytes,
                     boot_id=self._boot_id(),
                     source=source,
                     begin_anew=lambda: self._begin_anew(number),

@@ -7,12 +7,13 @@ from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from cluster.addresses import Address
-from cluster.assembly import IDLE_TICK_S, TICK_S, Assembly, Devices
+from cluster.assembly import IDLE_TICK_S, TICK_S, Assembly
 from cluster.chronicle import Chronicle, look_at
 from cluster.clock import Clock, SystemClock
 from cluster.control.admission import own_identity
 from cluster.control.topology import Topology
 from cluster.data import NodeData
+from cluster.devices import Devices
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway
 from cluster.doors.http.server import HttpServer
@@ -92,7 +93,7 @@ class NodeCore:
             raise
         self._supervise_engine()
         self._schedule_tick()
-        for partition in self.partitions.values():
+        for partition in self._parts.groups.values():
             self._parts.turns.request(partition)
 
     async def hand_over(self) -> None:
@@ -111,7 +112,7 @@ class NodeCore:
             self._tick_timer.cancel()
         await self._network.close()
         self._parts.turns.stop()
-        for partition in self.partitions.values():
+        for partition in self._parts.groups.values():
             partition.transfer.close()
         self._parts.compaction.stop()
         for executor in self._executors:
@@ -140,9 +141,10 @@ class NodeCore:
         )
         topology = Topology(config, data.directory.founding)
         handler = NodePeerHandler(data.directory, topology, self._clock)
+        identity = partial(own_identity, data.directory, str(config.client_address))
         self._network = PeerNetwork(
             PeerConfig(
-                identity=own_identity(data.directory, str(config.client_address)),
+                identity=identity(),
                 listen=config.peer_listen,
                 peers=topology.peer_addresses(),
                 secret=config.secret,
@@ -150,6 +152,7 @@ class NodeCore:
             handler,
             addresses_of=topology.addresses_of,
             news=handler.news.tell,
+            identity=identity,
         )
         devices = Devices(
             self._clock,
@@ -169,6 +172,7 @@ class NodeCore:
                 handler,
                 on_failure=self._fail,
                 keyring=data.keyring,
+                control=data,
             )
         except InvariantBrokenError as error:
             raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
@@ -263,7 +267,7 @@ class NodeCore:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
-        self._advice.tell_broken(self.partitions)
+        self._advice.tell_broken(self._parts.groups)
         self._chronicle.tick()
         self._send_report()
 

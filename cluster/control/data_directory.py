@@ -19,6 +19,7 @@ import fcntl
 import os
 import secrets
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from threading import Lock
 from typing import TypedDict, cast
@@ -139,6 +140,23 @@ class DataDirectory:
             os.close(self._lock_fd)
             self._lock_fd = -1
 
+    @property
+    def is_new(self) -> bool:
+        """Whether it knows no other node yet."""
+        return not self._peers
+
+    def adopt_cluster_id(self, cluster_id: str) -> None:
+        """Replaces the id of a new directory; synced when this returns. Raises
+        DataDirectoryError."""
+        with self._level_lock:
+            former = self.founding
+            self.founding = replace(former, cluster_id=cluster_id)
+            try:
+                self._write_founding(self.level)
+            except DataDirectoryError:
+                self.founding = former
+                raise
+
     def remember_peer(self, node_id: int, incarnation: str, generation: int = 0) -> None:
         """Records the incarnation of a node; synced when this returns.
 
@@ -178,6 +196,18 @@ class DataDirectory:
             if level > self.level:
                 self._write_founding(level)
                 self.level = level
+
+    def repair_too(self, partition: int) -> None:
+        """Adds an empty replica to a repair that is under way; synced when this returns.
+
+        A repair that has ended would have met the partition, had it existed before. Only a node
+        without other replicas cannot tell.
+        """
+        has_replicas = any(self.node_id in each for each in self.founding.replicas)
+        is_unsure = bool(self.repairing) or (self.generation > 0 and not has_replicas)
+        if is_unsure and partition not in self.repairing:
+            self._write(_REPAIR_FILE, {"partitions": sorted(self.repairing | {partition})})
+            self.repairing |= {partition}
 
     def finish_repair(self, partition: int) -> None:
         """Records that this node may vote in a partition again; synced when this returns."""

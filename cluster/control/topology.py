@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from cluster.addresses import Address
@@ -10,6 +10,8 @@ if TYPE_CHECKING:
     from cluster.control.founding import FoundingConfig
     from cluster.raft.types import NodeId
 
+CONTROL: Final = 65_535
+"""The number of the control partition (`cluster/control/keys.py`)."""
 ADDRESSES_MAX = 2
 """Peer addresses that are kept of what a node tells of itself."""
 
@@ -24,6 +26,8 @@ class Topology:
         self.replication = founding.replication
         self.replicas = founding.replicas
         """Node ids of each partition, the preferred leader first."""
+        self.groups = {**dict(enumerate(self.replicas)), CONTROL: tuple(sorted(founding.zones))}
+        """The same by number, with the control partition, which all founding nodes hold."""
         self.client_addresses = {self.node_id: str(config.told_address or "")}
         """Of this node, "" if it tells none, and of those that have connected once."""
         self.own_peer_addresses = tuple(

@@ -10,7 +10,8 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, Protocol
 
-from cluster.levels import FIRST, LEVELS, encode_level
+from cluster.control.topology import CONTROL
+from cluster.levels import ACCESS, FIRST, LEVELS, encode_level, release_of
 from cluster.primitives.table import level_of
 from cluster.raft.types import LogFullError
 from cluster.storage.records import LEVEL_KIND
@@ -129,25 +130,33 @@ class Upgrade:
         if needed <= partition.replica.level:
             return None
         level = next(each for each in self._levels if each.number >= needed)
-        text = f"this is available after the upgrade to Flo {level.release}: {self._when(level)}"
-        return Reason.UNKNOWN_OP, text.encode()
+        return Reason.UNKNOWN_OP, _after_upgrade(level.release, self._when(level)).encode()
+
+    def lacking(self, level: int) -> str | None:
+        """Why the cluster cannot go to a level even at once; None if all nodes know it."""
+        where = self._where_unknown(level)
+        return where and _after_upgrade(release_of(level), where)
 
     def pending(self) -> str | None:
         """Why partitions of this node are still below the newest level; None if none is."""
-        below = [each for each in self._partitions.values() if each.replica.level < self._newest]
-        if not below:
+        levels = [each.replica.level for at, each in self._partitions.items() if at != CONTROL]
+        if min(levels, default=self._newest) >= self._newest:
             return None
         level = self._levels[-1]
         return f"level {level.number}, of Flo {level.release}: {self._when(level)}"
 
-    def _when(self, level: Level) -> str:
+    def _where_unknown(self, level: int) -> str | None:
         lacking = [
             str(node)
             for node, known in self._known_since.items()
-            if node not in self._connected or level.number not in known
+            if level not in known or node not in self._connected
         ]
-        if lacking:
-            return f"it has to run on node {' and node '.join(lacking)} as well"
+        return f"it has to run on node {' and node '.join(lacking)} as well" if lacking else None
+
+    def _when(self, level: Level) -> str:
+        where = self._where_unknown(level.number)
+        if where is not None:
+            return where
         seconds = max(0, round(self._due(level.number) - self._clock.monotonic()))
         return f"in {seconds} s, until when the former release can be started again"
 
@@ -197,7 +206,9 @@ class Upgrade:
         allowed = self._levels[0]
         for each in self._levels:
             known = all(each.number in known for known in self._known_since.values())
-            if known and (at_once or self._due(each.number) <= now):
+            # Older programs cannot open a directory with the control partition anyway.
+            is_needed = each.number == ACCESS and CONTROL in self._partitions
+            if is_needed or (known and (at_once or self._due(each.number) <= now)):
                 allowed = each
         return allowed
 
@@ -205,3 +216,7 @@ class Upgrade:
         if not self._connected.issuperset(self._known_since):
             return inf
         return max(known.get(level, inf) for known in self._known_since.values()) + self._wait_s
+
+
+def _after_upgrade(release: str, when: str) -> str:
+    return f"this is available after the upgrade to Flo {release}: {when}"

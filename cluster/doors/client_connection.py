@@ -98,6 +98,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             on_stall=self._stalled,
             on_silence=self._fell_silent,
         )
+        self.caller.on_spared = self._answers.stop_blocking
         if self._pusher is not None:
             self.caller.speaks(self._pusher.introduce().protocol)
         self._refusal = self._gateway.admit(self)
@@ -336,6 +337,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._answers.unanswered,
             len(self._answers.blocked),
             self._transport.get_write_buffer_size(),
+            self.caller.key_name,
         )
 
     def close(self) -> None:

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
 from cluster.gate import refusals
-from cluster.gate.grants import NOBODY, OWN, Grant
+from cluster.gate.grants import ANYBODY, NOBODY, OWN, Grant
 from cluster.gate.needs import IN_NAMESPACE, OF_NODE, needs_of
 from flo.wire.access_messages import Auth
 from flo.wire.registry import OP_OF_REQUEST
@@ -52,7 +52,16 @@ def origin_of(
 class Caller:
     """Made by `Gate.enter`, which keeps `grant` up to date until `leave`."""
 
-    __slots__ = ("digest", "door", "gate", "grant", "on_withdrawn", "origin")
+    __slots__ = (
+        "changes",
+        "digest",
+        "door",
+        "gate",
+        "grant",
+        "on_spared",
+        "on_withdrawn",
+        "origin",
+    )
 
     def __init__(
         self, gate: Gate, door: str, origin: Origin, on_withdrawn: Callable[[], None] | None
@@ -61,6 +70,10 @@ class Caller:
         self.door = door
         self.origin = origin
         self.on_withdrawn = on_withdrawn
+        self.changes = 0
+        """Its unanswered changes of keys."""
+        self.on_spared: Callable[[], None] | None = None
+        """Called in place of `on_withdrawn` while there are any: it ends what else is waiting."""
         self.digest: bytes | None = None
         """Of the key that it has presented."""
         self.grant: Grant = NOBODY
@@ -68,6 +81,11 @@ class Caller:
     @property
     def has_rights(self) -> bool:
         return self.grant is not NOBODY
+
+    @property
+    def key_name(self) -> str | None:
+        """As in the audit; None without a known key or network."""
+        return None if self.grant is NOBODY or self.grant is ANYBODY else self.grant.who
 
     def speaks(self, door: str) -> None:
         """Notes the protocol, once it is known: trusted networks hold for "flo" alone."""
@@ -81,6 +99,12 @@ class Caller:
     def forget_key(self) -> None:
         self.digest = None
         self.grant = self.gate.grant_of(self)
+
+    def withdraw(self) -> None:
+        """Ends it, unless it may have locked itself out: then it gets that answer first."""
+        end = self.on_spared if self.changes else self.on_withdrawn
+        if end is not None:
+            end()
 
     def leave(self) -> None:
         self.gate.leave(self)

@@ -43,7 +43,7 @@ class Gate:
         networks: Sequence[TrustedNetwork] = (),
         clock: Clock | None = None,
     ) -> None:
-        self._is_required = is_required
+        self.is_required = is_required
         lines = secret_lines(secret) if secret else []
         self.roots = {digest_of(root_key(line).encode()) for line in lines}
         """The digests of the keys that follow from the secret."""
@@ -64,7 +64,7 @@ class Gate:
     @property
     def is_closed(self) -> bool:
         """Whether callers need a key."""
-        return self._is_required or self.table.is_closed
+        return self.is_required or self.table.is_closed
 
     def enter(
         self, door: str, origin: Origin, on_withdrawn: Callable[[], None] | None = None
@@ -84,7 +84,7 @@ class Gate:
 
     def leave(self, caller: Caller) -> None:
         self._callers.discard(caller)
-        caller.on_withdrawn = None
+        caller.on_withdrawn = caller.on_spared = None
 
     def present(self, caller: Caller, key: bytes) -> Refusal | None:
         """See `Caller.present`. An open cluster takes any key, and looks at it again when it
@@ -128,8 +128,8 @@ class Gate:
         for caller in list(self._callers):
             had_rights = caller.has_rights
             caller.grant = self.grant_of(caller)
-            if had_rights and not caller.has_rights and caller.on_withdrawn is not None:
-                caller.on_withdrawn()
+            if had_rights and not caller.has_rights:
+                caller.withdraw()
 
     def tick(self) -> None:
         """Withdraws keys that have expired."""

@@ -49,6 +49,10 @@ WRONG_KEY = _denied("the API key is unknown, withdrawn or expired: see `flo key 
 ROOT_IN_CLEAR = _denied(
     "the cluster's secret gives access only on a node's machine or over TLS: run the command there"
 )
+FIRST_KEY_ELSEWHERE = _denied(
+    "while a cluster is open, its keys are managed on a node's machine, or with an admin key: run"
+    " `flo key create` there, with --secret-file"
+)
 TOO_MANY_WRONG_KEYS = _denied(
     "too many wrong API keys from this address: send a valid one", Status.RATE_LIMITED
 )

@@ -10,6 +10,7 @@ from cluster.partition.transactions import TRANSACTION_CALLS, TXN_COMMIT_ASKED
 from cluster.primitives.sizes import bytes_of
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call, CallOwner, Outcome
+from cluster.routing.deadlines import Deadlines
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
 from cluster.routing.node_sessions import NodeSession, WaitSessions
 from cluster.routing.reach import Reach
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from cluster.routing.partitions import LocalPartition
     from flo.wire.messages import CallContext
 
-_BUCKET_S: Final = 0.05
 _MARGIN_S: Final = 0.1
 _REDIRECTS_MAX: Final = 3
 _RETRIES, _RETRIES_PER_TICK = 4096, 256
@@ -55,7 +55,7 @@ class Dispatcher(CallOwner):
         request_turn: Callable[[int], None],
     ) -> None:
         self._node_id = topology.node_id
-        self._replicas = replicas = topology.replicas
+        self._replicas = replicas = topology.groups
         self._reach = Reach(self._node_id, replicas, forwarding.is_connected)
         self._partitions = partitions
         self._forwarding = forwarding
@@ -66,17 +66,15 @@ class Dispatcher(CallOwner):
         self.timeout_s = request_timeout_ms / 1000
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
-        self._hints: list[NodeId] = [0] * len(replicas)
-        self._parked: list[list[Call]] = [[] for _ in replicas]
-        self._buckets: dict[int, dict[Call, None]] = {}
+        self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
+        self._parked: dict[int, list[Call]] = {number: [] for number in replicas}
+        self._deadlines = Deadlines()
 
         def make(partition: int) -> NodeSession:
             return NodeSession(partition, rng, self._open_session)
 
-        self._sessions = [make(number) for number in range(len(replicas))]
-        self._wait_sessions = [
-            WaitSessions(partial(make, number)) for number in range(len(replicas))
-        ]
+        self._sessions = {number: make(number) for number in replicas}
+        self._wait_sessions = {number: WaitSessions(partial(make, number)) for number in replicas}
 
     # --- entry points ---
 
@@ -170,7 +168,7 @@ class Dispatcher(CallOwner):
     def peer_changed(self) -> None:
         """Retries parked calls: after a peer connected or disconnected, there may be a route for
         them."""
-        for partition in range(len(self._parked)):
+        for partition in self._parked:
             self._unpark(partition)
 
     def tick(self) -> None:
@@ -178,15 +176,20 @@ class Dispatcher(CallOwner):
         now = self.clock.monotonic()
         for listener in self.on_tick:
             listener(now)
-        current = int(now / _BUCKET_S)
-        for number in [each for each in self._buckets if each < current]:
-            for call in list(self._buckets.pop(number)):
-                call.bucket = None
-                call.expire()
-        for partition in range(len(self._parked)):
+        self._deadlines.expire(now)
+        for partition in self._parked:
             self._unpark(partition, _RETRIES_PER_TICK)
             if self._parked[partition] and self._reach.is_cut_off(partition):
                 self._send_back(partition, now)
+
+    def calls_under_way(self) -> list[Call]:
+        """The unanswered calls that do not block."""
+        return [call for call in self._deadlines.calls() if not call.waits]
+
+    def end_calls(self) -> None:
+        """Ends all calls as if their deadlines had passed."""
+        for call in self._deadlines.calls():
+            call.expire()
 
     def leader_of(self, partition: int) -> NodeId:
         """The leader as far as this node knows, 0 if unknown."""
@@ -201,7 +204,7 @@ class Dispatcher(CallOwner):
         return self.clock.monotonic()
 
     def hurry(self, call: Call) -> None:
-        self._set_deadline(call, min(call.deadline, self.clock.monotonic() + self.timeout_s))
+        self._deadlines.set(call, min(call.deadline, self.clock.monotonic() + self.timeout_s))
 
     def stop_elsewhere(self, call: Call) -> None:
         self._forwarding.stop(call)
@@ -279,19 +282,12 @@ class Dispatcher(CallOwner):
             timeout_s = min(context.deadline_ms / 1000, 10 * self.timeout_s + wait_s)
             # Clients that send deadlines try again, at another node.
             call.alone_until = now + _ALONE_MAX_S
-        self._set_deadline(call, now + timeout_s)
+        self._deadlines.set(call, now + timeout_s)
         if wait_s:
             call.waits = True
             # The result, or the end of the wait, must arrive before the deadline.
             call.wait_until = now + min(wait_s, timeout_s - min(_MARGIN_S, timeout_s / 10))
         return call
-
-    def _set_deadline(self, call: Call, deadline: float) -> None:
-        if call.bucket is not None:
-            call.bucket.pop(call, None)
-        call.deadline = deadline
-        call.bucket = self._buckets.setdefault(int(deadline / _BUCKET_S), {})
-        call.bucket[call] = None
 
     def try_now(self, call: Call) -> None:
         """Submits a call here, or forwards it to another node."""

@@ -63,6 +63,8 @@ class Forwarding:
     ) -> None:
         self._network = network
         self._partitions = partitions
+        self.unheard: set[NodeId] = set()
+        """Connected nodes that have not told yet which keys they know; they get no calls."""
         self._flush_soon = flush_soon
         self._request_turn = request_turn
         self._out: dict[NodeId, dict[int, Call]] = {}
@@ -77,7 +79,7 @@ class Forwarding:
         """How often the link to each node was lost."""
 
     def is_connected(self, node: NodeId) -> bool:
-        return self._network.connected(node)
+        return self._network.connected(node) and node not in self.unheard
 
     def forward(self, call: "Call", node: NodeId) -> bool:
         """Sends the call to `node`. Returns false if it sent nothing, because the node is not

@@ -90,7 +90,7 @@ class Leadership:
             )
             if not ready:
                 self._unstable_until[number] = now + _STABLE_S
-            elif now >= self._unstable_until[number]:
+            elif now >= self._unstable_until.get(number, 0.0):
                 self._unstable_until[number] = now + 6 * _STABLE_S
                 partition.transactions.pause_begins(now + _DRAIN_S + _MOVE_S)
                 self._drains[number] = _Drain(preferred, now + _DRAIN_S)

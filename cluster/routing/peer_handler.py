@@ -5,7 +5,10 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.control.admission import admit
 from cluster.control.data_directory import DataDirectory
+from cluster.control.topology import CONTROL
+from cluster.levels import ACCESS as ACCESS_LEVEL
 from cluster.raft.messages import KINDS, MalformedMessageError
+from cluster.routing.access import ACCESS
 from cluster.routing.forwarding import FORWARD_KINDS
 from cluster.routing.peer_news import NEWS, PeerNews
 from cluster.storage.sealed_files import DataDirectoryError
@@ -20,6 +23,7 @@ if TYPE_CHECKING:
     from cluster.control.upgrade import Upgrade
     from cluster.peers.identity import Identity, Refused
     from cluster.raft.types import NodeId
+    from cluster.routing.access import Access
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import Forwarding
     from cluster.routing.partitions import LocalPartition
@@ -46,6 +50,9 @@ class NodePeerHandler:
         self._dispatcher: Dispatcher
         self._request_turn: Callable[[int], None]
         self._upgrade: Upgrade
+        self._access: Access | None = None
+        self._on_control: Callable[[], None] | None = None
+        self._levels: dict[NodeId, int] = {}
 
     def attach(
         self,
@@ -55,14 +62,21 @@ class NodePeerHandler:
         dispatcher: "Dispatcher",
         request_turn: "Callable[[int], None]",
         upgrade: "Upgrade",
+        access: "Access | None" = None,
+        on_control: "Callable[[], None] | None" = None,
     ) -> None:
-        """Sets the parts that can only be created after the network, which needs this handler."""
+        """Sets the parts that can only be created after the network, which needs this handler.
+
+        `on_control` is called when a peer shows that the control partition exists.
+        """
+        self._access = access
+        self._on_control = on_control
         self._partitions = partitions
         self._forwarding = forwarding
         self._dispatcher = dispatcher
         self._request_turn = request_turn
         self._upgrade = upgrade
-        self._find_who_takes_part()
+        self.find_who_takes_part()
 
     def may_take_part(self, partition: int) -> bool:
         return partition in self._takes_part
@@ -71,8 +85,10 @@ class NodePeerHandler:
 
     def verify(self, identity: "Identity") -> "Refused | None":
         refused = admit(self._directory, identity)
+        self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
         if refused is None:
             self._upgrade.heard(identity.node_id, identity.level)
+            self._levels[identity.node_id] = identity.level
             self.reports.knows(identity.node_id, identity.level)
         return refused
 
@@ -84,7 +100,10 @@ class NodePeerHandler:
             logger.error("cannot record the identity of node %d: %s", node_id, error)
         self._upgrade.connected(node_id)
         self.reports.connected(node_id)
-        self._find_who_takes_part()
+        if self._access is not None and self._levels[node_id] >= ACCESS_LEVEL:
+            self._forwarding.unheard.add(node_id)
+            self._access.connected(node_id)
+        self.find_who_takes_part()
         self._topology.learn_address(node_id, client_address)
         for number, partition in self._partitions.items():
             partition.group.peer_connected(node_id)
@@ -96,6 +115,9 @@ class NodePeerHandler:
         self._upgrade.disconnected(node_id)
         self.clocks.forget(node_id)
         self.reports.disconnected(node_id)
+        self._forwarding.unheard.discard(node_id)
+        if self._access is not None:
+            self._access.disconnected(node_id)
         for number, partition in self._partitions.items():
             partition.group.peer_disconnected(node_id)
             if number in self._takes_part:
@@ -129,16 +151,25 @@ class NodePeerHandler:
         if kind == REPORT:
             self.reports.receive(node_id, message)
             return
+        if kind == ACCESS and self._access is not None:
+            self._access.hear(node_id, message)
+            if node_id in self._forwarding.unheard:
+                self._forwarding.unheard.discard(node_id)
+                self._dispatcher.peer_changed()
+            return
         number = message[1] if len(message) > 1 else None
         if kind not in KINDS or not isinstance(number, int):
             raise MalformedMessageError(f"message of kind {kind!r}")
+        if number == CONTROL and self._on_control is not None:
+            self._on_control()
         partition = self._partitions.get(number)
         if partition is None or number not in self._takes_part:
             return
         if partition.step(node_id, message):
             self._request_turn(number)
 
-    def _find_who_takes_part(self) -> None:
+    def find_who_takes_part(self) -> None:
+        """Call it after a replica was added."""
         for number, partition in self._partitions.items():
             if number not in self._takes_part:
                 replicas = partition.group.config.replicas

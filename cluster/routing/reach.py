@@ -1,6 +1,6 @@
 """Which replicas of a partition this node can reach."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from cluster.raft.types import NodeId
 
@@ -11,7 +11,7 @@ class Reach:
     def __init__(
         self,
         node_id: NodeId,
-        replicas: Sequence[Sequence[NodeId]],
+        replicas: Mapping[int, Sequence[NodeId]],
         is_connected: Callable[[NodeId], bool],
     ) -> None:
         self._node_id = node_id

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from cluster.gate import refusals
 from cluster.gate.counts import DOORS, NOT_TIMED, OWN, Tally
+from cluster.gate.needs import AUDITED
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.queries import MGET
@@ -65,6 +66,7 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import Answer, Arguments, DoneCallback
     from cluster.primitives.view import Result
+    from cluster.routing.access_calls import AccessCalls
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.scan_cursors import ScanCursors
 
@@ -137,6 +139,7 @@ class Router:
         admission: "Admission",
         keyring: "Keyring",
         disk: "Executor",
+        keys: "AccessCalls | None" = None,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
@@ -147,14 +150,29 @@ class Router:
         self.admission = admission
         self._tallies: dict[str, dict[type, Tally]] = {door: {} for door in (*DOORS, OWN)}
         self._transactions = TransactionCalls(dispatcher, partition_count)
+        self._keys = keys
+        relay = Relay(self.run, partition_count, dispatcher.clock)
+        self.secrets = SecretCalls(relay, dispatcher.timeout_s, keyring, disk)
+        self._others = self._handlers(relay)
+        if keys is not None:
+            self._others.update(keys.handlers())
+
+    def _handlers(
+        self, relay: Relay
+    ) -> "dict[type, Callable[[Ask, DoneCallback], Blocked | None]]":
+        """For the requests that are not one call of one partition."""
+        dispatcher, partition_count, cursors = (
+            self._dispatcher,
+            self._partition_count,
+            self._cursors,
+        )
+        limits, admission, rng = self._limits, self.admission, self._rng
         listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count)
         keys = KeyCalls(dispatcher, partition_count, limits)
-        relay = Relay(self.run, partition_count, dispatcher.clock)
         workers = WorkerCalls(relay, dispatcher)
         dispatcher.on_tick.append(workers.tick)
-        self.secrets = SecretCalls(relay, dispatcher.timeout_s, keyring, disk)
-        self._others: dict[type[wire.Body], Callable[[Ask, DoneCallback], Blocked | None]] = {
+        return {
             wire.Ping: self._ping,
             Auth: _authenticate,
             WorkerRegister: workers.register,
@@ -198,6 +216,8 @@ class Router:
             tally = self._tallies[door][request]
         except KeyError:
             tally = self._new_tally(door, request)
+        if request in AUDITED and self._keys is not None:
+            done = self._keys.audit.watching(ask, done)
         operation = REQUESTS.get(request)
         if operation is None:
             began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()

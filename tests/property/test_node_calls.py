@@ -181,10 +181,10 @@ class EveryCallIsAnswered(RuleBasedStateMachine):
         self.what_did_not_run_did_not()
         dispatcher = self.calls.dispatcher
         assert self.calls.admission.calls == 0
-        assert not any(dispatcher._parked)
-        assert not any(dispatcher._buckets.values())
+        assert not any(dispatcher._parked.values())
+        assert not any(dispatcher._deadlines.buckets.values())
         assert not any(self.calls.forwarding._out.values())
-        for session in dispatcher._sessions:
+        for session in dispatcher._sessions.values():
             assert not session._queue
             assert session._floor == session._next_sequence
             assert not session._answered

@@ -7,9 +7,10 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.addresses import Address, Member
-from cluster.assembly import Assembly, Devices
+from cluster.assembly import Assembly
 from cluster.config import Limits, NodeConfig
 from cluster.control.topology import Topology
+from cluster.devices import Devices
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig

@@ -326,10 +326,10 @@ def empty_tables(calls: Calls) -> None:
     dispatcher, forwarding = calls.dispatcher, calls.forwarding
     assert calls.admission.calls == 0
     calls.tick()
-    assert not any(dispatcher._parked)
-    assert not any(dispatcher._buckets.values())
+    assert not any(dispatcher._parked.values())
+    assert not any(dispatcher._deadlines.buckets.values())
     assert not any(forwarding._out.values())
-    for node_session in dispatcher._sessions:
+    for node_session in dispatcher._sessions.values():
         assert not node_session._queue
         assert node_session._floor == node_session._next_sequence
         assert not node_session._answered

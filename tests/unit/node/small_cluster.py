@@ -9,9 +9,10 @@ from random import Random
 from typing import ParamSpec, TypeVar
 
 from cluster.addresses import Address, Member
-from cluster.assembly import Assembly, Devices
+from cluster.assembly import Assembly
 from cluster.config import Limits, NodeConfig
 from cluster.control.topology import Topology
+from cluster.devices import Devices
 from cluster.doors.flo_door import V1, V2
 from cluster.gate.ask import Ask
 from cluster.levels import NEWEST, encode_level

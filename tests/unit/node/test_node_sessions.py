@@ -133,5 +133,5 @@ def test_expired_calls_do_not_pile_up_before_the_session_is_open() -> None:
     for _ in range(100):
         calls.write(context=CallContext(deadline_ms=1))
         calls.tick(0.1)
-    (node_session,) = cast("list[object]", calls.dispatcher._sessions)
+    node_session = calls.dispatcher._sessions[0]
     assert len(cast("dict[object, None]", node_session._queue)) <= 1

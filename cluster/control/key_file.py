@@ -1,0 +1,37 @@
+"""`keys.json` in the data directory: the API keys that were last in force on this node.
+
+A state may be behind its log after a crash, until a leader tells what is committed. With this copy
+a node knows from its first moment whom to refuse, also while the control partition has no majority.
+"""
+
+import logging
+import os
+from pathlib import Path
+
+from cluster.gate.grants import KeyTable, table_of_json
+from cluster.storage.sealed_files import (
+    LEVEL_FORMAT,
+    DataDirectoryError,
+    read_sealed,
+    write_sealed,
+)
+
+logger = logging.getLogger("flo.node")
+
+_NAME = "keys.json"
+
+
+def load_keys(directory: Path) -> KeyTable:
+    path = directory / _NAME
+    if not path.exists():
+        return KeyTable()
+    try:
+        return table_of_json(read_sealed(path))
+    except DataDirectoryError:
+        logger.error("%s is unreadable: no key is valid until the log has restored it", path)
+        return KeyTable(is_closed=True)
+
+
+def store_keys(directory: Path, table: KeyTable) -> None:
+    """Synced when this returns. Raises DataDirectoryError."""
+    write_sealed(directory / _NAME, table.to_json(), os.fsync, LEVEL_FORMAT, mode=0o600)
