@@ -18,7 +18,6 @@ from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
 from cluster.gate.admission import Admission
-from cluster.gate.gate import Gate
 from cluster.levels import ACCESS, LEVELS
 from cluster.partition.alarm import Alarm
 from cluster.partition.partition import Partition
@@ -30,7 +29,7 @@ from cluster.primitives.runs.posts import POSTED
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig
 from cluster.room import Room
-from cluster.routing.access import Access
+from cluster.routing.access import Access, gate_of
 from cluster.routing.access_calls import AccessCalls
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import Forwarding
@@ -109,7 +108,7 @@ class Assembly:
         """Those that clients and operators see: all but the control partition."""
         self.access: Access | None = None
         self._assemble(levels)
-        self._serve(keyring or Keyring())
+        self._route(self._serve(), keyring or Keyring())
 
     def _assemble(self, levels: Sequence[Level]) -> None:
         """Creates the partitions and their background work."""
@@ -153,14 +152,10 @@ class Assembly:
             config.node_id, self.groups, devices.network, clock, self.request_turn
         )
 
-    def _serve(self, keyring: Keyring) -> None:
+    def _serve(self) -> Admission:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
-        is_required, networks = config.access == "required", config.trusted_networks
-        gate = Gate(
-            is_required=is_required, secret=config.secret, networks=networks, clock=devices.clock
-        )
-        admission = Admission(config.limits, gate)
+        admission = Admission(config.limits, gate_of(config, devices.clock))
         self.forwarding = Forwarding(
             devices.network,
             self.groups,
@@ -192,7 +187,7 @@ class Assembly:
             version=full_version(),
             pending_upgrade=self.upgrade.pending,
         )
-        self._route(admission, keyring)
+        return admission
 
     def _route(self, admission: Admission, keyring: Keyring) -> None:
         """Lets messages of other nodes and requests of clients in."""

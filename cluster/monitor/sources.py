@@ -3,11 +3,13 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from cluster.assembly import Assembly, Data, Network
+    from cluster.assembly import Assembly
+    from cluster.devices import Data
     from cluster.clock import Clock
     from cluster.config import NodeConfig
     from cluster.control.topology import Topology
     from cluster.doors.gateway import Gateway
+    from cluster.peers.network import PeerNetwork
     from cluster.upkeep.reports import Reports
 
 
@@ -22,7 +24,7 @@ class Sources:
         data: "Data",
         parts: "Assembly",
         gateway: "Gateway",
-        network: "Network",
+        network: "PeerNetwork",
         reports: "Reports",
         clock: "Clock",
     ) -> None:

@@ -16,14 +16,16 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.control.keys import TableReader
 from cluster.control.topology import CONTROL
+from cluster.gate.gate import Gate
 from cluster.raft.messages import MalformedMessageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from concurrent.futures import Future
 
+    from cluster.clock import Clock
+    from cluster.config import NodeConfig
     from cluster.devices import Devices
-    from cluster.gate.gate import Gate
     from cluster.gate.grants import KeyTable
     from cluster.partition.partition import Partition
     from cluster.raft.types import NodeId
@@ -39,6 +41,11 @@ _LAG_S: Final = 3.0
 """How long a node with a standing link may lack a version that its peer has."""
 _TELL_EVERY_S: Final = 2.0
 _STORE_AGAIN_S: Final = 5.0
+
+
+def gate_of(config: NodeConfig, clock: Clock) -> Gate:
+    is_required, networks = config.access == "required", config.trusted_networks
+    return Gate(is_required=is_required, secret=config.secret, networks=networks, clock=clock)
 
 
 class ControlData(Protocol):
