@@ -40,6 +40,8 @@ class Seen(NamedTuple):
     unanswered: int
     waiting: int
     unsent_bytes: int
+    key: str | None = None
+    """The name of its API key."""
     id: int = 0
     connected_ms: int = 0
 

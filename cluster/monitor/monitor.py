@@ -52,8 +52,8 @@ class Monitor:
         self._busy = BusyWatch(sources)
         self._rates = Rates()
         self._surveyor = Surveyor(sources.parts.partitions, self._is_closed)
-        self._scrapes: dict[str, asyncio.Task[bytes]] = {}
-        """Those under way, by content type."""
+        self._scrapes: dict[tuple[str, frozenset[bytes] | None], asyncio.Task[bytes]] = {}
+        """Those under way, by content type and namespaces."""
         self._issues: list[str] = []
         self._issues_until = 0.0
 
@@ -129,11 +129,14 @@ class Monitor:
                 unready[number] = "this node has not been level with the leader for five seconds"
         if not unready:
             return []
-        own = self._sources.topology.node_id
+        own, told = self._sources.topology.node_id, _OF_REPLICA
+        if self._parts.router.admission.gate.is_closed:
+            # It quotes an error, which may name users' data, and /ready needs no key.
+            told = told - {"replica_stopped"}
         found = [
             each
             for each in self._parts.describe.find()
-            if (each.code == "no_leader" or (each.code in _OF_REPLICA and own in each.nodes))
+            if (each.code == "no_leader" or (each.code in told and own in each.nodes))
             and not unready.keys().isdisjoint(each.partitions)
         ]
         explained = {number for each in found for number in each.partitions}
@@ -148,17 +151,21 @@ class Monitor:
 
     # --- metrics ---
 
-    async def metrics(self, accept: str) -> tuple[bytes, str]:
-        """The body and content type of a scrape with this Accept header."""
+    async def metrics(self, accept: str, only: frozenset[bytes] | None = None) -> tuple[bytes, str]:
+        """The body and content type of a scrape with this Accept header. With `only`, it has no
+        series of other namespaces."""
         content_type = _chosen_by(accept)
-        scrape = self._scrapes.get(content_type)
+        scrape = self._scrapes.get((content_type, only))
         if scrape is None or scrape.done():
-            scrape = asyncio.create_task(self._scrape(content_type), name="flo scrape")
-            self._scrapes[content_type] = scrape
+            scrape = asyncio.create_task(self._scrape(content_type, only), name="flo scrape")
+            self._scrapes = {at: each for at, each in self._scrapes.items() if not each.done()}
+            self._scrapes[content_type, only] = scrape
         return await asyncio.shield(scrape), content_type
 
-    async def _scrape(self, content_type: str) -> bytes:
+    async def _scrape(self, content_type: str, only: frozenset[bytes] | None) -> bytes:
         survey = await self._surveyor.recent()
+        if only is not None:
+            survey = survey.within(only)
         sources, found = self._sources, Readings()
         found.add("flo_ready", (), int(not self.issues()))
         if not self._is_closed():

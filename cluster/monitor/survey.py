@@ -66,6 +66,15 @@ class Survey:
         """By partition and `RunState`."""
         self.worked_s = 0.0
 
+    def within(self, namespaces: frozenset[bytes]) -> "Survey":
+        """Without the queues and groups of other namespaces."""
+        part = Survey()
+        part.runs = self.runs
+        for kept, whole in ((part.queues, self.queues), (part.groups, self.groups)):
+            kept.entries = [each for each in whole.entries if each[1][0] in namespaces]
+            kept.omitted = whole.omitted
+        return part
+
     def read(self, number: int, kind: bytes, after: bytes, txn: "ReadTransaction") -> bytes:
         """Reads a portion; returns the key to go on after, or nothing at the end."""
         until = monotonic() + _PORTION_S

@@ -10,6 +10,7 @@ from flo.exceptions import (
     BadRequestError,
     FloError,
     ServerError,
+    UnauthorizedError,
     ValidationError,
     ValueTooLargeError,
 )
@@ -28,6 +29,7 @@ JSON_HEADERS = ((b"content-type", JSON.encode()), NO_STORE)
 BYTES_HEADERS = ((b"content-type", BYTES.encode()), NO_STORE)
 _PROBLEM_HEADERS = ((b"content-type", PROBLEM.encode()), NO_STORE)
 _RETRY_AFTER = (b"retry-after", b"1")
+_ADVICE = {401: (b"www-authenticate", b'Bearer realm="flo"'), 429: _RETRY_AFTER, 503: _RETRY_AFTER}
 
 _STATUSES = {
     Status.BAD_REQUEST: 400,
@@ -75,8 +77,8 @@ class ProblemError(Exception):
             "ran": self.ran,
             "detail": str(self),
         }
-        again = [_RETRY_AFTER] if self.status in (429, 503) else []
-        return Answer(self.status, [*_PROBLEM_HEADERS, *again, *self.headers], encoded(document))
+        advice = [_ADVICE[self.status]] if self.status in _ADVICE else []
+        return Answer(self.status, [*_PROBLEM_HEADERS, *advice, *self.headers], encoded(document))
 
 
 def malformed(detail: str) -> ProblemError:
@@ -105,6 +107,8 @@ def problem_of(
         ran = "yes"
     if isinstance(error, BadRequestError) and reason is Reason.UNCLASSIFIED and ran == "no":
         return ProblemError(400, "refused", str(error))
+    if isinstance(error, UnauthorizedError) and reason in (None, Reason.UNCLASSIFIED):
+        return ProblemError(403, "forbidden", str(error), ran=ran)
     status = _status_of(reason, ran)
     if status == 409 and is_conditional and reason is not Reason.WRONG_TYPE:
         status = 412

@@ -1,4 +1,4 @@
-"""The way of a request: guard, route, limits, parameters, handler, answer."""
+"""The way of a request: guard, route, key, right, limits, parameters, handler, answer."""
 
 import asyncio
 import logging
@@ -27,12 +27,14 @@ from flo.web._answers import (
 )
 from flo.web._guard import Guard
 from flo.web._inputs import REQUIRED, Record, query_of
-from flo.web._node import HostNode
+from flo.web._load import Load
+from flo.web._node import HostNode, Visitor
 from flo.web._openapi import document_of
-from flo.web._route import Request, Route
+from flo.web._route import NO_KEY, Request, Route
 from flo.web._routing import Router, path_of
 from flo.web._site import Site
 from flo.web._table import FILES, TABLE
+from flo.wire.redis_messages import DATABASES
 
 Message: TypeAlias = MutableMapping[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
@@ -65,6 +67,7 @@ def create_app(
     """Returns Flo's HTTP API and console as an ASGI application.
 
     client: serves the requests. It is opened if it is not open, and then closed at shutdown.
+        Whoever reaches the application has the rights of this client's key.
     node: the node that the application runs in; without one, routes about it answer 501.
     origins: sites whose pages may send requests, as "https://shop.example".
     hosts: the names of this server, beside IP addresses and localhost.
@@ -77,8 +80,8 @@ def create_app(
     if min(body_bytes_max, requests_max, address_requests_max) < 1:
         raise ValueError("body_bytes_max, requests_max and address_requests_max are at least 1")
     site = Site(client, node, _description, body_bytes_max)
-    load = _Load(requests_max, address_requests_max)
-    return _App(site, tuple(origins), hosts, load)
+    load = Load(requests_max, address_requests_max)
+    return App(site, tuple(origins), hosts, load)
 
 
 @cache
@@ -90,38 +93,13 @@ class _GoneError(Exception):
     """The client has hung up."""
 
 
-class _Load:
-    """Counts the requests under way."""
-
-    def __init__(self, most: int, address_most: int) -> None:
-        self._most, self._address_most = most, address_most
-        self._count = 0
-        self._counts: dict[str, int] = {}
-
-    def enter(self, address: str) -> None:
-        own = self._counts.get(address, 0)
-        if own >= self._address_most:
-            detail = f"{own} requests from this address are under way: send fewer at a time"
-            raise ProblemError(429, "too_many_requests", detail)
-        if self._count >= self._most:
-            detail = f"{self._count} requests are under way: try again later, or another node"
-            raise ProblemError(503, "overloaded", detail)
-        self._count += 1
-        self._counts[address] = own + 1
-
-    def leave(self, address: str) -> None:
-        self._count -= 1
-        if own := self._counts.pop(address) - 1:
-            self._counts[address] = own
-
-
-class _App:
+class App:
     def __init__(
         self,
         site: Site,
         origins: tuple[str, ...],
         hosts: Iterable[str],
-        load: _Load,
+        load: Load,
     ) -> None:
         self._site = site
         self._guard = Guard(origins, hosts)
@@ -136,13 +114,8 @@ class _App:
         headers: dict[bytes, bytes] = dict(scope["headers"])
         if len(headers) != len(scope["headers"]):
             headers = _joined(scope["headers"])
-        common, origin = self._common, headers.get(b"origin")
-        if origin is not None and self._guard.is_listed(origin):
-            common = (*common, (b"access-control-allow-origin", origin), _EXPOSED)
+        common = self._shared_with(headers[b"origin"]) if b"origin" in headers else self._common
         try:
-            objection = self._guard.objection(headers.get(b"host"), origin)
-            if objection is not None:
-                raise ProblemError(403, "forbidden", objection)
             answer = await self._answer(scope, headers, receive)
         except ProblemError as problem:
             answer = problem.answer()
@@ -164,9 +137,30 @@ class _App:
         await send({"type": "http.response.start", "status": status, "headers": head})
         await send({"type": "http.response.body", "body": body})
 
-    async def _answer(
-        self, scope: Message, headers: dict[bytes, bytes], receive: Receive
-    ) -> Document | Answer | Events:
+    def refusal(self, scope: Message) -> Answer | None:
+        """The answer to a request that its head alone rules out; for a server that would read the
+        whole body before it calls the application."""
+        headers = _joined(scope["headers"])
+        try:
+            self._admit(scope, headers)
+        except ProblemError as problem:
+            answer = problem.answer()
+            answer.headers = [*answer.headers, *self._shared_with(headers.get(b"origin", b""))]
+            return answer
+        return None
+
+    def _shared_with(self, origin: bytes) -> Headers:
+        if not self._guard.is_listed(origin):
+            return self._common
+        return (*self._common, (b"access-control-allow-origin", origin), _EXPOSED)
+
+    def _admit(self, scope: Message, headers: dict[bytes, bytes]) -> tuple[Route, Request] | Answer:
+        """All checks that need no body. Raises ProblemError."""
+        visitor: Visitor | None = scope.get("flo.visitor")
+        any_host = visitor is not None and visitor.is_key_required
+        host, origin = headers.get(b"host"), headers.get(b"origin")
+        if (objection := self._guard.objection(host, origin, any_host=any_host)) is not None:
+            raise ProblemError(403, "forbidden", objection)
         path = path_of(cast("dict[str, Any]", scope))
         methods, names = self._find(path)
         route = methods.get(scope["method"])
@@ -175,7 +169,24 @@ class _App:
         request = Request()
         request.site, request.headers, request.body = self._site, headers, b""
         request.is_head = scope["method"] == "HEAD"
+        request.visitor = visitor
+        checker = None if route.needs == NO_KEY else visitor
+        if checker is not None and (denial := checker.refuse_key(headers.get(b"authorization"))):
+            raise ProblemError(*denial)
         _read_url(request, route, names, scope["query_string"])
+        if checker is not None and (
+            denial := checker.refuse_right(route.needs, _namespace_of(route, request), "this route")
+        ):
+            raise ProblemError(*denial)
+        return route, request
+
+    async def _answer(
+        self, scope: Message, headers: dict[bytes, bytes], receive: Receive
+    ) -> Document | Answer | Events:
+        admitted = self._admit(scope, headers)
+        if isinstance(admitted, Answer):
+            return admitted
+        route, request = admitted
         address: str | None = None
         if not route.is_local:
             address = scope["client"][0] if scope.get("client") else ""
@@ -185,7 +196,7 @@ class _App:
                 _read_body(request, route, await self._body(headers, receive))
             if not self._site.is_open and not route.is_local:
                 await self._site.open()
-            namespace = request.args.get("namespace")
+            namespace = request.args.get("namespace") if route.has_namespace else None
             request.client = self._site.view(namespace) if namespace else self._site.client
             if not request.args.get("wait") or address is None:
                 return await route.handler(request)
@@ -254,6 +265,17 @@ def _read_url(request: Request, route: Route, names: list[bytes], query: bytes) 
     for name in route.required:
         if request.args[name] is REQUIRED:
             raise malformed(f"the parameter {name} is missing")
+
+
+def _namespace_of(route: Route, request: Request) -> bytes | None:
+    """Where the request needs its right; None stands for all namespaces."""
+    if not route.has_namespace:
+        return None
+    if route.in_database:
+        number: int = request.names[0]
+        return DATABASES[number]
+    name: str = request.args["namespace"] or request.site.client.namespace
+    return name.encode("utf-8", "surrogateescape")
 
 
 def _read_body(request: Request, route: Route, body: bytes) -> None:

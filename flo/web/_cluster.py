@@ -17,9 +17,10 @@ from flo.web._answers import (
     not_found,
 )
 from flo.web._inputs import REQUIRED, Field, Integer
-from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._route import ANY_KEY, NO_KEY, PAGE, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, NUMBER, TEXT, array, nullable, page, record, told, words
 from flo.web._site import Site
+from flo.wire.access_messages import ADMIN
 from flo.wire.limits import U64_MAX
 
 routes = Routes("Cluster", Field("id", Integer(0, U64_MAX), "The connection.", REQUIRED))
@@ -55,10 +56,13 @@ _CLIENT = record(
     unanswered=INTEGER,
     waiting=INTEGER,
     unsent_bytes=INTEGER,
+    key=told(nullable(TEXT), "The name of its API key."),
 )
 
 
-@routes.add("GET /v1/cluster", "The status document.", answer=_STATUS, is_global=True)
+@routes.add(
+    "GET /v1/cluster", "The status document.", answer=_STATUS, is_global=True, right=ANY_KEY
+)
 async def get_cluster(request: Request) -> Document:
     return {**await request.client.cluster_status(), "hosted": request.site.node is not None}
 
@@ -68,19 +72,22 @@ async def get_cluster(request: Request) -> Document:
     "Gives this node's leaderships to others.",
     answer=record(still_led=array(INTEGER)),
     is_global=True,
+    right=ADMIN,
 )
 async def hand_over(request: Request) -> Document:
+    request.audit("cluster.hand_over")
     return {"still_led": await request.site.host().hand_over()}
 
 
 @routes.add(
     "GET /v1/namespaces",
-    "Lists the namespaces.",
+    "Lists the namespaces that the key may read.",
     query=PAGE,
     answer=page(
         "namespaces", record(namespace=TEXT, history_bytes=nullable(INTEGER), complete=FLAG)
     ),
     is_global=True,
+    right=ANY_KEY,
 )
 async def list_namespaces(request: Request) -> Document:
     options = NamespaceListOptions(request.args["limit"], request.args["cursor"])
@@ -97,6 +104,7 @@ async def list_namespaces(request: Request) -> Document:
     "Requests per second and their times in the last hour.",
     answer=record(samples=array(_SAMPLE)),
     is_global=True,
+    right=ANY_KEY,
 )
 async def get_rates(request: Request) -> Document:
     return {"samples": request.site.host().rates()}
@@ -107,17 +115,23 @@ async def get_rates(request: Request) -> Document:
     "Lists this node's connections.",
     answer=record(clients=array(_CLIENT)),
     is_global=True,
+    right=ADMIN,
 )
 async def list_clients(request: Request) -> Document:
     return {"clients": request.site.host().clients()}
 
 
 @routes.add(
-    "DELETE /v1/clients/{id}", "Ends a connection.", answer=record(id=INTEGER), is_global=True
+    "DELETE /v1/clients/{id}",
+    "Ends a connection.",
+    answer=record(id=INTEGER),
+    is_global=True,
+    right=ADMIN,
 )
 async def end_client(request: Request) -> Document:
     if not request.site.host().end_client(request.names[0]):
         raise not_found("client", str(request.names[0]))
+    request.audit("client.end", str(request.names[0]))
     return {"id": request.names[0]}
 
 
@@ -126,6 +140,7 @@ async def end_client(request: Request) -> Document:
     "200 while the process serves.",
     answer=record(status=words("ok"), version=TEXT, timestamp=told(INTEGER, "Unix milliseconds.")),
     is_local=True,
+    right=NO_KEY,
 )
 async def get_health(_: Request) -> Document:
     return {"status": "ok", "version": __version__, "timestamp": time.time_ns() // 1_000_000}
@@ -137,6 +152,7 @@ async def get_health(_: Request) -> Document:
     answer=_READY,
     others={503: _READY},
     is_local=True,
+    right=NO_KEY,
 )
 async def get_ready(request: Request) -> Document | Answer:
     site = request.site
@@ -165,15 +181,20 @@ async def _issues_of_cluster(site: Site) -> list[str]:
         "OpenMetrics if Accept asks for it.", ("text/plain", "application/openmetrics-text")
     ),
     is_local=True,
+    right=ANY_KEY,
 )
 async def get_metrics(request: Request) -> Answer:
     accept = request.headers.get(b"accept", b"").decode("latin-1")
-    body, kind = await request.site.host().metrics(accept)
+    body, kind = await request.site.host().metrics(accept, request.readable())
     return Answer(200, [(b"content-type", kind.encode()), NO_STORE], body)
 
 
 @routes.add(
-    "GET /openapi.json", "Describes all routes.", answer=Raw("OpenAPI 3.1.", (JSON,)), is_local=True
+    "GET /openapi.json",
+    "Describes all routes.",
+    answer=Raw("OpenAPI 3.1.", (JSON,)),
+    is_local=True,
+    right=ANY_KEY,
 )
 async def get_openapi(request: Request) -> Answer:
     return Answer(200, JSON_HEADERS, request.site.describe())

@@ -7,7 +7,7 @@ from pathlib import Path
 from flo.web._answers import NO_STORE, Answer, not_found
 from flo.web._conditions import matches
 from flo.web._inputs import REQUIRED, Field, Name
-from flo.web._route import Request, Routes
+from flo.web._route import NO_KEY, Request, Routes
 
 FOLDER = Path(__file__).with_name("console")
 POLICY = b"default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'"
@@ -23,17 +23,17 @@ _TYPES = {
 routes = Routes("Console", Field("key", Name(), "The file.", REQUIRED))
 
 
-@routes.add("GET /", "The console.", is_local=True)
+@routes.add("GET /", "The console.", is_local=True, right=NO_KEY)
 async def index(request: Request) -> Answer:
     return _answer(request, "index.html")
 
 
-@routes.add("GET /console/{key}", "A file of the console.", is_local=True)
+@routes.add("GET /console/{key}", "A file of the console.", is_local=True, right=NO_KEY)
 async def file(request: Request) -> Answer:
     return _answer(request, request.names[0])
 
 
-@routes.add("GET /docs", "The console's page of routes.", is_local=True)
+@routes.add("GET /docs", "The console's page of routes.", is_local=True, right=NO_KEY)
 async def docs(_: Request) -> Answer:
     return Answer(307, [(b"location", b"./#/docs"), NO_STORE])
 

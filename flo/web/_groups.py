@@ -20,6 +20,7 @@ from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
 from flo.web._streams import FROM, ID, MODE, RECORD, STREAM, record_fields
+from flo.wire.access_messages import ADMIN
 from flo.wire.export_messages import ENTRY_LEASED, ENTRY_PARKED, Kind
 from flo.wire.limits import (
     GROUP_IDS_MAX,
@@ -264,6 +265,6 @@ async def requeue_records(request: Request) -> Document:
     return {"asked": asked}
 
 
-@routes.add(f"DELETE {_AT}/dead", "Forgets all dead letters.", answer=REMOVED)
+@routes.add(f"DELETE {_AT}/dead", "Forgets all dead letters.", answer=REMOVED, right=ADMIN)
 async def purge_dead_records(request: Request) -> Document:
     return {"removed": await request.client.stream.group_dlq_purge(*request.names)}

@@ -22,9 +22,12 @@ class Guard:
         self._names = frozenset({"localhost", *map(checked_host, hosts)})
         self._accepted: set[bytes] = set()
 
-    def objection(self, host: bytes | None, origin: bytes | None) -> str | None:
-        """Why a request with these headers is forbidden; None if it may run."""
-        if host is not None and host not in self._accepted:
+    def objection(
+        self, host: bytes | None, origin: bytes | None, *, any_host: bool = False
+    ) -> str | None:
+        """Why a request with these headers is forbidden; None if it may run. `any_host` is for
+        servers that need a key, which a foreign page does not have."""
+        if not any_host and host is not None and host not in self._accepted:
             if not self._is_own(host):
                 # Else a foreign name could be made to point here, and be its own origin.
                 return (

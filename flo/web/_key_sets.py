@@ -32,6 +32,7 @@ from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record
 from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
 from flo.web._route import PAGE, PREFIX, STALE, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told, value
+from flo.wire.access_messages import READ
 from flo.wire.kv_messages import KvJsonGet
 from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_MAX
 from flo.wire.messages import KvDelete, KvIncr, KvPut, Value
@@ -119,6 +120,7 @@ async def _first_entries(
     query=(STALE,),
     body=Record(Field("keys", ListOf(Name(), MGET_KEYS_MAX), "The keys.", REQUIRED)),
     answer=record(entries=array(_ENTRY)),
+    right=READ,
 )
 async def get_keys(request: Request) -> Document:
     options = KVMGetOptions(stale=request.args["stale"])

@@ -1,6 +1,9 @@
 """What the application asks of the node that it runs in; a client cannot tell it."""
 
-from typing import Protocol, TypedDict
+from typing import Protocol, TypeAlias, TypedDict
+
+Denial: TypeAlias = tuple[int, str, str]
+"""Status, code and detail of a problem."""
 
 
 class Connected(TypedDict):
@@ -18,6 +21,8 @@ class Connected(TypedDict):
     waiting: int
     """Blocked requests among the unanswered ones."""
     unsent_bytes: int
+    key: str | None
+    """The name of its API key."""
 
 
 class Sample(TypedDict):
@@ -30,13 +35,42 @@ class Sample(TypedDict):
     p99_ms: float | None
 
 
+class Visitor(Protocol):
+    """Who sends a request. A node puts it into the ASGI scope as "flo.visitor"."""
+
+    @property
+    def is_key_required(self) -> bool: ...
+
+    def refuse_key(self, header: bytes | None) -> Denial | None:
+        """Takes the key of an Authorization header. The node ends the request when that key is
+        withdrawn."""
+        ...
+
+    def refuse_right(self, right: int, namespace: bytes | None, what: str) -> Denial | None:
+        """None stands for all namespaces; with the right 0 any key will do."""
+        ...
+
+    def outlast_key(self) -> None:
+        """Lets the request be answered although it may take its own rights away."""
+        ...
+
+    def rights(self) -> tuple[str | None, int, dict[bytes, int]]:
+        """The name of the key, its right in all namespaces, and higher ones in single ones."""
+        ...
+
+    def audit(self, action: str, name: bytes) -> None:
+        """Records something that needs `admin` and is no request of the client."""
+        ...
+
+
 class HostNode(Protocol):
     def issues(self) -> list[str]:
         """Why the node is not ready, a sentence each."""
         ...
 
-    async def metrics(self, accept: str) -> tuple[bytes, str]:
-        """The body and content type of a scrape with this Accept header."""
+    async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]:
+        """The body and content type of a scrape with this Accept header. With `only`, it has no
+        series of other namespaces."""
         ...
 
     def rates(self) -> list[Sample]:

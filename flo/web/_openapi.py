@@ -6,8 +6,9 @@ from http import HTTPStatus
 from flo._version import __version__
 from flo.web._answers import JSON, PROBLEM, Document
 from flo.web._inputs import REQUIRED, Field, ListOf, Record, Schema
-from flo.web._route import Raw, Route
+from flo.web._route import ANY_KEY, NO_KEY, Raw, Route
 from flo.web._schemas import INTEGER, TEXT, record, told, words
+from flo.wire.access_messages import RIGHT_NAMES
 
 _PROBLEM = record(
     status=INTEGER,
@@ -19,6 +20,16 @@ _PROBLEM = record(
 _PROBLEMS = {
     "4XX": "The request is refused, and has not run.",
     "5XX": "503 and 507: it has not run. 504: its outcome is unknown. 501: this server cannot.",
+}
+_DENIALS = {
+    "401": "The cluster needs an API key, and the request has no valid one.",
+    "403": "The key lacks the right, or the page is from another site.",
+    "429": "Too many wrong keys, or too many requests, from this address.",
+}
+_SCHEME = {
+    "type": "http",
+    "scheme": "bearer",
+    "description": "An API key. A cluster that requires none serves requests without one.",
 }
 
 
@@ -37,7 +48,7 @@ def document_of(routes: Iterable[Route]) -> Document:
         },
         "servers": [{"url": "."}],
         "paths": paths,
-        "components": {"schemas": {"Problem": _PROBLEM}},
+        "components": {"schemas": {"Problem": _PROBLEM}, "securitySchemes": {"key": _SCHEME}},
     }
 
 
@@ -49,10 +60,13 @@ def _operation(route: Route) -> Document:
             name: {"description": about, "schema": TEXT}
             for name, about in route.answer_headers.items()
         }
-    answers |= {status: _answer(0, Raw(about, (PROBLEM,))) for status, about in _PROBLEMS.items()}
+    problems = _PROBLEMS if route.needs == NO_KEY else _PROBLEMS | _DENIALS
+    answers |= {status: _answer(0, Raw(about, (PROBLEM,))) for status, about in problems.items()}
     found: Document = {
         "operationId": route.handler.__name__,
         "summary": route.summary,
+        "description": _needs(route),
+        "security": [] if route.needs == NO_KEY else [{"key": []}, {}],
         "tags": [route.group],
         "parameters": [
             *(_parameter(each, "path") for each in route.names),
@@ -66,6 +80,13 @@ def _operation(route: Route) -> Document:
     elif route.body is not None:
         found["requestBody"] = {"description": route.body.about, "content": _content(route.body)}
     return found
+
+
+def _needs(route: Route) -> str:
+    if route.needs in (NO_KEY, ANY_KEY):
+        return "Needs no key." if route.needs == NO_KEY else "Any key will do."
+    where = "its namespace" if route.has_namespace else "all namespaces"
+    return f"Needs the right {RIGHT_NAMES[route.needs]} in {where}."
 
 
 def _parameter(field: Field, place: str) -> Document:

@@ -20,6 +20,7 @@ from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record
 from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, Raw, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
+from flo.wire.access_messages import ADMIN
 from flo.wire.export_messages import Kind
 from flo.wire.limits import (
     LEASE_MS_MAX,
@@ -130,7 +131,11 @@ async def get_queue(request: Request) -> Document:
 
 
 @routes.add(
-    "DELETE /v1/queues/{queue}", "Deletes a queue.", query=(FORCE,), answer=record(existed=FLAG)
+    "DELETE /v1/queues/{queue}",
+    "Deletes a queue.",
+    query=(FORCE,),
+    answer=record(existed=FLAG),
+    right=ADMIN,
 )
 async def delete_queue(request: Request) -> Document:
     existed = await request.client.queue.delete(request.names[0], force=request.args["force"])
@@ -218,7 +223,10 @@ async def touch_messages(request: Request) -> Document:
 
 
 @routes.add(
-    "POST /v1/queues/{queue}/purge", "Deletes all messages but dead letters.", answer=REMOVED
+    "POST /v1/queues/{queue}/purge",
+    "Deletes all messages but dead letters.",
+    answer=REMOVED,
+    right=ADMIN,
 )
 async def purge(request: Request) -> Document:
     return {"removed": await request.client.queue.purge(request.names[0])}
@@ -247,6 +255,8 @@ async def requeue_messages(request: Request) -> Document:
     return {"asked": await queue.dlq_requeue(request.names[0], args["seqs"], options)}
 
 
-@routes.add("DELETE /v1/queues/{queue}/dead", "Deletes all dead letters.", answer=REMOVED)
+@routes.add(
+    "DELETE /v1/queues/{queue}/dead", "Deletes all dead letters.", answer=REMOVED, right=ADMIN
+)
 async def purge_dead_messages(request: Request) -> Document:
     return {"removed": await request.client.queue.dlq_purge(request.names[0])}

@@ -31,7 +31,7 @@ from flo.web._inputs import (
     value_in,
 )
 from flo.web._keys import FAILED, TTL
-from flo.web._route import LIMIT, PAGE, Raw, Request, Routes
+from flo.web._route import ANY_KEY, LIMIT, PAGE, Raw, Request, Routes
 from flo.web._schemas import (
     FLAG,
     INTEGER,
@@ -145,12 +145,14 @@ def _ttl(reply: int) -> int | None:
     "Counts the keys of the databases that have any.",
     answer=record(databases=array(record(database=INTEGER, keys=INTEGER))),
     is_global=True,
+    right=ANY_KEY,
 )
 async def list_databases(request: Request) -> Document:
-    sizes = await asyncio.gather(
-        *(_run(request, at, [("DBSIZE",)]) for at in range(len(DATABASES)))
-    )
-    return {"databases": [{"database": at, "keys": n} for at, (n,) in enumerate(sizes) if n]}
+    only = request.readable()
+    numbers = [at for at, name in enumerate(DATABASES) if only is None or name in only]
+    sizes = await asyncio.gather(*(_run(request, at, [("DBSIZE",)]) for at in numbers))
+    rows = zip(numbers, sizes, strict=True)
+    return {"databases": [{"database": at, "keys": n} for at, (n,) in rows if n]}
 
 
 @routes.add(
@@ -162,7 +164,7 @@ async def list_databases(request: Request) -> Document:
         *PAGE,
     ),
     answer=page("keys", _KEY),
-    is_global=True,
+    in_database=True,
 )
 async def list_redis_keys(request: Request) -> Document:
     args = request.args
@@ -174,7 +176,7 @@ async def list_redis_keys(request: Request) -> Document:
 
 
 @routes.add(
-    f"GET {_AT}/keys/{{key}}", "Returns type, size and time to live.", answer=_KEY, is_global=True
+    f"GET {_AT}/keys/{{key}}", "Returns type, size and time to live.", answer=_KEY, in_database=True
 )
 async def get_redis_key(request: Request) -> Document:
     found = await _describe(request, [_bytes(request.names[1])])
@@ -187,7 +189,7 @@ async def get_redis_key(request: Request) -> Document:
     f"DELETE {_AT}/keys/{{key}}",
     "Deletes a key of any type.",
     answer=record(existed=FLAG),
-    is_global=True,
+    in_database=True,
 )
 async def delete_redis_key(request: Request) -> Document:
     database, key = request.names
@@ -199,7 +201,7 @@ async def delete_redis_key(request: Request) -> Document:
     "Sets the time to live.",
     query=(TTL._replace(default=REQUIRED),),
     answer=record(ttl_ms=nullable(INTEGER)),
-    is_global=True,
+    in_database=True,
 )
 async def touch_redis_key(request: Request) -> Document:
     (database, key), ms = request.names, request.args["ttl"]
@@ -215,7 +217,7 @@ async def touch_redis_key(request: Request) -> Document:
     "Returns a string.",
     answer=Raw("The value."),
     answer_headers={"Flo-Expires-Ms": "The milliseconds until the key expires, if it does."},
-    is_global=True,
+    in_database=True,
 )
 async def get_string(request: Request) -> Answer:
     database, key = request.names
@@ -233,7 +235,7 @@ async def get_string(request: Request) -> Answer:
     body=Raw("The value, whatever its content type."),
     answer=record(ttl_ms=nullable(INTEGER)),
     others=FAILED,
-    is_global=True,
+    in_database=True,
 )
 async def put_string(request: Request) -> Document:
     (database, key), ms, state = request.names, request.args["ttl"], request.args["if"]
@@ -258,7 +260,7 @@ async def put_string(request: Request) -> Document:
         count=told(INTEGER, "Of the whole set."),
         members=array(record(value("member"), score={"anyOf": [NUMBER, words(*_INFINITE)]})),
     ),
-    is_global=True,
+    in_database=True,
 )
 async def get_members(request: Request) -> Document:
     (database, key), args = request.names, request.args
@@ -283,7 +285,7 @@ async def get_members(request: Request) -> Document:
         one_of=("add", "remove"),
     ),
     answer=record(added=INTEGER, removed=INTEGER),
-    is_global=True,
+    in_database=True,
 )
 async def change_members(request: Request) -> Document:
     (database, key), added, removed = request.names, request.args["add"], request.args["remove"]

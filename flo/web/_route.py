@@ -7,8 +7,14 @@ from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
 from flo.client import FloClient
 from flo.web._answers import BYTES, JSON, Answer, Document, Events
 from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span, Yes
+from flo.web._node import Visitor
 from flo.web._site import Site
+from flo.wire.access_messages import ADMIN, READ, WRITE
 from flo.wire.limits import LEASE_MS_MAX, NAMESPACE_BYTES_MAX, WAIT_MS_MAX
+
+ANY_KEY = 0
+NO_KEY = -1
+"""In place of a right."""
 
 NAMESPACE = Field("namespace", Name(NAMESPACE_BYTES_MAX, least=0), "Without it, default.")
 WAIT = Field("wait", Span(WAIT_MS_MAX), "Holds the answer back until there is one.", 0)
@@ -26,7 +32,7 @@ class Request:
     """`names` has the parameters of the path in their order; `args` those of the query, and the
     fields of a JSON body. All are checked. `client` has the request's namespace."""
 
-    __slots__ = ("args", "body", "client", "headers", "is_head", "names", "site")
+    __slots__ = ("args", "body", "client", "headers", "is_head", "names", "site", "visitor")
 
     site: Site
     client: FloClient
@@ -35,6 +41,19 @@ class Request:
     headers: dict[bytes, bytes]
     body: bytes
     is_head: bool
+    visitor: Visitor | None
+    """None outside a node, where the client's key decides."""
+
+    def readable(self) -> frozenset[bytes] | None:
+        """The namespaces that the request's key may read; None for all."""
+        if self.visitor is None:
+            return None
+        _, everywhere, rights = self.visitor.rights()
+        return None if everywhere >= READ else frozenset(rights)
+
+    def audit(self, action: str, name: str = "") -> None:
+        if self.visitor is not None:
+            self.visitor.audit(action, name.encode())
 
 
 Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | Events]]
@@ -56,6 +75,8 @@ class Details(TypedDict, total=False):
     answer_headers: Mapping[str, str]
     is_global: bool
     is_local: bool
+    in_database: bool
+    right: int
 
 
 @dataclass(slots=True)
@@ -79,12 +100,23 @@ class Route:
     """It has no namespace."""
     is_local: bool = False
     """It answers without the cluster, and however many requests are under way."""
+    in_database: bool = False
+    """Its namespace is the Redis database that its path begins with."""
+    right: int | None = None
+    """By default `READ` for GET and else `WRITE`; without a namespace `ADMIN`."""
+    needs: int = field(init=False)
+    """That right: in its namespace, or in all if it has none."""
+    has_namespace: bool = field(init=False)
     parameters: dict[str, Field] = field(init=False)
     defaults: dict[str, object] = field(init=False)
     required: list[str] = field(init=False)
 
     def __post_init__(self) -> None:
-        query = self.query if self.is_global or self.is_local else (*self.query, NAMESPACE)
+        self.has_namespace = not (self.is_global or self.is_local)
+        usual = ADMIN if not self.has_namespace else READ if self.method == "GET" else WRITE
+        self.needs = usual if self.right is None else self.right
+        is_named = self.has_namespace and not self.in_database
+        query = (*self.query, NAMESPACE) if is_named else self.query
         self.parameters = {each.name: each for each in query}
         self.defaults = {each.name: each.default for each in query}
         self.required = [each.name for each in query if each.default is REQUIRED]

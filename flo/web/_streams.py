@@ -34,6 +34,7 @@ from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, Record
 from flo.web._route import FORCE, LIMIT, PAGE, PREFIX, WAIT, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
 from flo.wire import stream_messages as wire
+from flo.wire.access_messages import ADMIN
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, RETENTION_MAX, STREAM_PARTITIONS_MAX
 
 LINES = "application/x-ndjson"
@@ -146,7 +147,11 @@ async def get_stream(request: Request) -> Document:
 
 
 @routes.add(
-    "DELETE /v1/streams/{stream}", "Deletes a stream.", query=(FORCE,), answer=record(existed=FLAG)
+    "DELETE /v1/streams/{stream}",
+    "Deletes a stream.",
+    query=(FORCE,),
+    answer=record(existed=FLAG),
+    right=ADMIN,
 )
 async def delete_stream(request: Request) -> Document:
     existed = await request.client.stream.delete(request.names[0], force=request.args["force"])

@@ -1,6 +1,7 @@
 """All routes. Routing, the checks of parameters and the OpenAPI document come from here."""
 
 from flo.web import (
+    _access,
     _cluster,
     _files,
     _groups,
@@ -26,6 +27,7 @@ _PARTS = (
     _triggers,
     _redis,
     _cluster,
+    _access,
 )
 TABLE: list[Route] = [route for part in _PARTS for route in part.routes]
 FILES = _files.routes

@@ -14,6 +14,8 @@ from bench.local_cluster import LocalCluster
 LEFT_OUT = (
     "follow",  # Its answer has no end.
     "end_client",  # It would end the connection of Schemathesis.
+    "create_api_key",  # These two would lock it out.
+    "require_keys",
 )
 UNCHECKED = (
     # A schema cannot say that a time has a bound, a cursor comes from the page before, a limit

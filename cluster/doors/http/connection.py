@@ -6,10 +6,11 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from cluster.doors.connection import Seen, address_of, text_of
+from cluster.doors.connection import Seen, address_of, enter, text_of
 from cluster.doors.http.exchange import Exchange
 from cluster.doors.http.heads import CONTINUE, problem
 from cluster.doors.http.reader import Reader, RequestError
+from cluster.doors.http.visitor import Visitor
 from cluster.doors.intake import READ_BYTES
 
 if TYPE_CHECKING:
@@ -43,6 +44,10 @@ class Site(Protocol):
 
     def date_line(self) -> bytes: ...
 
+    def check_head(self, connection: HttpConnection, request: Request) -> None:
+        """Refuses a request whose body is still to come, or calls `ask_for_body`."""
+        ...
+
     def upgrade(self, connection: HttpConnection, request: Request) -> None: ...
 
     def forget(self, connection: HttpConnection) -> None: ...
@@ -59,6 +64,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self.reader = Reader(max(limits.value_bytes_max, limits.batch_bytes_max))
         self._client: Any = (transport.get_extra_info("peername") or ("", 0))[:2]
         self._server: Any = (transport.get_extra_info("sockname") or ("", 0))[:2]
+        self.visitor = Visitor(enter(gateway.router.admission.gate, transport, self._withdrawn))
         self._agent: bytes | None = None
         self._exchange: Exchange | None = None
         self.task: asyncio.Task[None] | None = None
@@ -107,6 +113,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._count(0)
         self._gateway.intake.forget(self)
         self._gateway.dismiss(self, None)
+        self.visitor.caller.leave()
         if self.task is None:
             self._site.forget(self)
         else:
@@ -116,6 +123,14 @@ class HttpConnection(asyncio.BufferedProtocol):
     def _cancelled(self, _task: asyncio.Task[None]) -> None:
         self._exchange = self.task = None
         self._site.forget(self)
+
+    def _withdrawn(self) -> None:
+        exchange, task = self._exchange, self.task
+        if exchange is not None and task is not None and self.visitor.needs_key:
+            exchange.withdraw()
+            task.cancel()
+            task.add_done_callback(lambda _: self._release())
+            self._linger()
 
     def pause_writing(self) -> None:
         self._drained = self._gateway.loop.create_future()
@@ -163,6 +178,7 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     def _read_request(self) -> None:
         reader, loop = self.reader, self._gateway.loop
+        had_head = reader.has_head
         try:
             request = reader.next_request()
         except RequestError as error:
@@ -173,12 +189,18 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._begin(request)
         elif reader.has_head:
             self._expect_body()
-            if reader.request.expects_continue and reader.request.version == "1.1":
-                reader.request.expects_continue = False
-                self.write(CONTINUE)
+            if not had_head:
+                self._site.check_head(self, reader.request)
         elif reader.head_bytes and not self._is_in_head:
             self._is_in_head = True
             self._deadline = loop.time() + HEAD_S
+
+    def ask_for_body(self) -> None:
+        if self.reader.request.expects_continue and self.reader.request.version == "1.1":
+            self.write(CONTINUE)
+
+    def scope_of(self, exchange: Exchange) -> dict[str, Any]:
+        return exchange.scope(self._client, self._server, self.visitor)
 
     def _expect_body(self) -> None:
         if self.reader.has_head and not self._closing:
@@ -188,7 +210,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         if self._agent is None:
             self._agent = request.header(b"user-agent")
         self._deadline, self._is_in_head = _NEVER, False
-        self._running_bytes = len(request.body)
+        self._running_bytes, self.visitor.needs_key = len(request.body), False
         self._exchange = exchange = Exchange(request, self)
         if self._has_ended:
             exchange.leave()
@@ -203,7 +225,8 @@ class HttpConnection(asyncio.BufferedProtocol):
                 self._release()
                 self._site.upgrade(self, request)
                 return
-            await app(exchange.scope(self._client, self._server), exchange.receive, exchange.send)
+            self.visitor.begin()
+            await app(self.scope_of(exchange), exchange.receive, exchange.send)
         except Exception:
             # Without the query, which may hold a secret.
             logger.exception("%s %a failed", request.method, request.target.partition(b"?")[0][:99])
@@ -306,14 +329,17 @@ class HttpConnection(asyncio.BufferedProtocol):
         """If the node closed while the client still sends, the kernel would reset the connection
         and discard the answer. So the node drops input for a moment, until the client stops."""
         self._closing = True
+        is_sending = self.reader.head_bytes > 0
         self.reader.close()
         self._gateway.intake.forget(self)
         self._deadline = self._gateway.loop.time() + self._gateway.limits.connection_close_s
         self.set_reading(True)
         if self._has_ended or self.transport.is_closing():
             self.transport.close()
-        else:
+        elif self.transport.can_write_eof():
             self.transport.write_eof()
+        elif not is_sending:
+            self.transport.close()  # TLS cannot end one direction alone.
 
     def close(self) -> None:
         self._closing = True
@@ -332,6 +358,7 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._closing = True
         self.transport.set_write_buffer_limits()
         self.transport.set_protocol(successor)
+        self.visitor.caller.leave()
         self._site.forget(self)
         unread = self.reader.take_unread()
         self.reader.close()
@@ -351,6 +378,7 @@ class HttpConnection(asyncio.BufferedProtocol):
             int(exchange is not None),
             int(exchange is not None and exchange.is_waiting),
             self.transport.get_write_buffer_size(),
+            self.visitor.caller.key_name,
         )
 
     def _cut_off(self, why: str) -> None:

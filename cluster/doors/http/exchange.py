@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from urllib.parse import unquote
 
 from cluster.doors.http.heads import STATUS_LINES, problem
+from cluster.doors.http.visitor import Visitor, withdrawn
 from cluster.gate.refusals import UNREAD_FULL
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class Exchange:
         """Only requests that wait or follow ask whether their client has left."""
         return self._leaving is not None
 
-    def scope(self, client: object, server: object) -> dict[str, Any]:
+    def scope(self, client: object, server: object, visitor: Visitor) -> dict[str, Any]:
         request = self._request
         path, _, query = request.target.partition(b"?")
         if not path.startswith(b"/") and b"://" in path:
@@ -70,7 +71,7 @@ class Exchange:
             "asgi": _ASGI,
             "http_version": request.version,
             "method": request.method,
-            "scheme": "http",
+            "scheme": "https" if visitor.caller.origin.is_encrypted else "http",
             "path": unquote(text) if "%" in text else text,
             "raw_path": path,
             "query_string": query,
@@ -78,6 +79,7 @@ class Exchange:
             "headers": request.headers,
             "client": client,
             "server": server,
+            "flo.visitor": visitor,
         }
 
     async def receive(self) -> dict[str, Any]:
@@ -106,6 +108,19 @@ class Exchange:
         self._has_left = True
         if self._leaving is not None:
             self._leaving.set()
+
+    def refuse(self, status: int, headers: list[tuple[bytes, bytes]], body: bytes) -> None:
+        """Answers a request whose body is still to come."""
+        self._status, self._headers, self.keeps_alive = status, headers, False
+        self._write(body, has_more=False)
+
+    def withdraw(self) -> None:
+        """Lets nothing more of the answer through, since its key is gone."""
+        if self._has_begun:
+            self._writer.abort()
+        elif not self._is_complete:
+            self._writer.write(withdrawn(only_reads=self._only_reads))
+        self._is_complete, self.keeps_alive = True, False
 
     def finish(self, *, has_failed: bool) -> None:
         """Completes what the application has left open."""

@@ -8,24 +8,23 @@ from typing import TYPE_CHECKING, Protocol, cast
 
 from cluster.doors.client_connection import ClientConnection
 from cluster.doors.http.connection import HttpConnection
+from cluster.doors.http.exchange import Exchange
 from cluster.doors.http.heads import problem
+from cluster.doors.http.visitor import AsVisitor
 from cluster.doors.local_channel import LocalConnector
 from cluster.gate.refusals import STOPPING
 from flo._endpoints import Endpoint
 from flo.client import FloClient
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from cluster.config import NodeConfig
     from cluster.doors.connection import Connection
     from cluster.doors.gateway import Gateway
     from cluster.doors.http.reader import Request
+    from flo.web._app import App
     from flo.web._guard import Guard
     from flo.web._node import Connected, Sample
     from flo.wire.status import Refusal
-
-    App = Callable[..., Awaitable[None]]
 
 FIRST_BYTES = b"CDGHOPT"
 """Of the methods: CONNECT, DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT and TRACE."""
@@ -40,7 +39,7 @@ class Monitor(Protocol):
 
     def issues(self) -> list[str]: ...
 
-    async def metrics(self, accept: str) -> tuple[bytes, str]: ...
+    async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]: ...
 
     def rates(self) -> "list[Sample]": ...
 
@@ -63,13 +62,14 @@ class HttpServer:
         self._date_line = b""
         # All HTTP clients share this one, so the limit of one connection does not fit.
         limits = replace(config.limits, connection_requests_max=config.limits.calls_max)
+        runner = AsVisitor(gateway.router)
         self._client = FloClient(
             str(_HERE),
             timeout_ms=config.request_timeout_ms,
             in_flight_max=limits.calls_max,
             tracing=False,
             connector=LocalConnector(
-                _HERE, gateway.router, limits, partition_count=config.partition_count, door="http"
+                _HERE, runner, limits, partition_count=config.partition_count, door="http"
             ),
         )
         gateway.successors.update(dict.fromkeys(FIRST_BYTES, self))
@@ -93,17 +93,32 @@ class HttpServer:
         return self._date_line
 
     async def load(self) -> "App":
-        if self._loading is None:
-            self._loading = asyncio.create_task(self._load(), name="flo web")
-        return await asyncio.shield(self._loading)
+        return await asyncio.shield(self._begin_loading())
+
+    def check_head(self, connection: HttpConnection, request: "Request") -> None:
+        if connection.reader.request is not request:
+            return  # It is complete by now, or its client is gone.
+        if not connection.visitor.is_key_required and not request.header(b"authorization"):
+            connection.ask_for_body()
+            return
+        if not (loading := self._begin_loading()).done():
+            loading.add_done_callback(lambda _: self.check_head(connection, request))
+            return
+        exchange = Exchange(request, connection)
+        refusal = self.app and self.app.refusal(connection.scope_of(exchange))
+        if refusal is None:
+            connection.ask_for_body()
+        else:
+            exchange.refuse(refusal.status, list(refusal.headers), refusal.body)
+            connection.refuse(b"")
 
     def upgrade(self, connection: HttpConnection, request: "Request") -> None:
         """Answers the opening handshake of a WebSocket, and hands the connection on."""
         from cluster.doors.websocket.door import WebSocketDoor
-        from cluster.doors.websocket.handshake import answer_handshake
+        from cluster.doors.websocket.handshake import answer_handshake, key_of
 
         gateway = self._gateway
-        is_accepted, answer = answer_handshake(request, self._guard)
+        is_accepted, answer = answer_handshake(request, self._guard, connection.visitor)
         if not is_accepted or not connection.can_hand_on:
             connection.refuse(self.refuse(STOPPING) if is_accepted else answer)
             return
@@ -114,6 +129,8 @@ class HttpServer:
         gateway.replace(connection, successor)
         unread = connection.hand_on(successor)
         successor.connection_made(connection.transport)
+        if key := key_of(request):
+            successor.caller.present(key)
         connection.transport.write(answer)
         successor.received(unread)
 
@@ -128,6 +145,11 @@ class HttpServer:
             await asyncio.wait([self._loading, *tasks])
         await self._client.close()
 
+    def _begin_loading(self) -> "asyncio.Task[App]":
+        if self._loading is None:
+            self._loading = asyncio.create_task(self._load(), name="flo web")
+        return self._loading
+
     async def _load(self) -> "App":
         for module in _MODULES:
             # In a thread: on a slow machine this takes longer than an election timeout.
@@ -138,7 +160,7 @@ class HttpServer:
         config, limits = self._config, self._config.limits
         self._guard = Guard(config.http.origins, config.host_names)
         await self._client.reconnect()
-        self.app = create_app(
+        app = create_app(
             self._client,
             node=self._node,
             origins=config.http.origins,
@@ -147,6 +169,7 @@ class HttpServer:
             requests_max=config.http.requests_max,
             address_requests_max=config.http.address_requests_max,
         )
+        self.app = cast("App", app)
         return self.app
 
     def _look(self) -> None:
@@ -169,8 +192,8 @@ class _ThisNode:
     def issues(self) -> list[str]:
         return self._monitor.issues()
 
-    async def metrics(self, accept: str) -> tuple[bytes, str]:
-        return await self._monitor.metrics(accept)
+    async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]:
+        return await self._monitor.metrics(accept, only)
 
     def rates(self) -> "list[Sample]":
         return self._monitor.rates()

@@ -6,8 +6,10 @@ import re
 from base64 import b64encode
 from hashlib import sha1
 from typing import TYPE_CHECKING, Final, Protocol
+from urllib.parse import unquote_to_bytes
 
 from cluster.doors.http.heads import STATUS_LINES, problem
+from cluster.doors.http.visitor import Visitor, key_in
 
 if TYPE_CHECKING:
     from cluster.doors.http.reader import Request
@@ -18,16 +20,28 @@ _KEY: Final = re.compile(rb"[A-Za-z0-9+/]{22}==")
 
 
 class Guard(Protocol):
-    def objection(self, host: bytes | None, origin: bytes | None) -> str | None: ...
+    def objection(
+        self, host: bytes | None, origin: bytes | None, *, any_host: bool
+    ) -> str | None: ...
 
 
-def answer_handshake(request: Request, guard: Guard) -> tuple[bool, bytes]:
+def key_of(request: Request) -> bytes:
+    """The key in the header, or else in the URL, since browsers can set no header."""
+    pairs = request.target.partition(b"?")[2].split(b"&")
+    tokens = [each.removeprefix(b"token=") for each in pairs if each.startswith(b"token=")]
+    return key_in(request.header(b"authorization")) or unquote_to_bytes(b",".join(tokens))
+
+
+def answer_handshake(request: Request, guard: Guard, visitor: Visitor) -> tuple[bool, bytes]:
     """Whether the WebSocket is accepted, on any path, and the answer."""
     has_origin = any(name == b"origin" for name, _ in request.headers)
     origin = request.header(b"origin") if has_origin else None
-    objection = guard.objection(request.header(b"host"), origin)
+    objection = guard.objection(request.header(b"host"), origin, any_host=visitor.is_key_required)
     if objection is not None:
         return False, problem(403, "forbidden", objection)
+    denial = visitor.present(key_of(request))
+    if denial is not None:
+        return False, problem(denial[0], denial[1], denial[2])
     key = request.header(b"sec-websocket-key")
     if request.method != "GET" or request.version != "1.1" or not _KEY.fullmatch(key):
         detail = "a WebSocket begins with GET in HTTP/1.1, and a Sec-WebSocket-Key of 16 bytes"

@@ -15,7 +15,7 @@ from cluster.primitives.stream.rows import next_id
 from flo.wire.answers import encode_answer
 from flo.wire.messages import CancelWait, Done
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.status import Refusal
+from flo.wire.status import Refusal, Status
 from flo.wire.stream_messages import Records, StreamId, StreamInfo, StreamInfoResult, StreamRead
 
 if TYPE_CHECKING:
@@ -133,7 +133,12 @@ class Subscriptions:
     def _push(self, each: _Subscription, answer: Answer) -> bytes:
         if self._by_id.get(each.id) is not each:
             return b""
-        if type(answer) is Refusal:
+        # The connection may have presented another key since the read began.
+        denied = self._link.caller.refuse(each.read)
+        if denied is not None and denied.status is Status.UNAUTHORIZED:
+            del self._by_id[each.id]
+            return b""
+        if denied is not None or type(answer) is Refusal:
             self._loop.call_later(_AGAIN_S, self._read, each)
             return b""
         records = cast(Records, answer).records
