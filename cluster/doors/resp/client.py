@@ -80,6 +80,7 @@ class Transaction:
     """From the first WATCH or MULTI to its end."""
 
     __slots__ = (
+        "flushes",
         "is_open",
         "is_refused",
         "is_spoiled",
@@ -99,6 +100,8 @@ class Transaction:
         """A WATCH has failed, so nobody knows whether its keys change."""
         self.is_open = False
         self.queued: list[tuple[Command, Words]] = []
+        self.flushes = False
+        """Whether FLUSHDB is among them."""
         self.words = 0
         self.nbytes = 0
         self.is_refused = False
@@ -111,6 +114,7 @@ class Client:
         self.id = server.connections
         self.server = server
         self.link = link
+        self.caller = link.caller
         self.connected_at = self.heard_at = server.clock.monotonic()
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False

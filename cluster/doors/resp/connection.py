@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.client import Space
 from cluster.doors.resp.info import REDIS_VERSION
-from cluster.doors.resp.steps import NodeCommand
+from cluster.doors.resp.steps import NodeCommand, RefusedError
 from cluster.primitives.redis.keys import database_number
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
@@ -23,6 +23,7 @@ from cluster.primitives.redis.replies import (
     verbatim,
     wrong_arity,
 )
+from flo.wire.access_messages import ADMIN
 from flo.wire.limits import NAMESPACE_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -46,6 +47,7 @@ def _quit(client: Client, _words: Words) -> bytes:
 
 def _reset(client: Client, _words: Words) -> bytes:
     client.reset()
+    client.caller.forget_key()
     return status(b"RESET")
 
 
@@ -61,26 +63,38 @@ def _select(client: Client, words: Words) -> bytes:
     return OK
 
 
-def _auth(_client: Client, words: Words) -> bytes:
+def _auth(client: Client, words: Words) -> bytes:
     if len(words) > 3:
         raise CommandError(SYNTAX)
+    _present(client, words[-1])
     return OK
+
+
+def _present(client: Client, key: bytes | None) -> None:
+    """Without a key, the client must have sent one before."""
+    caller = client.caller
+    refusal = caller.refuse_right(0, None, "hello") if key is None else caller.present(key)
+    if refusal is not None:
+        raise RefusedError(refusal)
 
 
 def _hello(client: Client, words: Words) -> bytes:
     version, name, at = 3 if client.resp3 else 2, client.name, 2
+    key: bytes | None = None
     if len(words) > 1:
         version = to_int(words[1], "ERR Protocol version is not an integer or out of range")
     if version not in (2, 3):
         raise CommandError("NOPROTO unsupported protocol version")
     while at < len(words):
         if words[at].upper() == b"AUTH" and at + 2 < len(words):
+            key = words[at + 2]
             at += 3
         elif words[at].upper() == b"SETNAME" and at + 1 < len(words):
             name = _checked("Client names", words[at + 1])
             at += 2
         else:
             raise CommandError(f"ERR Syntax error in HELLO option '{shown(words[at])}'")
+    _present(client, key)
     client.resp3, client.name = version == 3, name
     fields = {
         b"server": bulk(b"redis"),
@@ -160,7 +174,9 @@ def _info(client: Client, _words: Words) -> bytes:
 
 
 def _list(client: Client, words: Words) -> bytes:
-    clients = list(client.server.clients.values())
+    clients, grant = list(client.server.clients.values()), client.caller.grant
+    if not grant.allows(ADMIN, None):
+        clients = [each for each in clients if each.caller.grant is grant]
     if len(words) > 3 and words[2].upper() == b"ID":
         ids = {to_int(word, "ERR Invalid client ID") for word in words[3:]}
         clients = [each for each in clients if each.id in ids]
@@ -212,7 +228,7 @@ CONNECTION_COMMANDS: Final[list[Command]] = [
     NodeCommand("QUIT", -1, _quit, "Closes the connection."),
     NodeCommand("RESET", 1, _reset, "Makes the connection like a new one."),
     NodeCommand("SELECT number|namespace", 2, _select, "Chooses a database or a namespace."),
-    NodeCommand("AUTH [user] password", -2, _auth, "Accepts any password."),
+    NodeCommand("AUTH [user] password", -2, _auth, "Takes an API key as the password."),
     NodeCommand(
         "HELLO [2|3] [AUTH user password] [SETNAME name]", -1, _hello, "Chooses RESP2 or RESP3."
     ),

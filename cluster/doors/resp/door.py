@@ -13,15 +13,17 @@ from cluster.doors.door import Received, Replied, SerialDoor
 from cluster.doors.resp import transactions
 from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.client import Client
-from cluster.doors.resp.errors import refused
+from cluster.doors.resp.errors import NO_AUTH, refused
 from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
-from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
+from cluster.doors.resp.rights import refusal_of
+from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE, flush_db
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
 from cluster.doors.resp.table import find, why_not
 from cluster.gate.counts import RESP
 from cluster.gate.refusals import UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.state.packing import pack
+from flo.wire.access_messages import WRITE
 from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
 from flo.wire.status import Refusal
 
@@ -40,6 +42,10 @@ BATCH_BYTES_MAX: Final = 256 << 10
 """Of one request, unless it has a single command."""
 _REPLIED_BYTES_MAX: Final = 16 << 10
 """After so many bytes of the node's own replies, other connections have their turn."""
+KEYLESS_COMMANDS_MAX: Final = 256
+KEYLESS_BYTES_MAX: Final = 16 << 10
+"""Commands in a row, and bytes of an incomplete one, after which a client that lacks a key is
+disconnected. So the node holds little of its requests and of its unread replies."""
 
 NO_COMMAND: Final = "unknown"
 """The operation in metrics for what is not in the table."""
@@ -47,7 +53,7 @@ _ERROR: Final = 45
 """A minus, the first byte of an error."""
 _WRONG: Final = malformed("the command is wrong, or does not fit its keys")
 _AT_NODE: Final = -1
-_IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
+_IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch, "flushdb": flush_db}
 _new_tuple: Final = tuple.__new__
 
 
@@ -73,6 +79,8 @@ class RespDoor(SerialDoor):
         """The requests of its next step."""
         self._outcomes: dict[int, Outcome] = {}
         self._is_dropped = False
+        self._keyless = 0
+        """Commands since the client last had rights."""
 
     @property
     def buffered_bytes(self) -> int:
@@ -104,6 +112,9 @@ class RespDoor(SerialDoor):
                 return [Replied(replied, close="")]
             else:
                 replied += self._take_next(items)
+        is_keyless = not client.caller.has_rights and not self.has_backlog
+        if is_keyless and self._reader.buffered_bytes > KEYLESS_BYTES_MAX:
+            return [Replied(replied + error(NO_AUTH), close="")]
         if replied:
             items.insert(0, Replied(replied))
         return items
@@ -146,13 +157,22 @@ class RespDoor(SerialDoor):
         """Begins the next command; returns its reply if that is there at once."""
         client, item = self._client, self._queue.popleft()
         self._began = monotonic()
+        self._keyless = 0 if client.caller.has_rights else self._keyless + 1
+        if self._keyless > KEYLESS_COMMANDS_MAX:
+            client.is_leaving = True
+            return self._say(NO_COMMAND, error(NO_AUTH))
         if type(item) is Fault:
             client.is_leaving = item.is_fatal
             return self._say(NO_COMMAND, transactions.refuse(client, item.text))
         words = cast("Words", item)
         row = find(words)
         if row is None:
-            return self._say(NO_COMMAND, transactions.refuse(client, why_not(words)))
+            text = why_not(words) if client.caller.has_rights else NO_AUTH
+            return self._say(NO_COMMAND, transactions.refuse(client, text))
+        refusal = refusal_of(client, row)
+        if refusal is not None:
+            transactions.spoil(client, is_watch=row.name == "watch" and not self._keyless)
+            return self._say(row.name, self._burst.refuse(refusal), refusal)
         mistake = row.mistake_in(words, client.space.namespace, client.space.is_tagged)
         if mistake is not None:
             return self._say(row.name, transactions.refuse(client, mistake, row))
@@ -165,6 +185,9 @@ class RespDoor(SerialDoor):
             served = self._server_of(row, words)(client, words)
         except CommandError as failure:
             served = error(str(failure))
+        except RefusedError as denial:
+            cause = cast(Refusal, denial.args[0])
+            return self._say(row.name, self._burst.refuse(cause), cause)
         if isinstance(served, bytes):
             return self._say(row.name, served)
         self._steps, self._names = served, [row.name]
@@ -216,6 +239,7 @@ class RespDoor(SerialDoor):
     def _extend_batch(self, home: int) -> None:
         queue, batch, space = self._queue, self._batch, self._client.space
         nbytes = bytes_in(batch[0])
+        may_write = self._client.caller.grant.allows(WRITE, space.namespace)
         while queue and len(batch) < self._batch_max and type(queue[0]) is not Fault:
             words = cast("Words", queue[0])
             row = find(words)
@@ -223,6 +247,8 @@ class RespDoor(SerialDoor):
             if row is None or nbytes > BATCH_BYTES_MAX or self._home_of(row, words) != home:
                 return
             if row.mistake_in(words, space.namespace, space.is_tagged) is not None:
+                return
+            if row.is_write and not may_write:
                 return
             self._writes = self._writes or row.is_write
             batch.append(words)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.gate.refusals import NO_KEY, ROOT_IN_CLEAR, TOO_MANY_WRONG_KEYS, WRONG_KEY
 from cluster.primitives.redis.replies import error, shown
 from flo.wire.status import Ran, Reason, Status
 
@@ -11,6 +12,10 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from flo.wire.status import Refusal
 
+NO_AUTH: Final = (
+    "NOAUTH Authentication required. Give the client an API key as its password: make one with"
+    " `flo key create`"
+)
 _SHOWN_BYTES: Final = 128
 _INSTEAD: Final = {
     "this release has no scripts; use WATCH and MULTI": (
@@ -44,7 +49,7 @@ _INSTEAD: Final = {
     ),
     "use flo cluster status": "MONITOR SLOWLOG LATENCY DEBUG OBJECT MEMORY LOLWUT",
     "send the node SIGTERM": "SHUTDOWN",
-    "this release has no users; keep the port in a private network": "ACL",
+    "make API keys with flo key create, and send one with AUTH": "ACL",
     "copy keys with flo import redis, or with flo export and flo import": (
         "DUMP RESTORE RESTORE-ASKING MIGRATE MOVE SWAPDB"
     ),
@@ -95,6 +100,12 @@ def will_pass(refusal: Refusal) -> bool:
 
 def refused(refusal: Refusal, *, may_repeat: bool) -> bytes:
     """After LOADING, redis-py sends its whole pipeline again: `may_repeat` allows that."""
+    if refusal is NO_KEY:
+        return error(NO_AUTH)
+    if refusal is WRONG_KEY or refusal is ROOT_IN_CLEAR or refusal is TOO_MANY_WRONG_KEYS:
+        return error(f"WRONGPASS {refusal.message}")
+    if refusal.status == Status.UNAUTHORIZED:
+        return error(f"NOPERM {refusal.message}")
     if refusal.ran != Ran.NO:
         return error(f"ERR outcome unknown: it may have been applied: {refusal.message}")
     word = "MISCONF" if refusal.reason == Reason.WRITES_STOPPED else "ERR"

@@ -22,12 +22,13 @@ from cluster.primitives.redis.replies import (
     verbatim,
 )
 from flo._version import __version__
+from flo.wire.access_messages import READ
 from flo.wire.messages import CallContext
 from flo.wire.resp import decode_reply
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.doors.resp.client import Client, Server
+    from cluster.doors.resp.client import Client
     from cluster.doors.resp.steps import Steps
     from cluster.primitives.redis.command import Command, Words
 
@@ -41,7 +42,7 @@ def _info(client: Client, words: Words) -> Steps[bytes]:
     wants_all = not wanted or not wanted.isdisjoint((b"all", b"default", b"everything"))
     sections = _sections(client)
     if wants_all or b"keyspace" in wanted:
-        keyspace = yield from _keyspace(client.server)
+        keyspace = yield from _keyspace(client)
         sections["Keyspace"] = keyspace
     texts = [
         f"# {title}\r\n" + "".join([f"{name}:{value}\r\n" for name, value in fields.items()])
@@ -93,9 +94,13 @@ def _resident_bytes() -> int:
         return 0
 
 
-def _keyspace(server: Server) -> Steps[dict[str, object]]:
+def _keyspace(client: Client) -> Steps[dict[str, object]]:
     """Leaves out a database without a leader: after an error ioredis would disconnect."""
-    spaces = {number: each for number, each in enumerate(server.databases) if each.is_tagged}
+    spaces = {
+        number: each
+        for number, each in enumerate(client.server.databases)
+        if each.is_tagged and client.caller.grant.allows(READ, each.namespace)
+    }
     asks = [request(each, each.partition, (b"flo.counts",)) for each in spaces.values()]
     for ask in asks:
         ask.context = _BRIEFLY

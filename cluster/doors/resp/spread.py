@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.cursors import Place
-from cluster.doors.resp.steps import request, values_of
+from cluster.doors.resp.steps import RefusedError, request, values_of
+from cluster.gate.needs import FLUSHDB
 from cluster.primitives.redis.database import ELEMENTS_MAX, check_reply
 from cluster.primitives.redis.listing import PAGE_ROWS_MAX, ScanOptions, check_flush, to_cursor
 from cluster.primitives.redis.replies import (
@@ -18,6 +19,7 @@ from cluster.primitives.redis.replies import (
     null,
     wrong_arity,
 )
+from flo.wire.status import Ran, Refusal
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client, Space
@@ -133,10 +135,26 @@ def _random(client: Client, words: Words) -> Steps[bytes]:
 def flush_all(client: Client, words: Words) -> Steps[bytes]:
     check_flush(words)
     spaces = [space for space in client.server.databases if space.is_tagged]
-    yield from values_of(
-        [request(each, each.partition, (b"flushdb",), writes=True) for each in spaces]
-    )
+    yield from _flush(client, spaces, "redis.flushall", b"")
     return OK
+
+
+def flush_db(client: Client, words: Words) -> Steps[bytes]:
+    check_flush(words)
+    yield from _flush(client, [client.space], FLUSHDB, client.space.namespace)
+    return OK
+
+
+def _flush(client: Client, spaces: list[Space], action: str, namespace: bytes) -> Steps[None]:
+    """Audits what has run, or may have."""
+    asks = [request(each, each.partitions[0], (b"flushdb",), writes=True) for each in spaces]
+    try:
+        yield from values_of(asks)
+    except RefusedError as failure:
+        if cast(Refusal, failure.args[0]).ran != Ran.NO:
+            client.caller.audit(action, namespace)
+        raise
+    client.caller.audit(action, namespace)
 
 
 PAGED: Final[dict[str, Serve]] = {"scan": _scan, "keys": _keys}

@@ -38,7 +38,7 @@ class NodeCommand(Command):
 
 
 class RefusedError(Exception):
-    """A partition did not reply; the argument is the `Refusal`."""
+    """A partition did not reply, or the gate refuses; the argument is the `Refusal`."""
 
 
 def request(space: Space, partition: int, words: Words, *, writes: bool = False) -> Ask:

@@ -5,13 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.client import Transaction
+from cluster.doors.resp.errors import refused
 from cluster.doors.resp.reader import bytes_in
+from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
 from cluster.gate.ask import Ask
+from cluster.gate.needs import FLUSHDB
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
 from cluster.state.packing import pack
 from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, RedisRead, RedisWrite
-from flo.wire.status import Reason, Refusal
+from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client
@@ -85,6 +88,7 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
         return refuse(client, f"CROSSSLOT '{row.name}' needs all partitions: send it outside MULTI")
     if not _is_too_large(client, transaction):
         transaction.queued.append((row, words))
+        transaction.flushes = transaction.flushes or row.name == "flushdb"
         transaction.words += len(words)
         transaction.nbytes += bytes_in(words)
     return b"+QUEUED\r\n"
@@ -96,12 +100,18 @@ def refuse(client: Client, text: str, row: Command | None = None) -> bytes:
     if name == "exec":
         client.transaction = None
         return error(f"EXECABORT Transaction discarded because of: {text.removeprefix('ERR ')}")
+    # Redis would have taken the keys of such a WATCH.
+    spoil(client, is_watch=name == "watch" and text != wrong_arity(name))
+    return error(text)
+
+
+def spoil(client: Client, *, is_watch: bool) -> None:
+    """Notes a refused command."""
     if client.transaction is not None and client.transaction.is_open:
         client.transaction.is_refused = True
-    elif name == "watch" and text != wrong_arity(name):  # Redis would have taken its keys.
+    elif is_watch:
         client.transaction = client.transaction or Transaction(client.space)
         client.transaction.is_spoiled = True
-    return error(text)
 
 
 def _bytes_max(client: Client) -> int:
@@ -124,6 +134,8 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
     replies: tuple[bytes, ...] = ()
     outcomes = yield from run_all(_requests(client, transaction))
     for outcome in outcomes:
+        if transaction.flushes and (not isinstance(outcome, Refusal) or outcome.ran != Ran.NO):
+            client.caller.audit(FLUSHDB, client.space.namespace)
         if not isinstance(outcome, Refusal):
             replies = outcome.replies
         elif outcome.reason == Reason.CAS_MISMATCH:
@@ -153,6 +165,11 @@ def _check(client: Client, transaction: Transaction) -> None:
         )
     if transaction.space.namespace != client.space.namespace:
         raise CommandError(_OTHER_DATABASE)
+    if not client.caller.grant.is_unlimited:  # Its key may have come into force since MULTI.
+        for row, _ in transaction.queued:
+            refusal = refusal_of(client, row)
+            if refusal is not None:
+                raise RefusedError(refusal)
 
 
 def _requests(client: Client, transaction: Transaction) -> list[Ask]:
@@ -175,6 +192,8 @@ def _serve(client: Client, row: NodeCommand, words: Words) -> bytes | Steps[byte
         return row.serve(client, words)
     except CommandError as failure:
         return error(str(failure))
+    except RefusedError as refusal:
+        return refused(cast(Refusal, refusal.args[0]), may_repeat=False)
 
 
 TRANSACTION_COMMANDS: Final[list[Command]] = [

@@ -12,6 +12,8 @@ from cluster.doors.resp.door import RespDoor
 from cluster.doors.resp.errors import not_served
 from cluster.doors.resp.table import GROUPS
 from cluster.gate import refusals
+from cluster.gate.callers import Origin
+from cluster.gate.gate import Gate
 from cluster.primitives.redis.replies import CommandError, bulks
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages import KvGet
@@ -33,6 +35,7 @@ class Connection:
     def __init__(self):
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
+        self.caller = Gate().enter("resp", Origin("127.0.0.1"))
         self.door = RespDoor(
             Server(config, self.cluster.clock, Random(0)), self.cluster.nodes[1].router, self
         )

@@ -1,0 +1,38 @@
+"""The right that each command needs.
+
+The connection checks every request to a partition again. But a request may carry many commands,
+and the node answers some without one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.gate.needs import FLUSH_RIGHT
+from flo.wire.access_messages import ADMIN, READ, WRITE
+
+if TYPE_CHECKING:
+    from cluster.doors.resp.client import Client
+    from cluster.primitives.redis.command import Command
+    from flo.wire.status import Refusal
+
+WITHOUT_KEY: Final = frozenset(("auth", "hello", "quit", "reset"))
+_EVERYWHERE: Final = frozenset(("flushall", "client|kill"))
+"""These need `admin` in all namespaces."""
+_IN_DATABASE: Final = {"flushdb": FLUSH_RIGHT, "watch": WRITE}
+"""Other than their flags say. After WATCH, a transaction is a command of the log."""
+
+
+def refusal_of(client: Client, row: Command) -> Refusal | None:
+    """Why the client must not run the command; None if it may."""
+    caller, name = client.caller, row.name
+    if row.run is not None:
+        if caller.grant.is_unlimited:
+            return None
+        right = _IN_DATABASE.get(name, WRITE if row.is_write else READ)
+        return caller.refuse_right(right, client.space.namespace, name)
+    if name in WITHOUT_KEY:
+        return None
+    if name in _EVERYWHERE:
+        return caller.refuse_right(ADMIN, None, name)
+    return caller.refuse_right(0, None, name)
