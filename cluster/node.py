@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from cluster.addresses import Address
 from cluster.assembly import IDLE_TICK_S, TICK_S, Assembly
+from cluster.certificates import Certificates
 from cluster.chronicle import Chronicle, look_at
 from cluster.clock import Clock, SystemClock
 from cluster.control.admission import own_identity
@@ -70,9 +71,12 @@ class NodeCore:
         self._api = ApiPort(Address(config.listen.host, config.ironflow_port), self._clock)
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = 0.0
+        self.certificates: Certificates | None = None
 
     def open(self) -> None:
         """Opens the data directory, which may take long. Raises StartError."""
+        if self.config.tls is not None:
+            self.certificates = Certificates(self.config.tls, self._clock)
         try:
             self._data = NodeData(self.config)
         except DataDamagedError as error:
@@ -201,6 +205,7 @@ class NodeCore:
             network=self._network,
             reports=self._reports,
             clock=self._clock,
+            certificates=self.certificates,
         )
         return Monitor(sources)
 
@@ -214,14 +219,22 @@ class NodeCore:
         )
 
     async def _listen(self) -> None:
-        listen = self.config.listen
+        listen, option = self.config.listen, "--listen"
+        tls = None if self.certificates is None else self.certificates.context
+        taken: OSError | None = None
         try:
-            self._client_port = await self._gateway.listen(listen.host, listen.port)
+            self._client_port = await self._gateway.listen(listen.host, listen.port, tls)
+            if self.config.plain_listen is not None:
+                listen, option = self.config.plain_listen, "--plain-listen"
+                await self._gateway.listen_plain(listen.host, listen.port)
         except OSError as error:
+            taken = error
+        if taken is not None:
+            await self._gateway.close()
             raise StartError(
-                f"cannot listen for clients on {listen}: {error.strerror or error}. Stop what"
-                " listens there, or choose another address with --listen"
-            ) from error
+                f"cannot listen for clients on {listen}: {taken.strerror or taken}. Stop what"
+                f" listens there, or choose another address with {option}"
+            ) from taken
         failed: ListenError | None = None
         try:
             await self._network.start()
@@ -234,7 +247,9 @@ class NodeCore:
     def _supervise_engine(self) -> None:
         if self._launch_engine is not None:
             self._api.open()
-            site = Site(self.config, self.router, self._clock, self._client_port, self._api)
+            access, tls = self._parts.access, None
+            assert access is not None, "only simulations have no control partition"
+            site = Site(self.config, self._gateway, self._clock, self._api, access=access, tls=tls)
             launch = partial(self._launch_engine, site)
             self.engine = Supervisor(self._duties.look, launch, self._clock, self._tell_engine)
 
@@ -262,6 +277,8 @@ class NodeCore:
         late_s = self._clock.monotonic() - self._tick_due
         self._schedule_tick()
         self._parts.tick()
+        if self.certificates is not None:
+            self.certificates.tick()
         self.monitor.tick(late_s)
         if self.engine is not None and not self._failed:
             self.engine.tick()

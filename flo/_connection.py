@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from flo._endpoints import Endpoint
 from flo._keepalive import keep_alive
-from flo._reaching import create_connection, is_own_host, stays_on_machine
+from flo._reaching import create_connection, own_addresses, stays_on_machine
 from flo._tls import USE_TLS, handshake_problem, silent_end_advice
 from flo._transport import Channel, Expired, Lost, LostCallback, Reply
 from flo.exceptions import (
@@ -47,7 +47,7 @@ _SIGN_AFTER_S = 1.0
 _RETURN_MS = 10_000
 _TLS_ALERT = b"\x15\x03"
 _NOT_OWN = (
-    "it is another machine, and the cluster's secret is not sent there without TLS: run this on a"
+    "it is not this machine, and the cluster's secret is not sent there without TLS: run this on a"
     " node's machine, use TLS, or use an API key"
 )
 
@@ -83,7 +83,7 @@ class TcpConnector:
         codec = ClientConnection(
             max_frame_bytes=self._answer_bytes_max, max_outstanding=UNANSWERED_MAX + 1
         )
-        if self._is_local and not await is_own_host(endpoint.host):
+        if self._is_local and not await asyncio.to_thread(own_addresses, endpoint.host):
             raise OSError(_NOT_OWN)
         try:
             transport, connection = await create_connection(
@@ -238,7 +238,7 @@ class Connection(asyncio.Protocol):
             keep_alive(connected)
         self._is_encrypted = transport.get_extra_info("sslcontext") is not None
         address = transport.get_extra_info("peername")
-        if address is not None:
+        if address:  # A socket pair has none.
             self._peer = Endpoint(address[0], address[1])
 
     def data_received(self, data: bytes) -> None:

@@ -2,31 +2,24 @@
 
 import asyncio
 import logging
-import socket
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.client_requests import ClientRequests
-from cluster.doors.connection import Seen, address_of, enter, has_send_queue
+from cluster.doors.connection import Seen, address_of, enter, has_send_queue, tune
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
-from flo._keepalive import keep_alive
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.doors.door import Link, PushingDoor
+    from cluster.doors.door import Door, Link, PushingDoor
     from cluster.doors.owner import ConnectionOwner
     from cluster.gate.callers import Caller
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")
 
-_SYSTEM_BYTES: Final = 128 << 10
-"""Size of the kernel's receive buffer. Left to itself, it grows to megabytes per connection, and
-the node would be busy with leftover requests after many clients have disconnected."""
-_UNREAD_S: Final = 30
-"""How much longer than `connection_stall_s` the kernel waits for a client to confirm data."""
 _FIRST_BYTE_S: Final = 0.1
 """How long a refused connection has to show its protocol."""
 
@@ -44,10 +37,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_closing",
         "_gateway",
         "_has_sent",
+        "_is_fixed",
         "_is_new",
         "_is_starved",
         "_linger_timer",
         "_lost",
+        "_own",
         "_pusher",
         "_read_paused",
         "_refusal",
@@ -58,12 +53,17 @@ class ClientConnection(asyncio.BufferedProtocol):
     )
 
     def __init__(
-        self, gateway: "ConnectionOwner", new_door: "Callable[[Link], PushingDoor] | None" = None
+        self,
+        gateway: "ConnectionOwner",
+        new_door: "Callable[[Link], PushingDoor] | None" = None,
+        caller: "Caller | None" = None,
+        only: "Door | None" = None,
     ) -> None:
-        """With `new_door` the protocol is settled; otherwise the first byte selects it."""
-        self._gateway = gateway
+        """With `new_door` or `only` the protocol is settled, else the first byte selects it."""
+        self._gateway, self._own = gateway, caller
         self._pusher = None if new_door is None else new_door(self)
-        self._requests = ClientRequests(self._pusher or gateway.new_door(gateway.limits))
+        self._requests = ClientRequests(self._pusher or only or gateway.new_door(gateway.limits))
+        self._is_fixed = only is not None
         self._is_new = new_door is None
         self._has_sent = False
         """Since the stall time began."""
@@ -86,14 +86,11 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        connected = cast("socket.socket | None", transport.get_extra_info("socket"))
-        if connected is not None:
-            connected.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _SYSTEM_BYTES)
-            keep_alive(connected, unread_s=_UNREAD_S + self._gateway.limits.connection_stall_s)
+        tune(self._transport, self._gateway.limits.connection_stall_s)
         self._answers = ClientAnswers(
             self._gateway,
             self._transport,
-            enter(self._gateway.router.admission.gate, self._transport, self._withdrawn),
+            self._own or enter(gate, self._transport, self._withdrawn),
             on_flush=self._flushed,
             on_stall=self._stalled,
             on_silence=self._fell_silent,
@@ -144,10 +141,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Handles bytes from the client."""
         if self._is_new and data:
             self._is_new = False
-            new_door = self._gateway.serial_doors.get(data[0])
+            first = -1 if self._is_fixed else data[0]
+            new_door = self._gateway.serial_doors.get(first)
             if new_door is not None:
                 self._requests.door = self._requests.serial = new_door(self)
-            successor = self._gateway.successors.get(data[0])
+            successor = self._gateway.successors.get(first)
             if self._refusal is not None:
                 self._tell_refusal(None if successor is None else successor.refuse)
                 return

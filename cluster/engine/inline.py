@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from cluster.doors.local_channel import LocalConnector
 from cluster.engine.duties import Duty
+from cluster.engine.porter import GatePorter
 from flo._endpoints import Endpoint
 from flo.client import FloClient
 
@@ -70,7 +71,8 @@ class InlineEngine:
         config, listener = self._site.config, self._site.api.listener
         if duty.serves_api and not self._serves_api and listener is not None:
             self._serves_api = True
-            self._engine.serve_api(listener, config.http.origins, config.host_names)
+            porter = GatePorter(self._site.access.gate, self._site.tls)
+            self._engine.serve_api(listener, porter, config.http.origins, config.host_names)
 
     def was_heard(self) -> bool:
         return self._engine is not None

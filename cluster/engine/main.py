@@ -20,6 +20,15 @@ from typing import Any, NoReturn
 
 import uvloop
 
+from cluster.access_config import TlsConfig
+from cluster.certificates import LOOK_S, Certificates
+from cluster.clock import SystemClock
+from cluster.engine.key_copy import KeyCopy
+from cluster.engine.mail import Inbox, Letter, Outbox
+from cluster.engine.pairs import PairConnector
+from cluster.engine.porter import GatePorter
+from cluster.errors import StartError
+from cluster.gate.gate import Gate
 from cluster.log_lines import log_to_stderr
 from flo.client import FloClient
 from flo.engine.engine import FINISH_S, Engine
@@ -29,6 +38,9 @@ MEMORY_BYTES_MAX = 2 << 30
 NICENESS = 5
 _OOM_SCORE_ADJ = "1000"
 """When the machine lacks memory, the kernel shall end the engine, and not its node."""
+_OWN_NODE = "own-node:1"
+"""Only a name: the engine's client opens no connection over a network."""
+_TICK_S = 0.1
 _PR_SET_PDEATHSIG = 1
 _COLLECT_AFTER_OBJECTS = 20_000
 
@@ -78,54 +90,94 @@ def _limit() -> None:
 
 async def _run(settings: dict[str, Any]) -> None:
     loop = asyncio.get_running_loop()
-    async with FloClient(settings["endpoint"], tracing=False) as client:
+    node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
+    outbox = Outbox(node)
+    keys = KeyCopy(outbox)
+    async with FloClient(_OWN_NODE, tracing=False, connector=PairConnector(outbox)) as client:
         engine = Engine(client, settings["worker"].encode())
         serving = asyncio.create_task(engine.run())
+        listener: asyncio.Future[socket.socket] = loop.create_future()
+        api = asyncio.create_task(_serve_api(engine, listener, keys.gate, settings))
 
         def stop() -> None:
             if not serving.cancelling():
                 serving.cancel()
 
-        def serve_api(descriptor: int) -> None:
-            listener = socket.socket(fileno=descriptor)
-            listener.setblocking(False)
-            engine.serve_api(listener, settings["origins"], settings["hosts"])
+        def receive(received: Letter | socket.socket) -> None:
+            if isinstance(received, socket.socket):
+                listener.set_result(received)
+            elif "keys" in received:
+                _take_keys(keys, received["keys"])
+            else:
+                engine.assign(*map(tuple, received["duty"]))
 
-        node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
-        listening = (node, loop, engine, serve_api, stop)
-        threading.Thread(target=_listen, args=listening, daemon=True).start()
+        threading.Thread(target=_listen, args=(node, loop, receive, stop), daemon=True).start()
+        api.add_done_callback(lambda _: stop())
         loop.add_signal_handler(signal.SIGTERM, stop)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGINT, signal.SIGTERM))
         gc.collect()
         gc.freeze()
         gc.set_threshold(_COLLECT_AFTER_OBJECTS)
-        _beat(node)
+        _beat(outbox, keys)
         with suppress(asyncio.CancelledError):
             await serving
+        if api.done():
+            api.result()
+
+
+def _take_keys(keys: KeyCopy, letter: Letter) -> None:
+    """The engine must not go on with keys that may be withdrawn."""
+    try:
+        keys.receive(letter)
+    except Exception:
+        logger.exception("the engine cannot take the cluster's keys")
+        _exit(1)
+
+
+async def _serve_api(
+    engine: Engine, lent: asyncio.Future[socket.socket], gate: Gate, settings: dict[str, Any]
+) -> None:
+    """Waits for the listening socket. Then it follows the clock and the files of [tls] for ever."""
+    listener = await lent
+    certificates = await _certificates(TlsConfig(*settings["tls"])) if settings["tls"] else None
+    porter = GatePorter(gate, None if certificates is None else certificates.context)
+    engine.serve_api(listener, porter, settings["origins"], settings["hosts"])
+    while True:
+        gate.tick()
+        if certificates is not None:
+            certificates.tick()
+        await asyncio.sleep(_TICK_S)
+
+
+async def _certificates(tls: TlsConfig) -> Certificates:
+    """The node may still serve with files that it has read before they broke."""
+    has_warned = False
+    while True:
+        try:
+            return await asyncio.to_thread(Certificates, tls, SystemClock())
+        except StartError as error:
+            if not has_warned:
+                logger.error("Ironflow's API waits for usable files of [tls]: %s", error.__cause__)
+            has_warned = True
+        await asyncio.sleep(LOOK_S)
 
 
 def _listen(
     node: socket.socket,
     loop: asyncio.AbstractEventLoop,
-    engine: Engine,
-    serve_api: Callable[[int], None],
+    receive: Callable[[Letter | socket.socket], None],
     stop: Callable[[], None],
 ) -> None:
-    unread = b""
-    with suppress(OSError):  # The node has died.
-        while (received := socket.recv_fds(node, 65_536, 1))[0]:
-            *lines, unread = (unread + received[0]).split(b"\n")
-            for line in filter(None, lines):
-                partitions, suspected = map(tuple, json.loads(line))
-                loop.call_soon_threadsafe(engine.assign, partitions, suspected)
-            for descriptor in received[1]:
-                loop.call_soon_threadsafe(serve_api, descriptor)
+    inbox = Inbox(node)
+    while (received := inbox.read()) is not None:
+        for each in received:
+            loop.call_soon_threadsafe(receive, each)
     loop.call_soon_threadsafe(stop)
     time.sleep(4 * FINISH_S)
     os._exit(1)  # The loop is blocked.
 
 
-def _beat(node: socket.socket) -> None:
-    with suppress(OSError):
-        node.send(b".", socket.MSG_DONTWAIT)
-    asyncio.get_running_loop().call_later(HEARTBEAT_S, _beat, node)
+def _beat(outbox: Outbox, keys: KeyCopy) -> None:
+    if outbox.is_empty:
+        outbox.put(keys.news())
+    asyncio.get_running_loop().call_later(HEARTBEAT_S, _beat, outbox, keys)

@@ -3,25 +3,32 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from ssl import SSLContext
+
     from cluster.clock import Clock
     from cluster.config import NodeConfig
-    from cluster.doors.runner import RequestRunner
+    from cluster.doors.gateway import Gateway
     from cluster.engine.api_port import ApiPort
+    from cluster.routing.access import Access
 
 
 class Site:
     def __init__(
         self,
         config: "NodeConfig",
-        router: "RequestRunner",
+        gateway: "Gateway",
         clock: "Clock",
-        client_port: int,
         api: "ApiPort",
+        *,
+        access: "Access",
+        tls: "SSLContext | None",
     ) -> None:
         self.config = config
-        self.router = router
+        self.gateway = gateway
+        self.router = gateway.router
         self.clock = clock
-        self.client_port = client_port
         self.api = api
+        self.access = access
+        self.tls = tls
         self.worker = f"engine-{config.node_id}"
         """The name that runs show as their holder."""

@@ -13,6 +13,7 @@ from flo._persistence import PAUSES
 from flo.client import FloClient
 from flo.engine import handlers
 from flo.engine.crew import Crew
+from flo.engine.porter import Porter
 from flo.engine.push.pusher import Pusher
 from flo.exceptions import FloError
 from flo.functions._gateway import Gateway
@@ -71,14 +72,14 @@ class Engine:
             self._suspects = self._spawn(self._serve_suspects())
 
     def serve_api(
-        self, listener: socket.socket, origins: Sequence[str], hosts: Sequence[str]
+        self, listener: socket.socket, porter: Porter, origins: Sequence[str], hosts: Sequence[str]
     ) -> None:
         """Serves Ironflow's API from now on. Call it once; the socket stays the caller's."""
 
         async def serve() -> None:
             # In a thread: on a slow machine this takes longer than an election timeout.
             server = await asyncio.to_thread(importlib.import_module, "flo.engine.ironflow.server")
-            await server.serve(listener, self._gateway_of, origins, hosts)
+            await server.serve(listener, self._gateway_of, porter, origins, hosts)
 
         if not self._is_stopping:
             self._spawn(serve())

@@ -12,10 +12,10 @@ from flo.engine.followers_streams import StreamFollower
 from flo.engine.handlers import GatewayOf, Push
 from flo.exceptions import ConflictError, FloError
 from flo.functions import _system as system
-from flo.functions._following import REGISTRY, Followed, followed_by
+from flo.functions._following import Followed, followed_by
 from flo.functions._gateway import BLOCK_MS
 from flo.wire.engine_messages import SystemRead, SystemRows
-from flo.wire.engine_terms import ENGINE
+from flo.wire.engine_terms import ENGINE, REGISTRY
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import ITEMS_MAX
 

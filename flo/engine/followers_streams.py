@@ -11,7 +11,13 @@ from flo.engine.followers_events import Posts
 from flo.functions import _system as system
 from flo.functions._following import id_after, position_of, stream_slot
 from flo.functions._gateway import Gateway
-from flo.functions._triggers import StreamTrigger, cursor_key, decode_trigger, trigger_key
+from flo.functions._triggers import (
+    StreamTrigger,
+    cursor_key,
+    decode_trigger,
+    may_follow,
+    trigger_key,
+)
 from flo.wire.engine_messages import SystemChange, SystemRead, SystemRows
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.run_ids import derived_id
@@ -79,6 +85,8 @@ class StreamFollower:
         page: SystemRows = await gateway.ask(body, slot)
         is_set = bool(page.rows) and page.rows[0].key == body.prefix
         trigger = decode_trigger(page.rows[0].value) if is_set else None
+        if trigger is not None and not await may_follow(gateway, self._function, trigger):
+            trigger = None  # A change of the registry starts a new follower.
         cursor = await system.get(gateway, slot, cursor_key(self._function))
         if trigger is None or trigger.paused or cursor is None:
             if wait_ms:

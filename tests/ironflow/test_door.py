@@ -16,6 +16,8 @@ from ironflow.rpc import v1
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from cluster.engine.porter import GatePorter
+from cluster.gate.gate import Gate
 from flo import exceptions
 from flo.engine.ironflow import app, bodies, connections, probes, server
 from flo.engine.ironflow.calls import ApiError, Reply, Rest, Rpc, ServerStream, Watch, not_found
@@ -38,6 +40,7 @@ class Door:
     """Each of its handlers does what the word in its request says."""
 
     def __init__(self):
+        self.gate = Gate()
         self.waiting = 0
         self.error = not_found("no such thing")
         self.routes = [
@@ -109,7 +112,9 @@ async def door(caplog):
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         door.address = listener.getsockname()
         door.url = "http://{}:{}".format(*door.address)
-        door.api = app.Api(door.routes, door.gateway, [SHOP], ["flo.example"])
+        door.api = app.Api(
+            door.routes, door.gateway, GatePorter(door.gate), [SHOP], ["flo.example"]
+        )
         door.server = server.Server(door.api, listener)
         door.serving = asyncio.create_task(door.server.run())
         options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}

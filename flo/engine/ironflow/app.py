@@ -1,4 +1,4 @@
-"""The ASGI application: checks a request, and finds its handler and environment."""
+"""The ASGI application: checks a request and its key, and finds its handler and environment."""
 
 import asyncio
 import logging
@@ -9,12 +9,14 @@ from time import perf_counter
 from typing import Any, cast
 
 from flo.engine.ironflow import errors
+from flo.engine.ironflow.admission import Admission
 from flo.engine.ironflow.bodies import Body, Budget, GoneError, Receive
 from flo.engine.ironflow.calls import ApiError, Call, Part, Rest, Route, Rpc, Site, Watch
 from flo.engine.ironflow.catalog import WEBSOCKET
 from flo.engine.ironflow.exchange import Exchange, Headers, Send
 from flo.engine.ironflow.probes import Counts
-from flo.engine.ironflow.routing import Router, namespace_of, query_of
+from flo.engine.ironflow.routing import Router, query_of
+from flo.engine.porter import Porter
 from flo.functions._gateway import Gateway
 from flo.web._guard import Guard
 
@@ -46,11 +48,14 @@ class Api:
         self,
         routes: Sequence[Route],
         gateway_of: Callable[[bytes], Gateway],
+        porter: Porter,
         origins: Sequence[str] = (),
         hosts: Iterable[str] = (),
     ) -> None:
         self._router = Router(routes)
         self._gateway_of = gateway_of
+        self.porter = porter
+        self._admissions: set[Admission] = set()
         self._guard = Guard(origins, hosts)
         self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
         self._parts: dict[object, object] = {}
@@ -58,6 +63,15 @@ class Api:
         self._counts = self.part(Counts)
         self.tasks: set[asyncio.Task[None]] = set()
         """Those of `spawn`; the server ends them."""
+
+    @property
+    def is_closed(self) -> bool:
+        return self.porter.is_closed
+
+    def review(self) -> None:
+        """Checks the rights of the calls under way again. Call it now and then."""
+        for admission in self._admissions:
+            admission.review()
 
     def part(self, make: Callable[[Site], Part]) -> Part:
         if make not in self._parts:
@@ -73,23 +87,32 @@ class Api:
         began, counts = perf_counter(), self._counts
         exchange = Exchange(scope, receive, send, Body(self._budget))
         on_start = scope.get("state", {}).get(ON_START)
+        admission = Admission(self.porter, scope)
+        self._admissions.add(admission)
         counts.under_way += 1
         try:
             if on_start is not None:
                 on_start(asyncio.current_task())
-            await self._serve(scope, exchange)
+            await self._serve(scope, exchange, admission)
         except (asyncio.CancelledError, GoneError):
-            pass  # The client has left. The task ends here, and the server would log an error.
+            # Mostly the client has left. The task ends here, and the server would log an error.
+            if admission.ending is not None:
+                with suppress(asyncio.CancelledError, GoneError, OSError):
+                    await exchange.interrupt(admission.ending)
         except Exception as error:
             refusal = errors.refusal_of(error, exchange.name)
             with suppress(asyncio.CancelledError, OSError):
                 await exchange.refuse(refusal)
         finally:
+            admission.leave()
+            self._admissions.discard(admission)
             exchange.body.release()
             counts.under_way -= 1
             counts.note(exchange.name, exchange.status, perf_counter() - began)
 
-    async def _serve(self, scope: Mapping[str, Any], exchange: Exchange) -> None:
+    async def _serve(
+        self, scope: Mapping[str, Any], exchange: Exchange, admission: Admission
+    ) -> None:
         headers, verb = exchange.headers, scope.get("method", WEBSOCKET)
         self._admit(exchange)
         if verb == "OPTIONS":
@@ -98,29 +121,31 @@ class Api:
         path = scope["raw_path"].decode("latin-1")
         target, parts = self._router.find("GET" if verb == "HEAD" else verb, path)
         exchange.name, route = target.name, target.route
-        if route is None:
-            await exchange.refuse_method(target.unimplemented())
-            return
         query = query_of(scope["query_string"]) if scope["query_string"] else {}
-        gateway = self._gateway_of(namespace_of(headers, query))
+        try:
+            namespace = admission.check(target, headers, query)
+            if route is None:
+                raise target.unimplemented()
+        except ApiError as error:
+            await exchange.refuse_method(error)
+            return
+        call = Call(self, self._gateway_of(namespace), headers, parts, query, b"")
         if isinstance(route, Watch):
-            await exchange.watch(route, Call(self, gateway, headers, parts, query, b""))
-            return
-        if isinstance(route, Rest):
-            await exchange.rest(route, Call(self, gateway, headers, parts, query, b""))
-            return
-        data = await exchange.read()
-        if isinstance(route, Rpc):
-            await exchange.unary(route, Call(self, gateway, headers, parts, query, b""), data)
+            await exchange.watch(route, call)
+        elif isinstance(route, Rest):
+            await exchange.rest(admission.audited(route, target.name), call)
+        elif isinstance(route, Rpc):
+            await exchange.unary(route, call, await exchange.read())
         else:
-            await exchange.stream(route, Call(self, gateway, headers, parts, query, b""), data)
+            await exchange.stream(route, call, await exchange.read())
 
     def _admit(self, exchange: Exchange) -> None:
         host, origin = _raw(exchange.headers.get("host")), _raw(exchange.headers.get("origin"))
         exchange.common = self._common
         if origin is not None and self._guard.is_listed(origin):
             exchange.common = [*self._common, (b"access-control-allow-origin", origin), _EXPOSED]
-        if (objection := self._guard.objection(host, origin)) is not None:
+        objection = self._guard.objection(host, origin, any_host=self.porter.is_closed)
+        if objection is not None:
             raise ApiError("permission_denied", objection)
         if self._counts.under_way > CALLS_MAX:
             message = f"{CALLS_MAX} calls are under way: try again later, or at another node"

@@ -38,6 +38,11 @@ def not_found(message: str) -> ApiError:
 class Site(Protocol):
     """What all calls of one engine share."""
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether callers need a key."""
+        ...
+
     def part(self, make: "Callable[[Site], Part]") -> Part:
         """The one object that `make` gives for this engine; for state in memory."""
         ...

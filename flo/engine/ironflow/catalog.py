@@ -10,6 +10,7 @@ from flo.engine.ironflow.calls import Rest, Route, Watch
 ANY = "*"
 """The verb of a whole group of REST routes."""
 WEBSOCKET = "WebSocket"
+ADMINISTRATION = "Administration of keys, environments, users"
 
 _PART = re.compile(r"\{[^}]*\}")
 
@@ -175,7 +176,7 @@ AREAS = (
         "Agent tools", _methods("AgentTools", "RegisterTool InvokeTool UnregisterTool ListTools")
     ),
     _area(
-        "Administration of keys, environments, users",
+        ADMINISTRATION,
         _methods(
             "Environment",
             "CreateEnvironment GetEnvironment ListEnvironments DeleteEnvironment RotateAPIKey",

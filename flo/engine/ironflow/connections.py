@@ -143,7 +143,7 @@ class HttpConnection(HttpToolsProtocol):
             self._looks = 0
             self._abandon()
             self.transport.write(last)
-            if not self._http_2:
+            if not self._http_2 and self.transport.can_write_eof():
                 self.transport.write_eof()
             self.flow.resume_reading()
 

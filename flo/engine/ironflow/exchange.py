@@ -15,18 +15,30 @@ GONE = 499
 """The status that metrics give a call whose client has left."""
 _JSON = (b"content-type", b"application/json")
 _RETRY_AFTER = (b"retry-after", b"1")
-_GOING_AWAY, _FAILED = 1001, 1011
+_CHALLENGE = (b"www-authenticate", b"Bearer")
+_GOING_AWAY, _FORBIDDEN, _FAILED = 1001, 1008, 1011
 
 
 class Exchange:
     """`common` are the headers of every answer."""
 
-    __slots__ = ("_kind", "_receive", "_send", "body", "common", "headers", "name", "status")
+    __slots__ = (
+        "_is_streaming",
+        "_kind",
+        "_receive",
+        "_send",
+        "body",
+        "common",
+        "headers",
+        "name",
+        "status",
+    )
 
     def __init__(self, scope: Mapping[str, Any], receive: Receive, send: Send, body: Body) -> None:
         self._kind = "http" if scope["type"] == "http" else "websocket.http"
         self._receive = receive
         self._send = send
+        self._is_streaming = False
         self.body = body
         self.headers = _headers(scope["headers"])
         self.common: Headers = []
@@ -45,6 +57,8 @@ class Exchange:
             await self.body.skip(self._receive)
         status = errors.status_of(error, is_connect=" " not in self.name)
         headers = [_JSON, _RETRY_AFTER] if status in (429, 503) else [_JSON]
+        if status == 401:
+            headers.append(_CHALLENGE)
         await self.answer(status, headers, values.dump(errors.document_of(error)))
 
     async def refuse_method(self, error: ApiError) -> None:
@@ -55,6 +69,19 @@ class Exchange:
             self.status = errors.status_of(error)
         else:
             await self.refuse(error)
+
+    async def interrupt(self, error: ApiError) -> None:
+        """Tells the client why its call was cancelled, however far that had come."""
+        if self.status == GONE:
+            await self.refuse(error)
+        elif self.status == 101:
+            told = {"type": "error", "code": error.code, "message": error.message}
+            await self._say({"type": "websocket.send", "text": values.dump(told).decode()})
+            code = _GOING_AWAY if error.code == "unavailable" else _FORBIDDEN
+            await self._say({"type": "websocket.close", "code": code})
+        elif self._is_streaming:
+            self.status = errors.status_of(error)
+            await self._send({"type": "http.response.body", "body": connect.end_frame(error)})
 
     async def read(self) -> bytes:
         return await self.body.read(self._receive, self.headers)
@@ -96,7 +123,7 @@ class Exchange:
                 await _close(items)
 
         await self._start(200, [(b"content-type", codec.content_type.encode())])
-        refusal = None
+        self._is_streaming, refusal = True, None
         try:
             await self._in_time(pass_on)
         except Exception as error:
@@ -147,9 +174,9 @@ class Exchange:
             raise GoneError from None
 
     async def _start(self, status: int, headers: Headers) -> None:
-        self.status = status
         start = {"type": f"{self._kind}.response.start", "status": status}
         await self._send({**start, "headers": headers + self.common})
+        self.status = status
 
     async def _in_time(self, work: Callable[..., Awaitable[Any]], *arguments: object) -> Any:  # noqa: ANN401
         seconds = connect.timeout_s(self.headers)

@@ -76,7 +76,7 @@ async def _capabilities(call: Call) -> Reply:
             "transports": ["connectrpc"],
             "features": [],
             "version": __version__,
-            "auth_required": False,
+            "auth_required": call.site.is_closed,
         }
     )
 

@@ -25,6 +25,12 @@ class Target(NamedTuple):
 
     def unimplemented(self) -> ApiError:
         name = self.name.removeprefix(f"{ANY} ")
+        if self.area == catalog.ADMINISTRATION:
+            return ApiError(
+                "unimplemented",
+                f"Flo does not serve {name} ({self.area}): manage keys with `flo key`; an"
+                " environment is a namespace, and needs no creation",
+            )
         return ApiError(
             "unimplemented",
             f"Flo does not serve {name} ({self.area}) yet: docs/ironflow.md lists what it does",
@@ -76,10 +82,13 @@ def query_of(text: bytes) -> dict[str, str]:
         raise invalid("the query is no UTF-8: percent-encode it as that") from None
 
 
-def namespace_of(headers: Mapping[str, str], query: Mapping[str, str]) -> bytes:
-    """That of the environment which a request names. Raises ApiError."""
+def namespace_of(
+    headers: Mapping[str, str], query: Mapping[str, str], home: bytes | None = None
+) -> bytes:
+    """That of the environment which a request names, or else `home`. Raises ApiError."""
+    unnamed = "default" if home is None else home.decode(errors="replace")
     given = [*map(headers.get, _ENVIRONMENT_HEADERS), query.get("env")]
-    name, *others = {each.removeprefix("env_") for each in given if each} or ("default",)
+    name, *others = {each.removeprefix("env_") for each in given if each} or (unnamed,)
     if others:
         raise invalid(f"the request names the environments {name!r:.80} and {others[0]!r:.80}")
     if not _ENVIRONMENT.fullmatch(name):

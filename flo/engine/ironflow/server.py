@@ -14,8 +14,9 @@ from uvicorn.config import Config
 from uvicorn.server import ServerState
 
 from flo.engine.ironflow.app import Api
-from flo.engine.ironflow.connections import IDLE_S, HttpConnection, WebSocketConnection
+from flo.engine.ironflow.connections import HEAD_S, IDLE_S, HttpConnection, WebSocketConnection
 from flo.engine.ironflow.routes import ROUTES
+from flo.engine.porter import Porter
 from flo.functions._gateway import Gateway
 
 CONNECTIONS_MAX = 8_192
@@ -33,11 +34,12 @@ _FRAME_BYTES_MAX = 4_096
 async def serve(
     listener: socket.socket,
     gateway_of: Callable[[bytes], Gateway],
+    porter: Porter,
     origins: Sequence[str],
     hosts: Sequence[str],
 ) -> None:
     """Runs until it is cancelled. The socket stays open."""
-    await Server(Api(ROUTES, gateway_of, origins, hosts), listener).run()
+    await Server(Api(ROUTES, gateway_of, porter, origins, hosts), listener).run()
 
 
 class Server:
@@ -94,14 +96,19 @@ class Server:
         self._loop.remove_reader(self._listener.fileno())  # Until the next look.
 
     async def _open(self, accepted: socket.socket) -> None:
+        tls = self._api.porter.tls
         try:
             await self._loop.connect_accepted_socket(
-                lambda: HttpConnection(self._config, self._state), accepted
+                lambda: HttpConnection(self._config, self._state),
+                accepted,
+                ssl=tls,
+                ssl_handshake_timeout=None if tls is None else HEAD_S,
             )
         except OSError:
             accepted.close()
 
     def _look(self) -> None:
+        self._api.review()
         before, self._stalled = self._stalled, {}
         for connection in list(self._state.connections):
             if unsent := connection.transport.get_write_buffer_size():
@@ -116,17 +123,19 @@ class Server:
         state = self._state
         try:
             if self._opening:
-                await asyncio.wait(self._opening)
+                await asyncio.wait(self._opening, timeout=FINISH_S)
             for connection in list(state.connections):
                 if not connection.transport.is_closing():
                     connection.shutdown()
             if state.tasks:
                 await asyncio.wait(state.tasks, timeout=FINISH_S)
         finally:
+            for handshake in self._opening:
+                handshake.cancel()
             for connection in list(state.connections):
                 connection.transport.abort()
         await asyncio.sleep(0)  # The connections learn of it, and cancel their calls.
-        for tasks in (state.tasks, self._api.tasks):
+        for tasks in (self._opening, state.tasks, self._api.tasks):
             for task in tasks:
                 if not task.cancelling():
                     task.cancel()

@@ -19,10 +19,10 @@ from flo.exceptions import ConflictError
 from flo.functions import _system as system
 from flo.functions._gateway import Gateway
 from flo.functions._schedules import Schedule, set_schedule
-from flo.functions._triggers import StreamTrigger, set_stream_trigger
+from flo.functions._triggers import StreamTrigger, may_follow, set_stream_trigger
 from flo.wire import workflow_terms as terms
-from flo.wire.engine_messages import FunctionRule, SystemChange
-from flo.wire.engine_terms import system_key
+from flo.wire.engine_messages import FunctionRule, SystemChange, SystemRead, SystemRows
+from flo.wire.engine_terms import DEPLOY, ENGINE, system_key
 from flo.wire.run_messages import FunctionList, Functions, RunReport
 from flo.wire.run_rules import Rules, Settings
 from flo.wire.run_terms import Define, Next
@@ -30,6 +30,10 @@ from flo.wire.workflow_terms import Deployment, Verb, Version
 
 SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
 """Those of every workflow. They concern the engine's tasks, not the actions."""
+_NOT_PERMITTED = (
+    b"the trigger follows a stream of another namespace: deploy the workflow with a key that may"
+    b" read there too"
+)
 
 
 class _Head(NamedTuple):
@@ -57,6 +61,8 @@ async def serve(work: Work) -> RunReport:
                 text += f" (`flo workflow check` tells all {len(mistakes)} mistakes)"
             output = text.encode(errors="backslashreplace")
             return work.report(Next.COMPLETE, output=output, outcome=terms.REFUSED)
+        if not await workflow.permits(deployment.source, program):
+            return work.report(Next.COMPLETE, output=_NOT_PERMITTED, outcome=terms.REFUSED)
         await workflow.create(deployment.source, program, stored)
     elif not await workflow.switch(disabled=deployment.verb == Verb.DISABLE):
         output = f"there is no workflow {shown!r}: see `flo workflow list-definitions`".encode()
@@ -84,6 +90,30 @@ class _Workflow:
         self._function = terms.function_name(name)
         self._slot = gateway.home(self._function)
         self._key = system_key(self._function, b"head")
+        self._permitted: tuple[bytes, bytes] | None = None
+        """The stream and its namespace, if this deployment has a permit for them."""
+
+    async def permits(self, source: bytes, program: Program) -> bool:
+        """Whether the author of a text may have its trigger."""
+        gateway, trigger = self._gateway, _trigger(program)
+        if trigger is None or await self._may_follow(trigger):
+            return True
+        key, slot = terms.permit_key(gateway.namespace, source), gateway.home(DEPLOY)
+        page: SystemRows = await gateway.ask(SystemRead(ENGINE, slot, key), slot)
+        if any(not row.value or trigger.namespace in row.value.split(b"\x00") for row in page.rows):
+            self._permitted = trigger[:2]
+        return self._permitted is not None
+
+    async def _may_follow(self, trigger: StreamTrigger) -> bool:
+        if not trigger.namespace or trigger[:2] == self._permitted:
+            return True
+        return await may_follow(self._gateway, self._function, trigger)
+
+    async def _set_trigger(self, program: Program, head: _Head) -> None:
+        """The stored program proves nothing: whoever writes in the namespace can replace it."""
+        trigger = _trigger(program, paused=head.disabled)
+        if trigger is None or await self._may_follow(trigger):
+            await set_stream_trigger(self._gateway, self._function, trigger)
 
     async def create(self, source: bytes, program: Program, stored: bytes) -> None:
         name, digest = self._name, blake2b(source, digest_size=16).digest()
@@ -117,7 +147,7 @@ class _Workflow:
             head = old._replace(disabled=disabled)
             if disabled and (program := await self._program(head)):
                 # First, since a start that the function refuses would use up its record.
-                await set_stream_trigger(self._gateway, self._function, _trigger(program, head))
+                await self._set_trigger(program, head)
             with suppress(ConflictError):
                 await self._commit(head, guard, ())
                 return True
@@ -133,7 +163,7 @@ class _Workflow:
             if program is None:
                 return
             await set_schedule(gateway, self._function, _schedule(program, head))
-            await set_stream_trigger(gateway, self._function, _trigger(program, head))
+            await self._set_trigger(program, head)
             followed = guard
 
     async def _program(self, head: _Head) -> Program | None:
@@ -176,9 +206,9 @@ def _schedule(program: Program, head: _Head) -> Schedule | None:
     return Schedule(**{**fields, "input": fields["input"].encode(), "paused": is_paused})
 
 
-def _trigger(program: Program, head: _Head) -> StreamTrigger | None:
+def _trigger(program: Program, *, paused: bool = False) -> StreamTrigger | None:
     fields = program["trigger"]
     if fields is None:
         return None
     names = {name: fields[name].encode() for name in ("stream", "namespace", "group")}
-    return StreamTrigger(**{**fields, **names}, paused=head.disabled)
+    return StreamTrigger(**{**fields, **names}, paused=paused)

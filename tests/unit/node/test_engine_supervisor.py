@@ -6,10 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster.access_config import TlsConfig
 from cluster.config import NodeConfig
 from cluster.engine import child
 from cluster.engine.duties import Duty
 from cluster.engine.supervisor import EngineState, Supervisor
+from cluster.gate.gate import Gate
 from flo.wire import engine_messages as engine
 from flo.wire.deliveries import report
 from flo.wire.engine_terms import ENGINE
@@ -89,19 +91,18 @@ def test_a_silent_engine_is_down_and_later_killed_but_not_for_a_stall_of_its_nod
     assert watch.run(2) == EngineState("up", 1, 1, "was killed, as it had not answered for 30 s")
 
 
-@pytest.mark.parametrize(
-    ("listen", "endpoint"),
-    [("0.0.0.0:9000", "127.0.0.1:7"), ("[::]:9000", "[::1]:7"), ("localhost:0", "localhost:7")],
-)
-def test_a_child_gets_the_address_and_the_path_of_its_node(listen, endpoint):
-    config = NodeConfig("data", listen=listen, peer_listen="127.0.0.1:9500")
-    command = child._command(SimpleNamespace(config=config, client_port=7, worker="w"))
-    assert (json.loads(command[4])["endpoint"], command[5:]) == (endpoint, sys.path)
+def test_a_child_gets_the_files_and_the_path_of_its_node_and_no_secret():
+    config = NodeConfig("data", secret=b"s" * 32, tls=TlsConfig("a.pem", "a.key", "ca.pem"))
+    command = child._command(SimpleNamespace(config=config, worker="w"))
+    settings = json.loads(command[4])
+    assert (settings["tls"], command[5:]) == (["a.pem", "a.key", "ca.pem"], sys.path)
+    assert settings.keys() == {"tls", "worker", "parent", "as_json", "origins", "hosts"}
 
 
 async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "gone"))
-    life = child.ChildEngine(SimpleNamespace(config=NodeConfig("data"), client_port=7, worker="w"))
+    access = SimpleNamespace(gate=Gate(), holds=[])
+    life = child.ChildEngine(SimpleNamespace(config=NodeConfig("data"), access=access, worker="w"))
     life.assign(Duty((1,)))
     await life.stop()
     assert life.ending().startswith("could not be started: [Errno 2]")

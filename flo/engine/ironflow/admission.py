@@ -1,0 +1,96 @@
+"""Checks the key of one call, and ends the call when that key is withdrawn."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from flo.engine.ironflow.calls import ApiError, Call, Reply, Rest
+from flo.engine.ironflow.needs import ANY_KEY, AUDITED, PUBLIC, RIGHTS
+from flo.engine.ironflow.routing import Target, namespace_of
+from flo.engine.porter import Denial, Porter
+from flo.wire.access_messages import ADMIN, READ
+
+_WITHDRAWN = Denial("unauthenticated", "the call has no valid API key any more: see `flo key list`")
+
+
+class Admission:
+    """Make it in the task of the call, and call `leave` at its end."""
+
+    __slots__ = ("_is_socket", "_need", "_task", "_visit", "ending")
+
+    def __init__(self, porter: Porter, scope: Mapping[str, Any]) -> None:
+        self._task = asyncio.current_task()
+        self._is_socket = scope["type"] == "websocket"
+        self._need: tuple[int, bytes | None, str] | None = None
+        self.ending: ApiError | None = None
+        """Why it has cancelled the call."""
+        self._visit = porter.enter(
+            scope["client"],
+            scope["server"],
+            self._end,
+            is_encrypted=scope["scheme"] in ("https", "wss"),
+        )
+
+    def check(self, target: Target, headers: Mapping[str, str], query: Mapping[str, str]) -> bytes:
+        """Returns the namespace in which the call may run. Raises ApiError."""
+        visit, name = self._visit, target.name
+        if name in PUBLIC:
+            self._task = None
+            return b"default"
+        key = _bearer(headers) or (query.get("token", "").encode() if self._is_socket else b"")
+        _raise(visit.present(key) if key else None)
+        _raise(visit.refuse(ANY_KEY, None, name))
+        namespace = namespace_of(headers, query, visit.home)
+        right = ANY_KEY if target.route is None else RIGHTS.get(name)
+        self._need = (ADMIN, None, name) if right is None else (right, namespace, name)
+        _raise(visit.refuse(*self._need))
+        return namespace
+
+    def audited(self, route: Rest, name: str) -> Rest:
+        """The route, with a record in the audit if it needs one."""
+        if name not in AUDITED:
+            return route
+        action, part = AUDITED[name]
+
+        async def handle(call: Call) -> Reply:
+            is_refused = False
+            try:
+                return await route.handle(call)
+            except ApiError:
+                is_refused = True
+                raise
+            finally:  # Also a call that is cancelled, or gets no answer, may have taken effect.
+                if not is_refused:
+                    self._visit.audit(action, call.gateway.namespace, call.path[part].encode())
+
+        return route._replace(handle=handle)
+
+    def review(self) -> None:
+        """Ends a waiting call that would not be let in now, although no key was withdrawn: the node
+        has learnt that it lacks newer keys, or an unknown key has become one with fewer rights."""
+        if self._need is None or self.ending is not None:
+            return
+        denial = self._visit.refuse(*self._need)
+        if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
+            denial = Denial("deadline_exceeded", f"{denial.message}; it may have taken effect")
+        if denial is not None:
+            self._end(denial)
+
+    def leave(self) -> None:
+        self._task = None
+        self._visit.leave()
+
+    def _end(self, denial: Denial = _WITHDRAWN) -> None:
+        if self._task is not None and self.ending is None:
+            self.ending = ApiError(*denial)
+            self._task.cancel()
+
+
+def _bearer(headers: Mapping[str, str]) -> bytes:
+    scheme, _, key = headers.get("authorization", "").strip().partition(" ")
+    return key.strip().encode("latin-1") if scheme.lower() == "bearer" else b""
+
+
+def _raise(denial: Denial | None) -> None:
+    if denial is not None:
+        raise ApiError(*denial)

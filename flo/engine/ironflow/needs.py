@@ -1,0 +1,55 @@
+"""The right that each served call needs in its environment.
+
+It is that of the requests which the call stands for in Flo's own protocol. A call with a handler
+that is not listed here needs every right.
+"""
+
+from flo.wire.access_messages import ADMIN, READ, WRITE
+
+ANY_KEY = 0
+PUBLIC = frozenset(("GET /health", "GET /ready", "GET /metrics", "GET /api/v1/capabilities"))
+"""They need no key, and tell nothing of any environment."""
+
+
+def _methods(service: str, names: str) -> list[str]:
+    return [f"{service}Service/{name}" for name in names.split()]
+
+
+def _rest(verbs: str, paths: str) -> list[str]:
+    return [f"{verb} /api/v1/{path}" for verb in verbs.split() for path in paths.split()]
+
+
+_BUCKET = "kv/buckets/{bucket}"
+_KEY = _BUCKET + "/keys/{key*}"
+
+_READS = (
+    *_methods("Ironflow", "Info GetFunction ListFunctions GetRun ListRuns GetRunSteps"),
+    *_methods("PubSub", "ListTopics GetTopicStats Subscribe"),
+    *_rest("GET", "functions runs workers config config/{name} secrets secrets/{name}"),
+    *_rest("GET", f"kv/buckets {_BUCKET} {_BUCKET}/keys {_KEY}"),
+    *_rest("WebSocket", f"{_BUCKET}/watch config/{{name}}/watch"),
+)
+_WRITES = (
+    *_methods("Ironflow", "RegisterFunction DeleteFunction InvokeFunction InvokeFunctionSync"),
+    *_methods("Ironflow", "Emit Trigger TriggerSync TriggerBatch"),
+    *_methods("Ironflow", "CancelRun RetryRun ResumeRun PatchStep"),
+    *_methods("PubSub", "Emit Publish"),
+    *_rest("POST", "events runs/resume steps/patch kv/buckets secrets"),
+    *_rest("POST PUT", "workers/{worker}/register workers/{worker}/heartbeat"),
+    *_rest("GET", "workers/{worker}/jobs"),  # It takes runs, and a job has the values of secrets.
+    *_rest("PUT", "workers/{worker}/jobs/{job} workers/{worker}/jobs/{job}/ack"),
+    *_rest("PUT DELETE", _KEY),
+    *_rest("POST PATCH DELETE", "config/{name}"),
+    *_rest("PUT PATCH DELETE", "secrets/{name}"),
+)
+
+AUDITED = {f"DELETE /api/v1/{_BUCKET}": ("bucket_delete", "bucket")}
+"""What needs `admin`, with its action in the audit and the part of the path that names its
+object."""
+
+RIGHTS: dict[str, int] = {
+    "IronflowService/Health": ANY_KEY,
+    **dict.fromkeys(_READS, READ),
+    **dict.fromkeys(_WRITES, WRITE),
+    **dict.fromkeys(AUDITED, ADMIN),
+}
