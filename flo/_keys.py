@@ -5,6 +5,7 @@ import hmac
 import os
 import re
 from base64 import b32encode
+from codecs import BOM_UTF8
 
 KEY_PREFIX = "flo_"
 ROOT_PREFIX = "flo_root_"
@@ -12,11 +13,17 @@ ROOT_PREFIX = "flo_root_"
 SECRET_LENGTH_MIN = 32
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_FORM = re.compile(r"flo_(root_)?[a-z2-7]{52}")
 
 
 def new_key() -> str:
     """256 random bits, in characters that need no quoting in a URL or a shell."""
     return KEY_PREFIX + _text(os.urandom(32))
+
+
+def looks_like_key(text: str) -> bool:
+    """Whether a text that was given for something else has the form of a key."""
+    return _FORM.fullmatch(text.strip()) is not None
 
 
 def root_key(secret: bytes) -> str:
@@ -32,10 +39,14 @@ def digest_of(key: bytes) -> bytes:
 def secret_lines(content: bytes) -> list[bytes]:
     """The secrets in a secret file: the first is used, and all are accepted.
 
-    A file with a short line, as base64 wraps it, is one secret.
+    A file with a line that must be no secret by itself is one secret, its lines joined: a short
+    line, as base64 wraps it, a comment, or the frame of a PEM file.
     """
-    lines = [line.strip() for line in content.splitlines() if line.strip()]
-    return lines if min(map(len, lines), default=0) >= SECRET_LENGTH_MIN else [content]
+    stripped = (line.removeprefix(BOM_UTF8).strip() for line in content.splitlines())
+    lines = [line for line in stripped if line]
+    if any(len(line) < SECRET_LENGTH_MIN or line.startswith((b"#", b"-----")) for line in lines):
+        lines = [b"".join(lines)]
+    return lines if lines and len(lines[0]) >= SECRET_LENGTH_MIN else [content]
 
 
 def name_problem(name: str) -> str | None:

@@ -41,11 +41,13 @@ async def create_connection(
     return made
 
 
-async def is_own_host(host: str) -> bool:
-    """Whether one of the name's addresses is of this machine; sends nothing to them. Raises
-    OSError."""
-    found = await asyncio.get_running_loop().getaddrinfo(host, 0, type=socket.SOCK_STREAM)
-    return any(_can_bind(each) for each in found)
+def own_addresses(host: str) -> list[str]:
+    """Those of the name's addresses that this machine has; sends nothing to them. Blocks."""
+    try:
+        found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return []
+    return [str(each[4][0]) for each in found if _can_bind(each)]
 
 
 def stays_on_machine(transport: asyncio.BaseTransport) -> bool:

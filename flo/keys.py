@@ -5,7 +5,7 @@ from typing import cast
 
 from flo._caller import Caller
 from flo._checks import ms_within_if_given, within
-from flo._keys import digest_of, name_problem, new_key
+from flo._keys import digest_of, looks_like_key, name_problem, new_key
 from flo._names import decode_key, encode_namespace
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
@@ -143,6 +143,8 @@ class KeyOperations:
 def _encode_name(name: object) -> bytes:
     if not isinstance(name, str):
         raise ValidationError(f"the name of a key is a str, not {type(name).__name__}")
+    if looks_like_key(name):
+        raise ValidationError("give the name of the key, as `flo key list` shows it, not the key")
     problem = name_problem(name)
     if problem is not None:
         raise ValidationError(problem)

@@ -49,6 +49,12 @@ def _action() -> click.Command:
     return action_group
 
 
+def _audit() -> click.Command:
+    from flo.cli.key import audit_command
+
+    return audit_command
+
+
 def _cluster() -> click.Command:
     from flo.cli.cluster import cluster_group
 
@@ -83,6 +89,12 @@ def _import() -> click.Command:
     from flo.cli.import_command import import_command
 
     return import_command
+
+
+def _key() -> click.Command:
+    from flo.cli.key import key_group
+
+    return key_group
 
 
 def _kv() -> click.Command:
@@ -154,12 +166,14 @@ def _workflow() -> click.Command:
 
 main.loaders = {
     "action": _action,
+    "audit": _audit,
     "cluster": _cluster,
     "completion": _completion,
     "doctor": _doctor,
     "event": _event,
     "export": _export,
     "import": _import,
+    "key": _key,
     "kv": _kv,
     "namespace": _namespace,
     "node": _node,

@@ -4,6 +4,7 @@ this order."""
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from flo.cli.config_client import KEY_ENVIRONMENT
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_setting import Setting, Value
 from flo.cli.config_table import CONFIG_ENVIRONMENT, CONFIG_FLAG, SETTINGS
@@ -91,7 +92,7 @@ def unknown_variables(environment: Iterable[str], *, near_only: bool) -> list[st
     They are no errors: other programs set such names too, as does Kubernetes for a service named
     flo.
     """
-    known = {setting.environment for setting in SETTINGS} | {CONFIG_ENVIRONMENT}
+    known = {setting.environment for setting in SETTINGS} | {CONFIG_ENVIRONMENT, KEY_ENVIRONMENT}
     unknown = sorted(name for name in environment if name.startswith("FLO_") and name not in known)
     if not unknown:
         return []

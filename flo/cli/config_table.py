@@ -6,6 +6,7 @@ with `cluster.config` and with docs/configuration.md.
 
 from flo._caller import TIMEOUT_MS_MAX
 from flo.cli.config_access import ACCESS, TLS
+from flo.cli.config_client import CLIENT_ACCESS
 from flo.cli.config_setting import COUNT_MAX, Kind, Setting
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
@@ -392,5 +393,5 @@ _CLIENT = (
     ),
 )
 
-SETTINGS = (*_NODE, *ACCESS, *TLS, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT)
+SETTINGS = (*_NODE, *ACCESS, *TLS, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT, *CLIENT_ACCESS)
 TABLES = ("node", "tls", "limits", "wal", "redis", "http", "client")

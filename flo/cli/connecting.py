@@ -9,7 +9,8 @@ from typing import NoReturn
 import click
 
 from flo._endpoints import parse_endpoints
-from flo._observe import CallRetried, ClientEvent, Connected
+from flo._keys import ROOT_PREFIX
+from flo._observe import CallRetried, ClientEvent, Connected, ConnectFailed
 from flo.cli import output
 from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED
 from flo.cli.settings import Settings
@@ -24,10 +25,14 @@ FIRST_TRIES_MAX = 6
 _LOOPBACK = ("localhost", "127.", "::1")
 
 
-def with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]]) -> NoReturn:
+def with_client(
+    settings: Settings,
+    work: Callable[[FloClient], Awaitable[int]],
+    after_error: Callable[[FloError], None] | None = None,
+) -> NoReturn:
     """Connects, runs `work`, and exits with its exit code, or with that of its error."""
     try:
-        code = asyncio.run(run_with_client(settings, work))
+        code = asyncio.run(run_with_client(settings, work, after_error))
         sys.stdout.flush()
     except KeyboardInterrupt:
         code = EXIT_INTERRUPTED
@@ -40,24 +45,44 @@ def with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]])
     raise SystemExit(code)
 
 
-async def run_with_client(settings: Settings, work: Callable[[FloClient], Awaitable[int]]) -> int:
+async def run_with_client(
+    settings: Settings,
+    work: Callable[[FloClient], Awaitable[int]],
+    after_error: Callable[[FloError], None] | None = None,
+) -> int:
     """Connects, and returns the exit code of `work`, or prints its error."""
     contact = _FirstContact(settings)
     try:
-        client = FloClient(
-            settings.host,
-            namespace=settings.namespace,
-            timeout_ms=settings.timeout_ms,
-            observer=contact.observe,
-        )
+        client = settings.client(contact.observe)
         try:
             await contact.make(client)
             return await work(client)
         finally:
             await client.close()
     except FloError as error:
-        output.print_error(error, settings.output_format, hint=contact.hint(error))
+        hint = access_hint(settings, error) or contact.hint(error)
+        output.print_error(error, settings.output_format, hint=hint)
+        if after_error is not None:
+            after_error(error)
         return output.exit_code(error)
+
+
+def access_hint(settings: Settings, error: FloError) -> str:
+    """The options that help after a refusal for lack of rights; empty if there are none."""
+    if error.code != "UNAUTHORIZED":
+        return ""
+    credentials, text = settings.credentials, str(error)
+    if "needs the right" in text:
+        # The node has no reason of its own for this, which earlier clients could not read.
+        is_elsewhere = "'default'" in text or "read in all namespaces" in text
+        return "Name the key's with --namespace" * (is_elsewhere and not settings.has_namespace)
+    if credentials.unused_secret:
+        return f"The secret was not used: {credentials.unused_secret}"
+    if credentials.key is None:
+        return (
+            "Give it with FLO_KEY, --key-file or --key; on a node's machine, --secret-file will do"
+        )
+    return "The secret is not that of this cluster" * credentials.key.startswith(ROOT_PREFIX)
 
 
 class _FirstContact:
@@ -68,6 +93,7 @@ class _FirstContact:
         self._timeout_ms = settings.timeout_ms
         self._scope: asyncio.Timeout | None = None
         self._somebody_listens = False
+        self._has_handshake = bool(settings.credentials.key or settings.credentials.tls)
         self._tries = 0
         self._cause = ""
 
@@ -75,6 +101,12 @@ class _FirstContact:
         """Handles the client's events while it connects."""
         if isinstance(event, Connected):
             self._somebody_listens = True
+        elif isinstance(event, ConnectFailed):
+            # A node that is there fails only with a key or TLS: before the client is connected.
+            self._somebody_listens |= (
+                self._has_handshake and "Connection refused" not in event.cause
+            )
+            self._cause = event.cause
         elif isinstance(event, CallRetried) and self._scope is not None:
             self._cause = event.cause
             self._tries += 1

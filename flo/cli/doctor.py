@@ -14,6 +14,7 @@ from flo.cli.output import EXIT_FAILED, EXIT_NO, EXIT_OK
 from flo.cli.overview import Object, Views
 from flo.cli.settings import Settings, global_options, pass_settings
 from flo.client import FloClient
+from flo.exceptions import FloError
 
 if TYPE_CHECKING:
     from cluster.findings import Finding
@@ -36,7 +37,7 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
     Asks every node that can be reached; one is enough. Critical findings come first: with them,
     requests fail now. docs/monitoring.md lists all codes.
 
-    The exit code is 0 without a finding, 1 with one, and 3 if no node answered.
+    The exit code is 0 without a finding, 1 with one, and 3 if no node answered or took the key.
 
     \b
     JSON: {"cluster_id", "healthy",
@@ -64,12 +65,12 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
             _print(views, found)
         return EXIT_NO if found else EXIT_OK
 
-    try:
-        with_client(settings, work)
-    except SystemExit as end:
-        if end.code == EXIT_FAILED and not answered and settings.output_format == "text":
+    def advise(error: FloError) -> None:
+        is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
+        if is_silence and not answered and settings.output_format == "text":
             click.echo(_NO_ANSWER.format(host=escaped(settings.host)), err=True)
-        raise
+
+    with_client(settings, work, advise)
 
 
 def _node_ids(views: Views) -> list[int]:

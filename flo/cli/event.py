@@ -14,7 +14,7 @@ from flo.cli.groups import Group
 from flo.cli.output import EXIT_OK
 from flo.cli.parameters import file_option
 from flo.cli.run_inputs import input_of
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.settings import Settings, global_options, idempotency_option, pass_settings
 from flo.client import FloClient
 from flo.functions._event_records import Event, decode_event, event_name, fits
 from flo.stream_types import StreamID, StreamReadOptions
@@ -40,7 +40,7 @@ def event_group() -> None:
 @click.argument("name")
 @click.argument("value", metavar="[DATA]", required=False)
 @file_option
-@click.option("--key", metavar="K", help="For 24 hours, the same name and key are the same event.")
+@idempotency_option(text="For 24 hours, the same name and key are the same event.")
 @global_options
 @pass_settings
 def emit(

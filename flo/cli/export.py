@@ -4,6 +4,7 @@ import os
 import sys
 import time
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from pathlib import Path
 from typing import BinaryIO
 
@@ -52,6 +53,8 @@ def export_command(
         export_file.check_new(file, force=force)
 
     async def work(client: FloClient) -> int:
+        if settings.credentials.key is not None and not resume:
+            await _check_right(client, scope)
         if to_stdout:
             await _write(client, sys.stdout.buffer, scope, None)
             return EXIT_OK
@@ -88,6 +91,12 @@ def export_command(
         return EXIT_OK
 
     with_client(settings, work)
+
+
+async def _check_right(client: FloClient, scope: Scope) -> None:
+    """Raises UnauthorizedError before anything is written, or a file is replaced."""
+    async with aclosing(client.export(scope.namespace, prefix=scope.prefix)) as found:
+        await anext(found, None)
 
 
 async def _check_same(client: FloClient, file: Path, begun: Begun, scope: Scope) -> None:

@@ -9,6 +9,7 @@ import click
 
 from flo.cli.data import value_of
 from flo.cli.parameters import duration_option, file_option
+from flo.cli.settings import idempotency_option
 from flo.wire.limits import TTL_MS_MAX, U8_MAX
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
@@ -48,9 +49,7 @@ def start_options(command: _C) -> _C:
     options: list[Callable[[_C], _C]] = [
         file_option,
         raw_option,
-        click.option(
-            "--key", "--idempotency-key", "key", metavar="K", help="The same key is the same run."
-        ),
+        idempotency_option("--idempotency-key", text="The same key is the same run."),
         duration_option("--delay", "Begin after this time.", least=0, most=TTL_MS_MAX, default=0),
         click.option(
             "--priority",

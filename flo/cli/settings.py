@@ -9,11 +9,22 @@ from typing import Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
 import click
 
 from flo._endpoints import parse_endpoints
+from flo._keys import looks_like_key
+from flo._observe import ClientObserver
 from flo.cli.config import DEFAULT, Configuration, Given, load, settings_of, unknown_variables
+from flo.cli.config_client import KEY_ENVIRONMENT
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_setting import Kind, Setting
 from flo.cli.config_table import CONFIG_ENVIRONMENT, CONFIG_FLAG
+from flo.cli.credentials import (
+    KEY_FLAG,
+    SECRET_ENVIRONMENT,
+    SECRET_FLAG,
+    Credentials,
+    credentials_of,
+)
 from flo.cli.parameters import TAKES_UNITS
+from flo.client import FloClient
 from flo.exceptions import InvalidEndpointError
 
 Format: TypeAlias = Literal["text", "json"]
@@ -36,17 +47,56 @@ class Settings:
     output_format: Format = "text"
     flags: dict[str, str | None] = field(default_factory=dict[str, str | None])
     config_file: str | None = None
+    key_flags: dict[str, str] = field(default_factory=dict[str, str], repr=False)
+    """The values of --key and --secret-file."""
+    credentials: Credentials = field(default_factory=Credentials)
+
+    def client(self, observer: ClientObserver | None = None) -> FloClient:
+        """A client that is not connected yet. Raises FloError, ConfigurationError."""
+        tls = self.credentials.tls
+        return FloClient(
+            self.host,
+            key=self.credentials.key,
+            tls=False if tls is None else tls.context(),
+            namespace=self.namespace,
+            timeout_ms=self.timeout_ms,
+            observer=observer,
+        )
 
     def given(self, flags: dict[str, str | None] | None = None) -> Given:
         """The sources for the settings loader, including the command's own flags."""
-        return Given({**self.flags, **(flags or {})}, os.environ, self.config_file)
+        own = {place: value for place, value in (flags or {}).items() if value is not None}
+        before = {"node.secret_file": self.key_flags.get(SECRET_FLAG)}
+        return Given({**before, **self.flags, **own}, os.environ, self.config_file)
 
 
 def global_options(command: _C) -> _C:
     """Adds the global options, to the top group and to each command; the last one given wins."""
     for setting in reversed(settings_of(["client"])):
         command = option_of(setting, expose_value=False, callback=_keep(setting))(command)
+        if setting.name == "key_file":
+            command = _KEY_OPTION(_SECRET_OPTION(command))
     return config_option(command)
+
+
+def idempotency_option(*names: str, text: str) -> Callable[[_C], _C]:
+    """A command's own `--key`, in the place of the global one, which may stand before the
+    command. It belongs above `global_options`."""
+
+    def check(_ctx: click.Context, _param: click.Parameter, value: str | None) -> str | None:
+        if value is not None and looks_like_key(value):
+            raise click.BadParameter(
+                f"here it is no API key: put that right after `flo`, or into {KEY_ENVIRONMENT}"
+            )
+        return value
+
+    def replace(command: _C) -> _C:
+        options: list[click.Parameter] = vars(command)["__click_params__"]
+        options[:] = [each for each in options if KEY_FLAG not in each.opts]
+        own = click.option(KEY_FLAG, *names, "key", metavar="K", callback=check, help=text)
+        return own(command)
+
+    return replace
 
 
 def config_option(command: _C) -> _C:
@@ -122,6 +172,7 @@ def _resolve(settings: Settings) -> None:
     settings.timeout_ms = float(chosen["client.timeout_ms"].value or 0)
     settings.output_format = cast(Format, chosen["client.format"].value)
     check_host(chosen)
+    settings.credentials = credentials_of(chosen, settings.key_flags, os.environ)
 
 
 def check_host(chosen: Configuration) -> None:
@@ -153,3 +204,27 @@ def _keep(
 def _keep_config(ctx: click.Context, _param: click.Parameter, value: str | None) -> None:
     if value is not None:
         ctx.ensure_object(Settings).config_file = value
+
+
+def _keep_key(ctx: click.Context, param: click.Parameter, value: str | None) -> None:
+    if value is not None:
+        ctx.ensure_object(Settings).key_flags[param.opts[0]] = value
+
+
+_KEY_OPTION = click.option(
+    KEY_FLAG,
+    "api_key",
+    metavar="KEY",
+    expose_value=False,
+    callback=_keep_key,
+    help=f"API key; other users of this machine can see arguments. [none; {KEY_ENVIRONMENT}]",
+)
+_SECRET_OPTION = click.option(
+    SECRET_FLAG,
+    metavar="FILE",
+    type=click.Path(readable=False),
+    expose_value=False,
+    callback=_keep_key,
+    help="File with the cluster's secret: all rights, on a node's machine or over TLS."
+    f" [none; {SECRET_ENVIRONMENT}]",
+)

@@ -14,6 +14,7 @@ import uvloop
 from flo._display import escaped
 from flo._signals import listening, watching
 from flo.cli import output
+from flo.cli.connecting import access_hint
 from flo.cli.settings import Settings
 from flo.cli.worker_app import load_app
 from flo.client import FloClient
@@ -44,14 +45,14 @@ def serve(settings: Settings, target: str, log_level: str, options: WorkerOption
             signal.signal(signal.SIGINT, signal.SIG_DFL)
         uvloop.run(_serve(settings, app, options))
     except FloError as error:
-        output.print_error(error, settings.output_format)
+        output.print_error(error, settings.output_format, hint=access_hint(settings, error))
         return output.exit_code(error)
     _logger.info("stopped")
     return output.EXIT_OK
 
 
 async def _serve(settings: Settings, app: App, options: WorkerOptions) -> None:
-    client = FloClient(settings.host, namespace=settings.namespace, timeout_ms=settings.timeout_ms)
+    client = settings.client()
     worker = client.new_worker(app, **options)
     loop = asyncio.get_running_loop()
     connecting = loop.create_task(_connect(client))

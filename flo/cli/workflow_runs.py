@@ -14,7 +14,7 @@ from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import file_option
 from flo.cli.run_inputs import input_of
 from flo.cli.run_reports import print_end, run_argument
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.settings import Settings, global_options, idempotency_option, pass_settings
 from flo.client import FloClient
 from flo.wire.workflow_messages import STATUSES
 from flo.workflow_types import (
@@ -61,9 +61,7 @@ def _json_of(argument: str | None, option: str | None, file: Path | None, name: 
 @click.option("--input", "given", metavar="JSON", help="The same as INPUT.")
 @file_option
 @version_option
-@click.option(
-    "--key", "--idempotency-key", "-k", "key", metavar="K", help="The same key is the same run."
-)
+@idempotency_option("--idempotency-key", "-k", text="The same key is the same run.")
 @click.option("--run-id", "-r", metavar="NAME", help="A name for the run, in place of an id.")
 @click.option("--wait", is_flag=True, help="Wait for the end, and print the output.")
 @global_options

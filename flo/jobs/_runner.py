@@ -14,7 +14,7 @@ from typing import Self
 from flo._checks import ms_within, within
 from flo._signals import listening, watching
 from flo.argument_types import Duration
-from flo.exceptions import FloError, NotConnectedError, WrongLoopError
+from flo.exceptions import FloError, NotConnectedError, UnauthorizedError, WrongLoopError
 from flo.functions.worker import CONCURRENCY_MAX
 from flo.jobs._calling import call
 from flo.jobs._drivers import KeyDriver
@@ -137,7 +137,8 @@ class Runner:
     async def run(self) -> None:
         """Works until `stop`, SIGTERM or Ctrl-C, and then waits for the running handlers.
 
-        It goes on after outages. Raises NotConnectedError once a FloClient is closed.
+        It goes on after outages. Raises NotConnectedError once a FloClient is closed, and
+        UnauthorizedError once its key is not enough.
         """
         loop = asyncio.get_running_loop()
 
@@ -170,6 +171,9 @@ class Runner:
             try:
                 await self._tick(stopped)
             except (NotConnectedError, WrongLoopError):
+                raise
+            except UnauthorizedError as error:
+                _logger.error("stopped working: %s", error)
                 raise
             except Exception as error:
                 _logger.error("a tick failed: %s", error, exc_info=not isinstance(error, FloError))

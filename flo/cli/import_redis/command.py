@@ -7,13 +7,16 @@ import sqlite3
 from contextlib import ExitStack, closing
 from itertools import chain
 from typing import NamedTuple, cast
+from urllib.parse import urlencode
 
 import click
 
 from flo._display import escaped
-from flo._endpoints import parse_endpoints
+from flo._endpoints import Endpoint, parse_endpoint, parse_endpoints
+from flo._reaching import own_addresses
 from flo.cli import output
 from flo.cli.connecting import run_with_client
+from flo.cli.credentials import TlsFiles
 from flo.cli.import_redis.copying import Copier
 from flo.cli.import_redis.ledger import Ledger
 from flo.cli.import_redis.reading import Reader
@@ -24,6 +27,7 @@ from flo.cli.settings import Settings
 from flo.client import FloClient
 from flo.export_types import PROBLEMS_MAX
 
+_FLO_CREDENTIALS = "the API key (give a valid one with FLO_KEY or --key-file)"
 _DATABASE_MAX = 15
 _CAUSES_MAX = 100
 _NAMED_MAX = 1_000
@@ -67,7 +71,9 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
             source = Server(f"Redis at {address}", [url], timeout_s, password)
             stack.callback(source.close)
             routes = _routes(source, selection, patient=False)
-            target = Server(f"Flo at {settings.host}", _node_urls(settings), timeout_s)
+            key = settings.credentials.key
+            target = Server(f"Flo at {settings.host}", _node_urls(settings), timeout_s, key)
+            target.credentials = _FLO_CREDENTIALS
             stack.callback(target.close)
             ledger = stack.enter_context(closing(Ledger()))
             each_key = _Pass(source, target, ledger, selection)
@@ -128,6 +134,9 @@ def _node_urls(settings: Settings) -> list[str]:
     addresses: list[object] = []
 
     async def ask(client: FloClient) -> int:
+        if settings.credentials.must_stay:
+            addresses.extend(_own_addresses(client))
+            return EXIT_OK
         nodes = cast("list[dict[str, object]]", (await client.cluster_status())["nodes"])
         addresses.extend(map(str, parse_endpoints(settings.host)))
         addresses.extend(node.get("client_address") for node in nodes)
@@ -135,7 +144,20 @@ def _node_urls(settings: Settings) -> list[str]:
 
     if code := asyncio.run(run_with_client(settings, ask)):
         raise SystemExit(code)
-    return [f"redis://{each}" for each in dict.fromkeys(addresses) if each]
+    return [_url(each, settings.credentials.tls) for each in dict.fromkeys(addresses) if each]
+
+
+def _own_addresses(client: FloClient) -> list[Endpoint]:
+    """Where a client that stays on this machine is connected."""
+    given = [parse_endpoint(each.endpoint) for each in client.health().nodes if each.connected]
+    return [Endpoint(own, each.port) for each in given for own in own_addresses(each.host)]
+
+
+def _url(address: object, tls: TlsFiles | None) -> str:
+    if tls is None:
+        return f"redis://{address}"
+    files = {"ssl_ca_certs": tls.ca, "ssl_certfile": tls.certificate, "ssl_keyfile": tls.key}
+    return f"rediss://{address}?{urlencode({name: path for name, path in files.items() if path})}"
 
 
 class _Pass(NamedTuple):

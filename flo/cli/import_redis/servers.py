@@ -42,6 +42,9 @@ class Server:
         self, name: str, urls: Sequence[str], timeout_s: float, password: str | None = None
     ) -> None:
         self.name = name
+        advice = f"give them as redis://USER:PASSWORD@HOST, or set {PASSWORD_VARIABLE}"
+        self.credentials = f"the user and password ({advice})"
+        """What it is said not to accept, with the remedy."""
         self._patience_s = _TIMEOUTS * timeout_s
         self._connections: deque[Any] = deque(
             redis.ConnectionPool.from_url(
@@ -80,8 +83,7 @@ class Server:
             try:
                 return self._exchange(commands) if commands else []
             except redis.AuthenticationError as error:
-                advice = f"give them as redis://USER:PASSWORD@HOST, or set {PASSWORD_VARIABLE}"
-                problem = f"does not accept the user and password ({advice})"
+                problem = f"does not accept {self.credentials}"
                 raise self._failure("UNAUTHORIZED", problem, error) from None
             except redis.ResponseError as error:
                 raise self._failure("REFUSED", "refuses the import", error) from None

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from flo.cli import overview
+from flo.cli.credentials import key_of_secret_file
 from flo.cli.overview import Views, listed
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
@@ -28,9 +29,12 @@ _PARTITIONS_PER_INTERVAL = 128
 
 
 class Company:
-    """Monitors the nodes of one cluster."""
+    """Monitors the nodes of one cluster. With their `secret` it goes on when they get keys."""
 
-    def __init__(self, children: Sequence[Child], screen: Screen) -> None:
+    def __init__(
+        self, children: Sequence[Child], screen: Screen, secret: Path | None = None
+    ) -> None:
+        self._secret = secret
         self._children = children
         self._screen = screen
         self._news: asyncio.Queue[Child] = asyncio.Queue()
@@ -45,7 +49,8 @@ class Company:
     async def run(self) -> None:
         """Runs forever. Raises UpError if the cluster does not work or no node is left."""
         await self._until_ready()
-        async with FloClient(",".join(child.address for child in self._children)) as client:
+        key = None if self._secret is None else key_of_secret_file(str(self._secret), "flo up")
+        async with FloClient(",".join(each.address for each in self._children), key=key) as client:
             await self._until_led(client)
             self._welcome()
             while True:
@@ -142,6 +147,8 @@ class Company:
         say(f"  flo --host {self._children[-1].address} kv get greeting")
         say(f"console: http://{self._children[0].address}/")
         say(f"Ironflow's SDKs: {_ironflow_urls(self._children)}")
+        if self._secret is not None:
+            say(f"all rights, once there are keys: --secret-file {shlex.quote(str(self._secret))}")
         say("Ctrl-C stops all nodes and keeps the data.")
 
 

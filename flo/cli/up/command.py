@@ -72,15 +72,16 @@ def up_command(
             checks.check_ports(base_port, size.nodes)
             members = ",".join(f"{each.node_id}={HOST}:{each.peer_port}" for each in children)
             founding = ("--cluster", members, "--partitions", str(size.partitions))
-            arguments = (*founding, "--secret-file", str(secret))
-            asyncio.run(_up(children, arguments, plain=plain))
+            asyncio.run(_up(children, founding, secret, plain=plain))
     except (UpError, FloError, OSError) as error:
         click.echo(f"flo: {error}", err=True)
         raise SystemExit(EXIT_FAILED) from error
     raise SystemExit(EXIT_OK)
 
 
-async def _up(children: Sequence[Child], arguments: Sequence[str], *, plain: bool) -> None:
+async def _up(
+    children: Sequence[Child], founding: Sequence[str], secret: Path, *, plain: bool
+) -> None:
     """Runs until a signal arrives. Raises UpError if the cluster does not work."""
     this = asyncio.current_task()
     assert this is not None, "a coroutine runs in a task"
@@ -101,22 +102,24 @@ async def _up(children: Sequence[Child], arguments: Sequence[str], *, plain: boo
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, stop)
     try:
-        await _run(children, arguments, plain=plain)
+        await _run(children, founding, secret, plain=plain)
     except asyncio.CancelledError:
         print_line("stopped")
 
 
-async def _run(children: Sequence[Child], arguments: Sequence[str], *, plain: bool) -> None:
+async def _run(
+    children: Sequence[Child], founding: Sequence[str], secret: Path, *, plain: bool
+) -> None:
     """Runs forever. At the end, all nodes are stopped, and the terminal is restored."""
     screen = _screen(plain=plain)
-    company = Company(children, screen)
+    company = Company(children, screen, secret)
     started: list[Child] = []
     watches: list[asyncio.Task[None]] = []
     loop = asyncio.get_running_loop()
     try:
         with screen:
             for child in children:
-                await child.start(arguments)
+                await child.start((*founding, "--secret-file", str(secret)))
                 started.append(child)
                 watches.append(loop.create_task(child.watch(company.news)))
             await company.run()

@@ -15,7 +15,7 @@ async def endpoints(cluster: Cluster) -> Seen:
         await client.kv.put("k", b"v")
         by_scheme = await text_of(client, "k")
     seen: list[Seen] = [by_scheme]
-    for wrong in ("nonsense", "flos://localhost:9000", "http://localhost:9000", "localhost:0"):
+    for wrong in ("nonsense", "http://localhost:9000", "localhost:0"):
         try:
             FloClient(wrong)
         except FloError as error:

@@ -40,6 +40,7 @@ def test_every_setting_is_printed_with_its_source(tmp_path: Path) -> None:
     unset.add("node.encryption_key_file")
     unset |= {"node.trusted_networks", "node.plain_listen"}
     unset |= {"tls.certificate", "tls.key", "tls.client_ca"}
+    unset |= {"client.key_file", "client.tls_ca", "client.tls_cert", "client.tls_key"}
     assert given == {setting.place for setting in SETTINGS} - unset
     for name, value, source in (
         ("listen", '"127.0.0.1:9100"', "--listen"),

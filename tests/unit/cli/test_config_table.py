@@ -95,7 +95,8 @@ def test_no_two_settings_share_a_name() -> None:
     for names in (
         [setting.place for setting in SETTINGS],
         [setting.environment for setting in SETTINGS],
-        [setting.flag for setting in SETTINGS if setting.flag],
+        # No command has the options of both a node and a client.
+        [(setting.flag, setting.table == "client") for setting in SETTINGS if setting.flag],
         # Errors of the server name them so.
         [setting.field for setting in SETTINGS if setting.table != "client"],
     ):

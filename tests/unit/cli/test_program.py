@@ -68,7 +68,7 @@ def test_a_group_alone_prints_its_help(path: tuple[str, ...]) -> None:
         (["kv", "gett"], "No such command 'gett'. Did you mean 'get'?"),
         (["clustr"], "No such command 'clustr'. Did you mean 'cluster'?"),
         (["frobnicate"], "No such command 'frobnicate'."),
-        (["kv", "get", "key", "--hots", "x:1"], "Did you mean '--host'?"),
+        (["kv", "get", "key", "--hoost", "x:1"], "Did you mean '--host'?"),
         (["kv", "set", "key", "-5"], "flo kv set -- KEY -5"),
     ],
 )

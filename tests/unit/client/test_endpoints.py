@@ -34,7 +34,6 @@ def test_reads(text: str, expected: list[Endpoint]) -> None:
         ("localhost:123456789", "1 to 65535"),
         ("localhost:+1", "1 to 65535"),
         ("::1:9000", "brackets"),
-        ("flos://localhost:9000", "flos://"),
         ("http://localhost:9000", "http://"),
     ],
 )

@@ -559,14 +559,14 @@ class TestClient:
         assert not client.is_connected
         client.interrupt()
 
-    @pytest.mark.parametrize("endpoint", ["flos://h:1", "http://h:1", "h", "h:x", "h:0", "h:65536"])
+    @pytest.mark.parametrize("endpoint", ["http://h:1", "h", "h:x", "h:0", "h:65536"])
     def test_refuses_endpoints_as_the_other_does(self, endpoint: str) -> None:
         with pytest.raises(InvalidEndpointError):
             FloClient(endpoint)
 
-    def test_tls_is_named_in_its_refusal(self) -> None:
-        with pytest.raises(InvalidEndpointError, match="TLS"):
-            FloClient("flos://h:1")
+    def test_tls_is_named_in_the_refusal_of_another_scheme(self) -> None:
+        with pytest.raises(InvalidEndpointError, match="flos://host:port for TLS"):
+            FloClient("https://h:1")
 
     async def test_connect_returns_the_client_and_may_be_repeated(self) -> None:
         async with FakeCluster() as cluster:

@@ -1,0 +1,276 @@
+"""`flo key` and `flo audit`: who may use the cluster, and what admins have done."""
+
+from dataclasses import asdict
+
+import click
+
+from flo._display import escaped, moment, now_ms, relative
+from flo.cli import output
+from flo.cli.connecting import with_client
+from flo.cli.groups import Group
+from flo.cli.output import EXIT_OK
+from flo.cli.parameters import duration_option, limit_option
+from flo.cli.settings import Settings, global_options, pass_settings
+from flo.client import FloClient
+from flo.exceptions import FloError
+from flo.key_types import AuditRecord, KeyInfo, KeyListResult, NewKey
+from flo.wire.access_messages import KEY_TTL_MS_MAX, PAGE_MAX, RIGHTS
+
+_KEY_HEADER = ("NAME", "ALLOW", "NAMESPACE", "CREATED", "BY", "EXPIRES", "USED")
+_AUDIT_HEADER = ("TIME", "WHO", "ACTION", "NAMESPACE", "NAME", "DETAIL", "FROM", "DOOR", "NODE")
+_COLOURS = {"expired": "red", "admin": "yellow"}
+_IS_OPEN = "the cluster is open: clients without a valid key may do everything"
+_BY_SECRET = (
+    "for admin access, give --secret-file with the cluster's secret, on a node's machine or over"
+    " TLS; nodes that have no secret need a restart with one"
+)
+
+
+@click.group("key", cls=Group)
+def key_group() -> None:
+    """Create, list and remove API keys.
+
+    These commands need a key with the right admin in all namespaces, or --secret-file.
+    docs/keys.md is the manual.
+
+    \b
+    Example: flo key list
+    """
+
+
+@key_group.command("create")
+@click.argument("name")
+@click.option(
+    "--allow",
+    required=True,
+    type=click.Choice(list(RIGHTS)),
+    help="Its right; each includes those before it.",
+)
+@duration_option("--expires", "Seconds until it ends. [never]", metavar="S", most=KEY_TTL_MS_MAX)
+@click.option("--keep-open", is_flag=True, help="Go on serving clients without a key, if any are.")
+@global_options
+@pass_settings
+def create(
+    settings: Settings, name: str, *, allow: str, expires: int | None, keep_open: bool
+) -> None:
+    """Make the key NAME, and print it; it cannot be shown again.
+
+    It reaches the namespace that the option --namespace names; without the option all, whatever
+    FLO_NAMESPACE says. From then on every client needs a key. With --keep-open that begins with
+    flo key require, so that keys can be handed out first.
+
+    \b
+    JSON: {"name", "key", "required", "unconfirmed": [ids]}; required: whether clients need a key
+
+    \b
+    Example: flo key create web --allow write --namespace shop --expires 90d
+    """
+    namespace = settings.flags.get("client.namespace")
+
+    async def work(client: FloClient) -> int:
+        # Afterwards this client may have no rights any more.
+        before = await client.keys.list()
+        try:
+            made = await client.keys.create(
+                name, allow, namespace=namespace, expires=expires, keep_open=keep_open
+            )
+        except FloError as error:
+            if error.outcome == "unknown" and settings.output_format == "text":
+                _say(f"if `flo key list` shows {name}, nobody has that key: remove it, and repeat")
+            raise
+        output.print_result(asdict(made), made.key, settings.output_format)
+        if settings.output_format == "text":
+            _advise(made, before, manages=allow == "admin" and namespace is None)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _advise(made: NewKey, before: KeyListResult, *, manages: bool) -> None:
+    if output.is_terminal("stdout"):
+        _say("store the key now, as it is not shown again; commands take it from FLO_KEY")
+    if made.unconfirmed:
+        _say(f"{_late(made.unconfirmed)}: the key may be refused there for now")
+    if not made.required:
+        _say(f"{_IS_OPEN}, until `flo key require`")
+    elif not before.required:
+        _say("from now on every client needs a key")
+        if not manages:
+            _say_if_unmanaged(before)
+
+
+@key_group.command("list")
+@global_options
+@pass_settings
+def list_keys(settings: Settings) -> None:
+    """List the keys with their rights.
+
+    A key of all namespaces has * there. USED is the last use that a running node remembers.
+
+    \b
+    JSON: {"keys": [{"name", "allow", "namespace", "created_ms", "created_by", "expires_ms",
+      "used_ms"}], "required"}; null: all namespaces, never
+
+    \b
+    Example: flo key list
+    """
+
+    async def work(client: FloClient) -> int:
+        found = await client.keys.list()
+        if settings.output_format == "json":
+            output.print_json(asdict(found))
+            return EXIT_OK
+        if found.keys:
+            output.print_rows(_KEY_HEADER, map(_key_row, found.keys), _COLOURS)
+        if not found.required:
+            _say(_IS_OPEN)
+        elif not found.keys:
+            _say("there are no keys, and clients need one")
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _key_row(key: KeyInfo) -> tuple[str, ...]:
+    expires = "never" if key.expires_ms is None else relative(key.expires_ms)
+    return (
+        key.name,
+        key.allow,
+        key.namespace or "*",
+        relative(key.created_ms),
+        key.created_by,
+        "expired" if _has_expired(key) else expires,
+        "-" if key.used_ms is None else relative(key.used_ms),
+    )
+
+
+@key_group.command("remove")
+@click.argument("name")
+@global_options
+@pass_settings
+def remove(settings: Settings, name: str) -> None:
+    """Withdraw the key NAME, and end its connections.
+
+    Returns when all connected nodes have done so, and names the others; repeat it to ask them
+    again. The exit code is 1 if there is no such key, and was none within the last hour.
+
+    \b
+    JSON: {"name", "required", "unconfirmed": [ids]}
+
+    \b
+    Example: flo key remove web
+    """
+
+    async def work(client: FloClient) -> int:
+        change = await client.keys.remove(name)
+        output.print_result({"name": name, **asdict(change)}, "removed", settings.output_format)
+        if settings.output_format == "text":
+            _say_if_late(change.unconfirmed, "the key may still work there")
+            if not change.required:
+                _say(f"{_IS_OPEN}, also those of {name}, until `flo key require`")
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@key_group.command("require")
+@click.option("--off", is_flag=True, help="Open the cluster: everybody may do everything.")
+@global_options
+@pass_settings
+def require(settings: Settings, *, off: bool) -> None:
+    """Refuse clients without a key from now on.
+
+    This follows flo key create --keep-open, when all clients have their keys.
+
+    \b
+    JSON: {"required", "unconfirmed": [ids]}
+
+    \b
+    Example: flo key require
+    """
+
+    async def work(client: FloClient) -> int:
+        before = await client.keys.list()
+        change = await client.keys.require(not off)
+        text = "every client needs a key" if change.required else _IS_OPEN
+        output.print_result(asdict(change), text, settings.output_format)
+        if settings.output_format == "text":
+            _say_if_late(change.unconfirmed, "the change may not be in force there")
+            if change.required and not before.required:
+                _say_if_unmanaged(before)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@click.command("audit")
+@limit_option
+@global_options
+@pass_settings
+def audit_command(settings: Settings, limit: int) -> None:
+    """Show what admins have done, the newest first.
+
+    The audit has changes of keys and settings, and what was purged, deleted or imported with the
+    right admin. It needs that right in all namespaces, or --secret-file.
+
+    \b
+    JSON: {"records": [{"time_ms", "who", "address", "door", "node", "action", "namespace", "name",
+      "detail"}], "more"}
+
+    \b
+    Example: flo audit --limit 20
+    """
+
+    async def work(client: FloClient) -> int:
+        records, more = await _records(client, limit)
+        if settings.output_format == "json":
+            output.print_json({"records": [asdict(each) for each in records], "more": more})
+        elif records:
+            output.print_rows(_AUDIT_HEADER, map(_audit_row, records))
+            output.print_more(limit, "records", more=more)
+        elif output.is_terminal("stdout"):
+            _say("the audit has no records")
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+async def _records(client: FloClient, limit: int) -> tuple[list[AuditRecord], bool]:
+    found: list[AuditRecord] = []
+    cursor: bytes | None = None
+    while True:
+        page = await client.keys.audit(limit=min(limit - len(found), PAGE_MAX), cursor=cursor)
+        found += page.records
+        cursor = page.cursor
+        if cursor is None or len(found) >= limit:
+            return found, cursor is not None
+
+
+def _audit_row(record: AuditRecord) -> list[object]:
+    what = (record.who, record.action, record.namespace, record.name, record.detail)
+    where = (record.address, record.door, record.node)
+    return [moment(record.time_ms), *(each or "-" for each in (*what, *where))]
+
+
+def _has_expired(key: KeyInfo) -> bool:
+    return key.expires_ms is not None and key.expires_ms <= now_ms()
+
+
+def _say_if_unmanaged(found: KeyListResult) -> None:
+    admins = [each for each in found.keys if each.allow == "admin" and each.namespace is None]
+    if all(map(_has_expired, admins)):
+        _say(f"no key may manage keys: {_BY_SECRET}")
+
+
+def _say_if_late(nodes: tuple[int, ...], consequence: str) -> None:
+    if nodes:
+        _say(f"{_late(nodes)}: {consequence}. Repeat the command to ask again")
+
+
+def _late(nodes: tuple[int, ...]) -> str:
+    ids = ", ".join(map(str, nodes))
+    return f"nodes {ids} have not confirmed" if len(nodes) > 1 else f"node {ids} has not confirmed"
+
+
+def _say(text: str) -> None:
+    click.echo(escaped(f"flo: {text}"), err=True)
