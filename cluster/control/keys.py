@@ -5,7 +5,8 @@ are system keys with JSON:
 
     access          {"version", "closed", "keys"}: every change of a key expects it, and counts up
     key/NAME        an `ApiKey`
-    removed/NAME    empty; for an hour, so that a removal can be repeated
+    removed/NAME    the key's digest, for an hour: a removal can be repeated, and a late copy of
+                    the request that created the key does not bring it back
     audit/PLACE     an `AuditRow`; the newest has the lowest place
 """
 

@@ -59,6 +59,9 @@ TOO_MANY_WRONG_KEYS = _denied(
 KEYS_BEHIND = Refusal(
     Reason.LEADER_UNKNOWN, Ran.NO, f"this node is catching up with the cluster's keys: {_AGAIN}"
 )
+KEYS_UNKNOWN = Refusal(
+    Reason.LEADER_UNKNOWN, Ran.NO, "this node cannot tell whether there are keys: start all nodes"
+)
 
 
 def forbidden(who: str, what: str, right: int, namespace: bytes | None) -> Refusal:

@@ -109,6 +109,12 @@ class Access:
         """Whether this node has its replica of the control partition yet."""
         return CONTROL in self._groups
 
+    @property
+    def knows_of_no_keys(self) -> bool:
+        """Whether every node is connected, and none has told of a change of keys."""
+        is_heard = None not in self._linked.values() and not self._needed and self._lag is None
+        return is_heard and all(map(self._devices.network.connected, self._peers))
+
     # --- other nodes ---
 
     def connected(self, node_id: NodeId) -> None:

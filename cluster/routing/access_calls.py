@@ -104,18 +104,22 @@ class AccessCalls:
     def _is_required(self, head: keys.Head) -> bool:
         return head.closed or self._access.gate.is_required
 
+    def _if_no_keys(self, answer: Answer) -> Answer:
+        """For a node without a replica of the control partition, which others may have."""
+        return answer if self._access.knows_of_no_keys else refusals.KEYS_UNKNOWN
+
     # --- reading ---
 
     def _list(self, asked: Ask, done: DoneCallback) -> None:
         if not self._access.has_partition:
-            done(wire.KeyPage((), False, self._access.gate.is_closed))
+            done(self._if_no_keys(wire.KeyPage((), False, self._access.gate.is_closed)))
             return
         script = self._page(cast(wire.KeyList, asked.body))
         Performance(self._relay, asked, self._timeout_s, done).begin(script)
 
     def _read_audit(self, asked: Ask, done: DoneCallback) -> None:
         if not self._access.has_partition:
-            done(wire.AuditPage((), None))
+            done(self._if_no_keys(wire.AuditPage((), None)))
         else:
             self.audit.read(asked, done)
 
@@ -153,7 +157,8 @@ class AccessCalls:
         if isinstance(body, wire.KeyCreate):
             return _mistake_in(body)
         if not self._access.has_partition:
-            return _no_such_key(body.name) if isinstance(body, wire.KeyRemove) else _NO_KEY_YET
+            refusal = _no_such_key(body.name) if isinstance(body, wire.KeyRemove) else _NO_KEY_YET
+            return cast(Refusal, self._if_no_keys(refusal))
         opens = isinstance(body, wire.KeyRequire) and not body.is_required
         return _REQUIRED_BY_SETTING if opens and self._access.gate.is_required else None
 
@@ -219,6 +224,9 @@ class AccessCalls:
             return _Decision(head)
         if row is not None:
             raise refusing(_conflict(f"the key {name!r} exists: remove it, or take another name"))
+        removed = yield from read_row(keys.REMOVED + body.name)
+        if removed is not None and removed.value == body.digest:
+            raise refusing(_conflict("this key was removed: make a new one"))
         if any(each.digest == body.digest for each in self._access.gate.table.keys):
             raise refusing(_conflict("this key exists under another name: make a new one"))
         if head.keys >= wire.KEYS_MAX:
@@ -242,11 +250,11 @@ class AccessCalls:
             if (yield from read_row(keys.REMOVED + body.name)) is None:
                 raise refusing(_no_such_key(body.name))
             return _Decision(head)
-        scope = keys.key_of(row.value).scope
+        key = keys.key_of(row.value)
         writes = (
             SystemChange(keys.KEY + body.name, None),
-            SystemChange(keys.REMOVED + body.name, b"", keys.REMOVED_MS),
-            self.audit.record(asked.caller, "key.remove", scope, body.name),
+            SystemChange(keys.REMOVED + body.name, key.digest, keys.REMOVED_MS),
+            self.audit.record(asked.caller, "key.remove", key.scope, body.name),
         )
         return _Decision(head._replace(keys=head.keys - 1), writes)
 

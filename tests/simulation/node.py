@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING
 from cluster.addresses import Address, Member
 from cluster.assembly import Assembly
 from cluster.config import Limits, NodeConfig
-from cluster.control.topology import Topology
+from cluster.control.topology import CONTROL, Topology
 from cluster.devices import Devices
+from cluster.gate.grants import KeyTable
+from cluster.levels import ACCESS
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig
@@ -77,6 +79,8 @@ class Setup:
     is_new_cluster: bool = False
     release: Release = PRESENT
     """The program that nodes run at first."""
+    has_keys: bool = False
+    """Whether nodes may have a control partition."""
 
 
 RARE_THINGS = Setup()
@@ -122,6 +126,18 @@ class SimData:
             return False
         return True
 
+    def open_control(self) -> None:
+        self._node.note_level(ACCESS)
+        self._node.add_control()
+        self.replicas[CONTROL] = self._node._replica(CONTROL)
+
+    def load_keys(self) -> KeyTable:
+        return self._node.stored_keys
+
+    def store_keys(self, table: KeyTable) -> None:
+        self.directory._write("keys.json", {})
+        self._node.stored_keys = table
+
 
 class SimNode:
     """One node. Its disk outlives it, and so do its state stores unless the machine crashes."""
@@ -135,9 +151,6 @@ class SimNode:
         self.node_id = node_id
         self.rng = Random(world.rng.getrandbits(48))
         self.clock = NodeClock(world.clock)
-        self.numbers = [
-            number for number, ids in enumerate(world.founding.replicas) if node_id in ids
-        ]
         self.alive = False
         self.paused = False
         self.damaged = False
@@ -157,6 +170,9 @@ class SimNode:
 
     def new_disk(self, *, generation: int) -> None:
         """Creates an empty disk; with a generation above 0, the node starts in repair mode."""
+        placed = enumerate(self.world.founding.replicas)
+        self.numbers = [number for number, ids in placed if self.node_id in ids]
+        self.stored_keys = KeyTable()
         self.storage = SimStorage(self.world.faults)
         self.directory = SimDirectory(
             self.world.founding, self.node_id, generation=generation, storage=self.storage
@@ -167,6 +183,13 @@ class SimNode:
             number: MemorySnapshots(partial(self._store, number), self.note_level)
             for number in self.numbers
         }
+
+    def add_control(self) -> None:
+        if CONTROL not in self.numbers:
+            self.numbers.append(CONTROL)
+            self.stores[CONTROL] = MemoryStore()
+            store = partial(self._store, CONTROL)
+            self.all_snapshots[CONTROL] = MemorySnapshots(store, self.note_level)
 
     def _store(self, number: int) -> MemoryStore:
         return self.stores[number]
@@ -235,10 +258,11 @@ class SimNode:
         )
         topology = Topology(config, self.world.founding)
         self.handler = NodePeerHandler(self.directory, topology, self.clock)
+        data = SimData(self)
         self.parts = parts = Assembly(
             config,
             topology,
-            SimData(self),
+            data,
             devices,
             self.handler,
             on_failure=self._failed,
@@ -251,8 +275,9 @@ class SimNode:
             ),
             transfer_config=setup.transfer,
             levels=self.release.levels,
+            control=data if setup.has_keys else None,
         )
-        self.partitions, self.turns, self.router = parts.partitions, parts.turns, parts.router
+        self.partitions, self.turns, self.router = parts.groups, parts.turns, parts.router
         self.dispatcher, self.forwarding = parts.dispatcher, parts.forwarding
 
     def note_level(self, level: int) -> None:

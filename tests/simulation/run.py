@@ -18,7 +18,7 @@ from tests.simulation.caller import NAMESPACE, Actor
 from tests.simulation.clients import KEYS
 from tests.simulation.crowd import Crowd
 from tests.simulation.faults import BY_NAME, finish_upgrade, heal
-from tests.simulation.node import RARE_THINGS, WITH_REDIS, WITH_RUNS
+from tests.simulation.node import RARE_THINGS, WITH_REDIS, WITH_RUNS, Setup
 from tests.simulation.plan import WORKERS, Plan
 from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
@@ -39,10 +39,11 @@ _LINK_ROOM = 15
 class Run:
     """Executes one plan."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, sizes: Setup | None = None) -> None:
         self.plan = plan
+        usual = WITH_RUNS if plan.has_posts else WITH_REDIS if plan.has_redis else RARE_THINGS
         setup = replace(
-            WITH_RUNS if plan.has_posts else WITH_REDIS if plan.has_redis else RARE_THINGS,
+            sizes or usual,
             level_wait_s=(0.0, 0.5, 2.0)[plan.seed % 3],
             is_new_cluster=plan.seed % 2 == 0,
             release=NEXT if plan.seed % 5 < 2 else PRESENT,

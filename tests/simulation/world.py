@@ -2,7 +2,7 @@
 simulated clock, network and disk. It has a method for every fault, and the checks that hold at any
 time."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -76,9 +76,9 @@ class World:
             self.nodes[node_id] = SimNode(self, node_id)
         self.leaders: dict[tuple[int, int], NodeId] = {}
         """By partition and term."""
-        self.committed: dict[int, dict[int, Entry]] = {number: {} for number in range(len(placed))}
+        self.committed: dict[int, dict[int, Entry]] = defaultdict(dict)
         self._checked: Counter[tuple[NodeId, int]] = Counter()
-        self._stamps_ms = [0] * len(placed)
+        self._stamps_ms: Counter[int] = Counter()
 
     # --- connections ---
 

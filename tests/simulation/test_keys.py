@@ -1,0 +1,59 @@
+"""Random plans on a cluster whose API keys come and go."""
+
+from collections import Counter
+
+import pytest
+
+from cluster.routing.access import Access
+from tests.builds import interpreted_only
+from tests.simulation.key_run import KeyRun
+from tests.simulation.node import SimData
+from tests.simulation.plan import SIZES, plan_of
+
+FIXED_SEEDS = 3
+ABLATION_SEEDS = 300
+AT_LEAST = {"let in": 100, "put with a removed key": 50, "behind": 10, "removed": 15}
+
+
+def run(seed, size):
+    simulation = KeyRun(plan_of(seed, size))
+    simulation.execute()
+    return simulation.met
+
+
+def test_fixed_seeds_meet_every_case():
+    met = sum((run(seed, size) for seed in range(FIXED_SEEDS) for size in SIZES), Counter())
+    assert not {name: met[name] for name, least in AT_LEAST.items() if met[name] < least}
+
+
+@pytest.mark.parametrize("size", SIZES)
+def test_fresh_or_named_seed(size, fresh_or_named_seed):
+    run(fresh_or_named_seed, size)
+
+
+def nobody_is_waited_for(patch):
+    patch.setattr(Access, "unconfirmed", lambda _self, _version: ([], False))
+
+
+def keys_are_not_stored(patch):
+    patch.setattr(SimData, "store_keys", lambda _self, _table: None)
+
+
+def missed_changes_are_not_noticed(patch):
+    patch.setattr(Access, "_heard_version", lambda _self, _version, is_first: None)
+
+
+@pytest.mark.long
+@interpreted_only("it replaces functions of the server")
+@pytest.mark.parametrize(
+    "ablation", [nobody_is_waited_for, keys_are_not_stored, missed_changes_are_not_noticed]
+)
+def test_each_protection_is_missed(ablation, monkeypatch):
+    ablation(monkeypatch)
+
+    def run_seeds():
+        for seed in range(ABLATION_SEEDS):
+            run(seed, 3)
+
+    with pytest.raises(AssertionError, match=r"removed keys|Key\(name"):
+        run_seeds()
