@@ -16,6 +16,8 @@ def own_identity(directory: DataDirectory, client_address: str, level: int = NEW
         node_id=directory.node_id,
         level=level,
         client_address=client_address,
+        founding_digest=directory.founding.digest,
+        is_new=directory.is_new,
     )
 
 
@@ -26,7 +28,11 @@ def admit(directory: DataDirectory, identity: Identity) -> Refused | None:
     the same way, and the caller must call `directory.record_met`.
     """
     node_id, own_id = identity.node_id, directory.node_id
-    if identity.cluster_id != directory.founding.cluster_id:
+    is_other = identity.cluster_id != directory.founding.cluster_id
+    # A new directory has derived its id from the present secret, which may not be the first one.
+    # So it takes over that of a node which is founded alike and not new.
+    is_alike = identity.founding_digest == directory.founding.digest
+    if is_other and not (is_alike and identity.is_new != directory.is_new):
         return Refused(
             RefusalCode.OTHER_CLUSTER,
             f"node {node_id} belongs to another cluster than node {own_id}: they were founded with "
@@ -53,8 +59,14 @@ def admit(directory: DataDirectory, identity: Identity) -> Refused | None:
         return Refused(
             RefusalCode.UNKNOWN_NODE, f"node {node_id} is no founding node of this cluster"
         )
+    # Two new directories found a cluster. But if one replaces a lost disk, the cluster exists
+    # already, and may have another id than both.
+    is_repair = identity.generation > 0 or directory.generation > 0
+    is_unsure = is_repair and identity.is_new and directory.is_new
     try:
-        directory.remember_peer(node_id, identity.incarnation, identity.generation)
+        if is_other and directory.is_new:
+            directory.adopt_cluster_id(identity.cluster_id)
+        directory.remember_peer(node_id, identity.incarnation, identity.generation, is_unsure)
     except IncarnationMismatch as mismatch:
         return Refused(RefusalCode.INCARNATION, str(mismatch))
     except DataDirectoryError as error:

@@ -22,7 +22,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from threading import Lock
-from typing import TypedDict, cast
+from typing import NotRequired, TypedDict, cast
 
 from cluster.control.founding import (
     FoundingConfig,
@@ -73,6 +73,8 @@ class _PeerRecord(TypedDict):
     incarnation: str
     generation: int
     met: bool
+    unsure: NotRequired[bool]
+    """It knew the id of the cluster no better than this node."""
 
 
 class DataDirectory:
@@ -142,8 +144,8 @@ class DataDirectory:
 
     @property
     def is_new(self) -> bool:
-        """Whether it knows no other node yet."""
-        return not self._peers
+        """Whether it has met no node yet that confirms the id of the cluster."""
+        return all(record.get("unsure", False) for record in self._peers.values())
 
     def adopt_cluster_id(self, cluster_id: str) -> None:
         """Replaces the id of a new directory; synced when this returns. Raises
@@ -157,12 +159,14 @@ class DataDirectory:
                 self.founding = former
                 raise
 
-    def remember_peer(self, node_id: int, incarnation: str, generation: int = 0) -> None:
+    def remember_peer(
+        self, node_id: int, incarnation: str, generation: int = 0, is_unsure: bool = False
+    ) -> None:
         """Records the incarnation of a node; synced when this returns.
 
         The first incarnation is valid until the operator repairs the node, which gives it a higher
         generation. Raises IncarnationMismatch for another one, and DataDirectoryError when the
-        record cannot be stored.
+        record cannot be stored. Unless the node `is_unsure`, it confirms the id of the cluster.
         """
         known = self._peers.get(str(node_id))
         if known is None or generation > known["generation"]:
@@ -174,7 +178,7 @@ class DataDirectory:
                 "generation": generation,
                 "met": met,
             }
-            self._store_peer(node_id, record)
+            self._store_peer(node_id, {**record, "unsure": True} if is_unsure else record)
         elif known["incarnation"] != incarnation:
             raise IncarnationMismatch(
                 f"node {node_id} came back with an empty or different data directory (known "
@@ -184,6 +188,8 @@ class DataDirectory:
                 "one with `flo node --repair`: it then learns from the others before it counts "
                 "again"
             )
+        elif known.get("unsure") and not is_unsure:
+            self._store_peer(node_id, {**known, "unsure": False})
 
     def note_level(self, level: int) -> None:
         """Makes `level` the one that programs must know to open the directory; synced when this

@@ -28,7 +28,8 @@ class FoundingParameters:
     partition_count: int | None = None
     cluster_name: str = DEFAULT_CLUSTER_NAME
     secret_fingerprint: str = ""
-    """Used for the id of a new cluster; not compared later, so that the secret can be changed."""
+    """Used for the id of a new cluster; not compared later, so that the secret can be changed. A
+    node that joins after a change takes over the id of the others (`admission.py`)."""
 
     @property
     def zones(self) -> dict[int, str]:
@@ -48,6 +49,13 @@ class FoundingConfig:
     partition_count: int
     replicas: tuple[tuple[int, ...], ...]
     """Node ids of each partition, the preferred leader first."""
+
+    @property
+    def digest(self) -> str:
+        """Equal for nodes that were founded with the same parameters, whatever their secret was."""
+        zones = sorted(self.zones.items())
+        basis = [self.cluster_name, zones, self.replication, self.partition_count]
+        return blake2b(canonical(basis), digest_size=16).hexdigest()
 
     def to_json(self) -> dict[str, object]:
         """Converts to JSON types: keys become text, which also sorts differently from numbers."""

@@ -1,7 +1,11 @@
 """The keys with which a node encrypts the secrets of functions.
 
-The *current* key is derived from the first line of `encryption_key`, else from the cluster's
-secret, else it is a fixed one. A sealed value names its key, and is never encrypted anew.
+The *current* key is derived from the first line of `encryption_key`, else from that of the
+cluster's secret, else it is a fixed one. The other lines only open. A sealed value names its key,
+and is never encrypted anew.
+
+Releases before 0.8.0 derive their key from the whole secret file. While the cluster may have such
+nodes, that key stays the current one, unless the file has changed since the last start.
 
 The cluster's secret is gone when the operator has replaced it, so `keyring.json` in the data
 directory has the key that was derived from it. A key in this file that is no longer current is
@@ -11,7 +15,8 @@ So a key opens what its predecessors have sealed, but not the other way round.
 
 import hmac
 import os
-from collections.abc import Iterable
+from codecs import BOM_UTF8
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import cast
 
@@ -20,6 +25,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cluster.peers.secret import key_lines
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
+from flo._keys import secret_lines
 
 FILE = "keyring.json"
 
@@ -47,25 +53,44 @@ _DEVELOPMENT = _derived(b"")
 
 class Keyring:
     def __init__(self, secret: bytes | None = None, encryption_key: bytes | None = None) -> None:
-        given = [_derived(line) for line in key_lines(encryption_key or b"")]
-        of_cluster = [_derived(secret)] if secret else []
+        lines = key_lines(encryption_key or b"")
+        given = [_derived(line) for line in lines]
+        # A byte order mark counts as a part of the first line, and stays when lines are swapped.
+        bare = [line.removeprefix(BOM_UTF8) for line in lines]
+        given += [_derived(mark + line) for line in bare for mark in (b"", BOM_UTF8)]
+        of_cluster = [_derived(each) for each in (*secret_lines(secret), secret)] if secret else []
         keys = [*given, *of_cluster, _DEVELOPMENT]
-        self._current = keys[0]
+        self._first = keys[0]
+        self._of_whole_file = of_cluster[-1] if of_cluster and not given else self._first
+        self._uses_whole_file: Callable[[], bool] = lambda: False
         self._keys = {_head_of(key): key for key in keys}
-        self._to_keep = [] if given else of_cluster
+        # Never a later line: if it is the next secret, it must not be wrapped with this one.
+        self._to_keep = [] if given else of_cluster[:1]
         self._path: Path | None = None
         self.retired: list[bytes] = []
         """Empty while the current key is the fixed one, which would give them away."""
 
-    def keep_in(self, directory: Path) -> None:
-        """Reads the file, and adds the current key if need be. Raises DataDirectoryError."""
+    @property
+    def _current(self) -> bytes:
+        return self._of_whole_file if self._uses_whole_file() else self._first
+
+    def keep_in(self, directory: Path, may_be_mixed: Callable[[], bool] = lambda: False) -> None:
+        """Reads the file, and adds the current key if need be. Raises DataDirectoryError.
+
+        `may_be_mixed` tells whether nodes of releases before 0.8.0 can still take part.
+        """
         path = self._path = directory / FILE
         kept = _read(path) if path.exists() else []
-        if any(key not in kept for key in self._to_keep):
-            _write(path, [*kept, *self._to_keep])
+        whole = self._of_whole_file
+        if whole != self._first and may_be_mixed() and (whole in kept or not kept):
+            self._uses_whole_file = may_be_mixed
+            self._to_keep.append(whole)
+        missing = [key for key in self._to_keep if key not in kept]
+        if missing:
+            _write(path, [*kept, *missing])
         self._keys |= {_head_of(key): key for key in kept}
-        if self._current != _DEVELOPMENT:
-            self.retired = [key for key in kept if key != self._current]
+        if self._first != _DEVELOPMENT:
+            self.retired = [key for key in kept if key not in (self._first, *self._to_keep)]
 
     def drop_retired(self) -> None:
         """Removes them from the file. Blocks; raises DataDirectoryError."""
@@ -73,9 +98,9 @@ class Keyring:
         _write(self._path, self._to_keep)
 
     def seal(self, namespace: bytes, name: bytes, value: bytes) -> bytes:
-        head, nonce = _head_of(self._current), os.urandom(_NONCE_BYTES)
-        cipher = AESGCM(self._current)
-        return head + nonce + cipher.encrypt(nonce, value, _bound(head, namespace, name))
+        key = self._current
+        head, nonce = _head_of(key), os.urandom(_NONCE_BYTES)
+        return head + nonce + AESGCM(key).encrypt(nonce, value, _bound(head, namespace, name))
 
     def lacks_key_of(self, sealed: bytes) -> bool:
         return _is_whole(sealed) and sealed[:_HEAD_BYTES] not in self._keys

@@ -20,7 +20,8 @@ class PeerConfig:
     peers: Mapping[int, Address]
     """Peer addresses of all other nodes."""
     secret: bytes | None = None
-    """Without a secret, only peers on the loopback interface are accepted."""
+    """The content of the secret file. Without it, only peers on the loopback interface are
+    accepted."""
     frame_bytes_max: int = DEFAULT_FRAME_BYTES_MAX
     """Maximum size of the messages in one frame, and so of one message; must be the same on every
     node."""

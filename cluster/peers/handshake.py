@@ -1,13 +1,15 @@
 """Mutual authentication of two nodes with a shared secret. No I/O; see DESIGN.md in this folder.
 
     dialer                                   acceptor
-      hello_d = magic, version, role, nonce  ->
-                 <-  hello_a = magic, version, role, nonce
-      identity_d, HMAC("dialer", both hellos, identity_d)  ->
-                 <-  identity_a, HMAC("acceptor", both hellos, both identities), verdict
+      hello_d = magic, version, role, flags, nonce  ->
+                 <-  hello_a = magic, version, role, flags, nonce
+      <-  TLS from here on, if both flags offer it; digest is that of its certificate  ->
+      identity_d, HMAC("dialer", both hellos, digest, identity_d)  ->
+                 <-  identity_a, HMAC("acceptor", both hellos, digest, both identities), verdict
       verdict  ->
 
-All frames have a fixed size. Before a peer has given its proof, only its hello is interpreted.
+All frames have a fixed size. Before a peer has given its proof, only its hello and TLS are
+interpreted.
 """
 
 import hmac
@@ -15,22 +17,31 @@ from collections.abc import Callable
 from enum import IntEnum
 from struct import Struct
 
+from cluster.peers.certificate import Certificate, knows_tls
 from cluster.peers.identity import (
     IDENTITY_BYTES,
+    SUPPLEMENT_BYTES,
     VERDICT_BYTES,
     Identity,
     IdentityError,
+    RefusalCode,
     Refused,
     decode_identity,
     decode_verdict,
     encode_identity,
+    encode_supplement,
     encode_verdict,
+    with_supplement,
 )
+from cluster.peers.tls import Tls, TlsError
+from flo._keys import secret_lines
 
 HANDSHAKE_VERSION = 1
 NONCE_BYTES = 32
 _MAGIC = b"FLO PEER"
-_HELLO = Struct(f"<8sHB5x{NONCE_BYTES}s")
+_HELLO = Struct(f"<8sHBB4x{NONCE_BYTES}s")
+_OFFERS_TLS = 1
+"""A flag. Releases before 0.8.0 have padding there, which they ignore but put under the proof."""
 _HELLO_BYTES = _HELLO.size
 _MAC_BYTES = 32
 _PROOF_BYTES = IDENTITY_BYTES + _MAC_BYTES
@@ -41,6 +52,10 @@ Verify = Callable[[Identity], Refused | None]
 class HandshakeError(Exception):
     """The peer is no node of this cluster, or uses another version; the connection must be
     closed."""
+
+
+class WrongProofError(HandshakeError):
+    """The peer has another secret, or its handshake is not the one that this side has seen."""
 
 
 class Role(IntEnum):
@@ -58,33 +73,52 @@ class Handshake:
 
     `done` is true once both verdicts are known. Then `peer` is authenticated, the connection may be
     used if neither `refused_by_us` nor `refused_by_peer` is set, and `leftover` has the bytes after
-    the handshake.
+    the handshake, decrypted. All later bytes must pass `tls`, if there is one.
     """
 
     def __init__(
-        self, role: Role, identity: Identity, *, secret: bytes, nonce: bytes, verify: Verify
+        self,
+        role: Role,
+        identity: Identity,
+        *,
+        secret: bytes,
+        nonce: bytes,
+        verify: Verify,
+        certificate: Certificate | None = None,
+        rejections: int = 0,
     ) -> None:
-        """`nonce` must be fresh and random; `verify` checks the peer's proven identity."""
+        """`secret` is the whole content of the secret file. `nonce` must be fresh and random;
+        `verify` checks the peer's proven identity. With a `certificate`, TLS is offered.
+        `rejections` is how often this peer has not accepted a proof."""
         assert len(nonce) == NONCE_BYTES, len(nonce)
         self.done = False
         self.peer: Identity | None = None
         self.refused_by_us: Refused | None = None
         self.refused_by_peer: Refused | None = None
+        self.tls: Tls | None = None
         self._role = role
-        self._secret = secret
+        lines = secret_lines(secret)
+        # Releases before 0.8.0 take the whole file for one secret.
+        self._accepted = lines if secret in lines else [secret, *lines]
+        self._secret = lines[0]
+        self._rejections = rejections
         self._verify = verify
+        self._certificate = certificate
         self._identity = encode_identity(identity)
-        self._hello = _HELLO.pack(_MAGIC, HANDSHAKE_VERSION, role, nonce)
+        self._supplement = encode_supplement(identity)
+        flags = 0 if certificate is None else _OFFERS_TLS
+        self._hello = _HELLO.pack(_MAGIC, HANDSHAKE_VERSION, role, flags, nonce)
         self._transcript = b""
+        self._has_proved = False
         self._buffer = bytearray()
-        self._wanted = _HELLO_BYTES
-        self._step: Callable[[bytes], bytes] = self._receive_hello
+        self._wanted = _PROOF_BYTES
+        self._step: Callable[[bytes], bytes] = self._receive_proof
 
     @property
     def awaits_trust(self) -> bool:
         """Whether our proof was sent and not answered: a peer that disconnects now did not accept
         it."""
-        return self._role is Role.DIALER and self._wanted == _PROOF_BYTES
+        return self._has_proved and self.peer is None
 
     @property
     def leftover(self) -> bytes:
@@ -98,16 +132,30 @@ class Handshake:
     def receive(self, data: bytes) -> bytes:
         """Returns the bytes to send in answer to `data`. After a HandshakeError nothing may be
         sent."""
-        self._buffer += data
         answer = b""
-        while not self.done and len(self._buffer) >= self._wanted:
-            frame = bytes(self._buffer[: self._wanted])
-            del self._buffer[: self._wanted]
-            answer += self._step(frame)
-        return answer
+        if not self._transcript:
+            self._buffer += data
+            if len(self._buffer) < _HELLO_BYTES:
+                return b""
+            received = bytes(self._buffer)
+            self._buffer.clear()
+            answer, data = self._receive_hello(received[:_HELLO_BYTES]), received[_HELLO_BYTES:]
+        tls = self.tls
+        if tls is None:
+            return answer + self._converse(data)
+        try:
+            if not tls.is_ready:
+                answer += tls.shake_hands(data)
+                if not tls.is_ready:
+                    return answer
+                self._transcript += tls.digest
+                data = b""
+            return answer + tls.encrypt(self._converse(tls.decrypt(data)))
+        except TlsError as error:
+            raise HandshakeError(str(error)) from error
 
     def _receive_hello(self, frame: bytes) -> bytes:
-        magic, version, role, _ = _HELLO.unpack(frame)
+        magic, version, role, flags, _ = _HELLO.unpack(frame)
         if magic != _MAGIC:
             raise HandshakeError("it does not speak the peer protocol")
         if version != HANDSHAKE_VERSION:
@@ -116,27 +164,62 @@ class Handshake:
             )
         if role == self._role:
             raise HandshakeError("it sent our own kind of greeting back")
-        self._expect(_PROOF_BYTES, self._receive_proof)
-        if self._role is Role.DIALER:
-            self._transcript = self._hello + frame
-            return self._prove()
-        self._transcript = frame + self._hello
-        return self._hello
+        accepts = self._role is Role.ACCEPTOR
+        if self._certificate is not None and flags & _OFFERS_TLS:
+            self.tls = Tls(self._certificate.contexts, accepts=accepts)
+            self._identity += self._supplement
+            self._wanted += SUPPLEMENT_BYTES
+        else:
+            # An earlier release knows one secret: most likely this whole file, else one line.
+            self._secret = self._accepted[self._rejections % len(self._accepted)]
+        self._transcript = frame + self._hello if accepts else self._hello + frame
+        return self._hello if accepts else b""
+
+    def _converse(self, data: bytes) -> bytes:
+        """The part after the hellos, from and to bytes that are not encrypted."""
+        self._buffer += data
+        answer = self._prove() if self._role is Role.DIALER and not self._has_proved else b""
+        while not self.done and len(self._buffer) >= self._wanted:
+            frame = bytes(self._buffer[: self._wanted])
+            del self._buffer[: self._wanted]
+            answer += self._step(frame)
+        return answer
 
     def _receive_proof(self, frame: bytes) -> bytes:
-        identity, proof = frame[:IDENTITY_BYTES], frame[IDENTITY_BYTES:]
+        identity, proof = frame[:-_MAC_BYTES], frame[-_MAC_BYTES:]
         self._transcript += identity
-        peer_role = Role.ACCEPTOR if self._role is Role.DIALER else Role.DIALER
-        if not hmac.compare_digest(proof, self._mac(peer_role)):
-            raise HandshakeError("it does not know the cluster secret of this node")
+        self._secret = self._secret_of(proof)  # The acceptor answers with the dialer's.
         try:
-            self.peer = decode_identity(identity)
+            peer = decode_identity(identity[:IDENTITY_BYTES])
         except IdentityError as error:
             raise HandshakeError(f"it sent a bad identity: {error}") from error
-        self.refused_by_us = self._verify(self.peer)
-        self._expect(VERDICT_BYTES, self._receive_verdict)
+        if self.tls is not None:
+            peer = with_supplement(peer, identity[IDENTITY_BYTES:])
+        self.peer = peer
+        self.refused_by_us = self._refuse_clear(peer) or self._verify(peer)
+        self._wanted = VERDICT_BYTES
+        self._step = self._receive_verdict
         verdict = encode_verdict(self.refused_by_us)
         return verdict if self._role is Role.DIALER else self._prove() + verdict
+
+    def _secret_of(self, proof: bytes) -> bytes:
+        peer_role = Role.ACCEPTOR if self._role is Role.DIALER else Role.DIALER
+        for secret in self._accepted:
+            if hmac.compare_digest(proof, self._mac(secret, peer_role)):
+                return secret
+        raise WrongProofError(
+            "it does not know the cluster secret of this node, or somebody has replayed, relayed or"
+            " changed its handshake"
+        )
+
+    def _refuse_clear(self, peer: Identity) -> Refused | None:
+        if self.tls is not None or self._certificate is None or not knows_tls(peer.level):
+            return None
+        return Refused(
+            RefusalCode.PROTOCOL_VERSION,
+            f"node {peer.node_id} knows level {peer.level} but offers no TLS: start it with a"
+            " released version of Flo",
+        )
 
     def _receive_verdict(self, frame: bytes) -> bytes:
         self.refused_by_peer = decode_verdict(frame)
@@ -144,12 +227,9 @@ class Handshake:
         return b""
 
     def _prove(self) -> bytes:
+        self._has_proved = True
         self._transcript += self._identity
-        return self._identity + self._mac(self._role)
+        return self._identity + self._mac(self._secret, self._role)
 
-    def _mac(self, role: Role) -> bytes:
-        return hmac.digest(self._secret, _LABEL[role] + self._transcript, "sha256")
-
-    def _expect(self, frame_bytes: int, step: Callable[[bytes], bytes]) -> None:
-        self._wanted = frame_bytes
-        self._step = step
+    def _mac(self, secret: bytes, role: Role) -> bytes:
+        return hmac.digest(secret, _LABEL[role] + self._transcript, "sha256")

@@ -10,6 +10,10 @@ _ADDRESS_BYTES_MAX = 274
 _IDENTITY = Struct(f"<16s16sHHH{_ADDRESS_BYTES_MAX}sQ")
 IDENTITY_BYTES = _IDENTITY.size
 
+_SUPPLEMENT = Struct("<16s?15x")
+"""Follows the identity under TLS; earlier releases do not know it."""
+SUPPLEMENT_BYTES = _SUPPLEMENT.size
+
 _MESSAGE_BYTES_MAX = 508
 _VERDICT = Struct(f"<HH{_MESSAGE_BYTES_MAX}s")
 VERDICT_BYTES = _VERDICT.size
@@ -36,6 +40,11 @@ class Identity(NamedTuple):
     generation: int = 0
     """Above 0 if the data directory was created to replace a lost one; the highest generation is
     valid."""
+    founding_digest: str = ""
+    """32 hex digits for the founding configuration without the secret. Told only under TLS."""
+    is_new: bool = False
+    """Nobody has confirmed its cluster id yet, so it takes over that of others. Told only under
+    TLS."""
 
 
 class RefusalCode(IntEnum):
@@ -88,6 +97,17 @@ def decode_identity(data: bytes) -> Identity:
     if length > _ADDRESS_BYTES_MAX or not text.isascii() or not text.isprintable():
         raise IdentityError("client address that is no printable text")
     return Identity(cluster_id.hex(), incarnation.hex(), node_id, version, text, generation)
+
+
+def encode_supplement(identity: Identity) -> bytes:
+    """Encodes the fields that are told only under TLS, to a fixed size."""
+    return _SUPPLEMENT.pack(bytes.fromhex(identity.founding_digest), identity.is_new)
+
+
+def with_supplement(identity: Identity, data: bytes) -> Identity:
+    """Any bytes of the right size are valid."""
+    digest, is_new = _SUPPLEMENT.unpack(data)
+    return identity._replace(founding_digest=digest.hex() if any(digest) else "", is_new=is_new)
 
 
 def encode_verdict(refused: Refused | None) -> bytes:

@@ -15,6 +15,7 @@ from cluster.peers.frames import (
 )
 from cluster.peers.handshake import Handshake, HandshakeError
 from cluster.peers.packing import ITEMS_MAX, Message
+from cluster.peers.tls import Tls, TlsError
 
 if TYPE_CHECKING:
     from cluster.peers.timers import Timer
@@ -64,6 +65,10 @@ class Link(asyncio.Protocol):
         self.closing = False
         self.established = False
         self.reason = ""
+        self.error: HandshakeError | None = None
+        """What was wrong with the peer's handshake."""
+        self.was_dropped = False
+        """Whether this side has closed the connection."""
         self.closed = asyncio.Event()
         self.deadline: Timer | None = None
         self.queue: list[bytes] = []
@@ -79,6 +84,8 @@ class Link(asyncio.Protocol):
         self._limits = limits
         self._frame_room_bytes = limits.frame_bytes_max - FRAME_OVERHEAD_BYTES
         self._decoder = FrameDecoder(limits.frame_bytes_max)
+        self._tls: Tls | None = None
+        """Set when the handshake is done, unless the peer's release knows no TLS."""
         self._transport: asyncio.Transport
 
     # Called by the event loop
@@ -100,13 +107,14 @@ class Link(asyncio.Protocol):
         if self.closing:
             return
         self._heard = True
+        tls = self._tls
         if not self.established:
             data = self._shake_hands(data)
             if not data:
                 return
         try:
-            received = self._decoder.feed(data)
-        except FrameError as error:
+            received = self._decoder.feed(data if tls is None else tls.decrypt(data))
+        except (FrameError, TlsError) as error:
             self.drop(str(error))
             return
         for messages in received:
@@ -131,6 +139,7 @@ class Link(asyncio.Protocol):
         """Closes at once without sending queued messages; the first reason is kept."""
         if not self.reason:
             self.reason = reason
+            self.was_dropped = True
         self.closing = True
         self.queue.clear()
         self._transport.abort()
@@ -160,10 +169,10 @@ class Link(asyncio.Protocol):
         if not queue:
             return
         if self._queued_bytes <= self._frame_room_bytes and len(queue) <= ITEMS_MAX:
-            self._transport.write(encode_frame(queue))
+            self._write(encode_frame(queue))
         else:
             for part in split_messages(queue, self._limits.frame_bytes_max):
-                self._transport.write(encode_frame(part))
+                self._write(encode_frame(part))
         queue.clear()
         self._spoke = True
 
@@ -182,8 +191,12 @@ class Link(asyncio.Protocol):
             self.drop("nothing was heard of it for too long")
             return
         if not self._spoke:
-            self._transport.write(PING)
+            self._write(PING)
         self._spoke = False
+
+    def _write(self, frame: bytes) -> None:
+        tls = self._tls
+        self._transport.write(frame if tls is None else tls.encrypt(frame))
 
     def _shake_hands(self, data: bytes) -> bytes:
         """Returns the bytes that followed the handshake in `data`."""
@@ -191,6 +204,7 @@ class Link(asyncio.Protocol):
         try:
             answer = handshake.receive(data)
         except HandshakeError as error:
+            self.error = error
             self.drop(str(error))
             return b""
         if answer:
@@ -205,6 +219,7 @@ class Link(asyncio.Protocol):
         assert handshake.peer is not None
         self.node_id = handshake.peer.node_id
         self.client_address = handshake.peer.client_address
+        self._tls = handshake.tls
         self.established = True
         self._events.link_established(self)
         return b"" if self.closing else handshake.leftover

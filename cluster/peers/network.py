@@ -12,8 +12,10 @@ from typing import Final
 
 from cluster.addresses import Address
 from cluster.listening import address_of, listen, stop_listening
+from cluster.peers.certificate import Certificate, knows_tls
 from cluster.peers.config import PeerConfig, PeerHandler
 from cluster.peers.dialing import Backoff, keep_dialing
+from cluster.peers.failures import REASONS, failure_of
 from cluster.peers.frames import FRAME_OVERHEAD_BYTES
 from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
 from cluster.peers.identity import Identity, RefusalCode, Refused
@@ -27,6 +29,7 @@ _ROOM_SHARE: Final = 8
 """Messages that can wait may use 1/8 of `unsent_bytes_max`."""
 _YOUNG_TICKS: Final = 10
 """A connection that replaces one of this age was dialed at the same time from the other side."""
+_MINUTE_TICKS: Final = 120
 _NEWS_TICKS: Final = 2
 _NEWS_LEVEL: Final = 6
 """The first level whose programs know the kind of message that `news` returns."""
@@ -55,11 +58,17 @@ class PeerNetwork:
         random: Callable[[], float] = _random.random,
         addresses_of: Callable[[int], Sequence[Address]] | None = None,
         news: Callable[[], list[object]] | None = None,
+        identity: Callable[[], Identity] | None = None,
     ) -> None:
         """`addresses_of` returns where a peer may be, the best guess first; by default where
         `config` says. The message that `news` returns is sent to each peer at once and then once a
-        second."""
+        second. `identity` returns what has become of `config.identity`."""
         self._config = config
+        self._identity = identity or (lambda: config.identity)
+        self._certificate = Certificate() if knows_tls(config.identity.level) else None
+        self.failed_handshakes = dict.fromkeys(REASONS, 0)
+        self._rejections: Counter[int] = Counter()
+        """By peer, how often it has hung up on a proof of this node."""
         self._addresses_of = addresses_of or (lambda node_id: (config.peers[node_id],))
         self._news = news
         self._ticks = 0
@@ -86,6 +95,13 @@ class PeerNetwork:
         """Starts to listen and to dial; returns at once. Raises ListenError."""
         config = self._config
         loop = asyncio.get_running_loop()
+        if self._certificate is not None and config.peers:
+            try:
+                _ = self._certificate.contexts
+            except OSError as error:
+                raise ListenError(
+                    f"cannot set up TLS between nodes: {error}. It needs /dev/fd, and TLS 1.3"
+                ) from error
         try:
             self._server = await listen(
                 loop, partial(self._new_link, 0), config.listen.host, config.listen.port
@@ -239,38 +255,31 @@ class PeerNetwork:
         self._handler.on_disconnected(link.node_id)
 
     def _report_failure(self, link: Link) -> None:
-        """Logs why a handshake failed, once."""
+        """Counts a failed handshake, and logs why it failed, once."""
         handshake = link.handshake
         refused = handshake.refused_by_peer
         is_higher = link.expected_id > self._config.identity.node_id
         if is_higher and refused is not None and refused.code == RefusalCode.WRONG_NODE:
             # Releases before 0.4.0 want to dial themselves.
             return
-        if handshake.peer is not None:
-            source = f"node {handshake.peer.node_id}"
-        elif link.expected_id:
-            source = f"node {link.expected_id}"
-        else:
-            source = f"connection from {link.host}"
-        trouble = link.reason
-        if handshake.refused_by_us is not None:
-            # If both sides refuse, ours comes first: the newer release has the better advice.
-            trouble = f"refused by this node: {handshake.refused_by_us.message}"
-        elif handshake.refused_by_peer is not None:
-            trouble = f"it refuses this node: {handshake.refused_by_peer.message}"
-        elif handshake.awaits_trust:
-            trouble += " (does it have the same cluster secret?)"
-        is_news = self._troubles.report(source, trouble)
-        if is_news and handshake.refused_by_peer is not None and handshake.peer is not None:
-            self._handler.on_refused(handshake.peer.node_id, handshake.refused_by_peer)
+        if handshake.awaits_trust:
+            self._rejections[link.expected_id] += 1
+        source, trouble, reason = failure_of(link)
+        self.failed_handshakes[reason] += 1
+        if handshake.peer is None:
+            self._troubles.report_unproven(source, trouble)
+        elif self._troubles.report(source, trouble) and refused is not None:
+            self._handler.on_refused(handshake.peer.node_id, refused)
 
     def _new_link(self, expected_id: int) -> Link:
         handshake = Handshake(
             Role.DIALER if expected_id else Role.ACCEPTOR,
-            self._config.identity,
+            self._identity(),
             secret=self._config.secret or b"",
             nonce=secrets.token_bytes(NONCE_BYTES),
             verify=partial(self._verify, expected_id),
+            certificate=self._certificate,
+            rejections=self._rejections[expected_id],
         )
         return Link(
             handshake, self, self._handler.on_messages, self._limits, expected_id=expected_id
@@ -336,6 +345,8 @@ class PeerNetwork:
 
     def _tick(self) -> None:
         self._ticks += 1
+        if self._ticks % _MINUTE_TICKS == 0:
+            self._troubles.renew()
         for link in tuple(self._links.values()):
             link.tick()
             if self._ticks % _NEWS_TICKS == 0:

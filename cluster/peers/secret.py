@@ -1,4 +1,4 @@
-"""The cluster secret: a file with one line of text that all nodes of a cluster share."""
+"""The cluster secret: a file of text that all nodes of a cluster share, a secret in each line."""
 
 import logging
 import os
@@ -7,8 +7,9 @@ from hashlib import blake2b
 from pathlib import Path
 
 from cluster.errors import ConfigError
+from flo._keys import SECRET_LENGTH_MIN, secret_lines
 
-SECRET_LENGTH_MIN = 32
+_CLUSTER_SECRET = "cluster secret"
 _FILE_BYTES_MAX = 4096
 _OTHERS_MAY_READ = 0o044
 
@@ -19,7 +20,7 @@ class SecretError(Exception):
     """The secret file is unusable; the message gives the reason and a remedy."""
 
 
-def load_secret(path: Path, what: str = "cluster secret") -> bytes:
+def load_secret(path: Path, what: str = _CLUSTER_SECRET) -> bytes:
     """The secret in `path`, without surrounding white space: at least 32 bytes of text.
 
     Warns when other users may read the file. Raises SecretError.
@@ -36,6 +37,12 @@ def load_secret(path: Path, what: str = "cluster secret") -> bytes:
         raise SecretError(
             f"the {what} {path} has {len(secret)} bytes, at least {SECRET_LENGTH_MIN} are "
             "needed: create one with `openssl rand -hex 32`"
+        )
+    if what == _CLUSTER_SECRET and len(secret.splitlines()) > 1 == len(secret_lines(secret)):
+        _log.warning(
+            "the lines of the %s %s count as one secret, because one of them is a comment or has"
+            " fewer than %d bytes: join them into one line before you add another secret",
+            *(what, path, SECRET_LENGTH_MIN),
         )
     # A warning only: container platforms mount secrets readable for all users of the container.
     if mode & _OTHERS_MAY_READ:

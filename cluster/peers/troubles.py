@@ -3,6 +3,8 @@
 import logging
 
 _KEYS_MAX = 256
+UNPROVEN_LINES_MAX = 20
+"""Lines about connections without a proof, between two calls of `renew`."""
 
 logger = logging.getLogger("flo.peers")
 
@@ -13,6 +15,7 @@ class TroubleLog:
 
     def __init__(self) -> None:
         self._last: dict[str, str] = {}
+        self._unproven = 0
 
     def report(self, source: str, trouble: str) -> bool:
         """Logs a problem unless it is the last one of this source; returns whether it was
@@ -26,6 +29,20 @@ class TroubleLog:
         self._last[source] = trouble
         logger.warning("%s: %s", source, trouble)
         return True
+
+    def report_unproven(self, source: str, trouble: str) -> None:
+        """Like `report`, for what anybody can cause, and vary at will: the lines are limited."""
+        if self._last.get(source) != trouble:
+            self._unproven += 1
+            if self._unproven <= UNPROVEN_LINES_MAX:
+                self.report(source, trouble)
+
+    def renew(self) -> None:
+        """Allows further lines of `report_unproven`, and logs how many were left out."""
+        omitted = self._unproven - UNPROVEN_LINES_MAX
+        if omitted > 0:
+            logger.warning("%d more handshakes have failed in the last minute", omitted)
+        self._unproven = 0
 
     def settle(self, source: str) -> None:
         """Notes that the problem is solved: if it returns, it is logged again."""

@@ -340,7 +340,8 @@ async def test_another_secret_is_refused_and_said_once(caplog: pytest.LogCapture
         async with running(higher):
             await until(lambda: len(pauses) == 5)
     for line in (
-        "connection from 127.0.0.1: it does not know the cluster secret of this node",
+        "connection from 127.0.0.1: it does not know the cluster secret of this node, or somebody"
+        " has replayed, relayed or changed its handshake",
         "node 1: it closed the connection (does it have the same cluster secret?)",
     ):
         assert caplog.messages.count(line) == 1
