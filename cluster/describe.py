@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, cast
 from cluster import knowledge
 from cluster.findings.rows import Finding
 from cluster.findings.table import find
+from cluster.levels import NEWEST
 from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
@@ -114,6 +115,10 @@ class NodeDescription:
                 "vitals": self._vitals().document(),
             }
         return json.dumps(document).encode()
+
+    def level(self) -> int:
+        """The lowest level among this node's replicas."""
+        return min([each.replica.level for each in self._partitions.values()], default=NEWEST)
 
     def own_report(self) -> bytes:
         """The message that tells other nodes about this one."""

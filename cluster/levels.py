@@ -48,7 +48,12 @@ LEVELS: tuple[Level, ...] = (
         "0.7.0",
         "Rules of functions, lanes, waits for events; runs and system keys of the engine.",
     ),
-    Level(10, "0.8.0", "The control partition with API keys and the audit; TLS between nodes."),
+    Level(
+        10,
+        "0.8.0",
+        "The control partition with API keys and the audit; TLS between nodes; ids of sessions"
+        " cannot be guessed, and the outcome of a transaction names its namespace.",
+    ),
 )
 """All levels that this program knows, in order."""
 

@@ -6,6 +6,7 @@ from ipaddress import IPv4Network, IPv6Network  # noqa: TC003  # mypyc needs the
 from typing import Any, Final, NamedTuple
 
 from flo.wire.access_messages import ADMIN
+from flo.wire.engine_terms import ENGINE
 
 
 class Grant:
@@ -20,6 +21,7 @@ class Grant:
         """The right in all namespaces; 0 for none."""
         self.rights = {name: each for name, each in (rights or {}).items() if each > everywhere}
         """Higher rights in single namespaces."""
+        self.rights.pop(ENGINE, None)  # Requests there concern all namespaces.
         self.is_unlimited = everywhere >= ADMIN
         self.was_used = False
 

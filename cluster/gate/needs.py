@@ -2,17 +2,21 @@
 
 A request with a namespace needs `read` or `write` there, as its operation's kind says. The
 exceptions are listed here. A request that is in neither table needs every right.
+`cluster/routing/confinement.py` has what cannot be told from the body alone.
 """
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from flo.wire import access_messages as access
 from flo.wire import messages as wire
 from flo.wire.access_messages import ADMIN, READ, WRITE
-from flo.wire.engine_messages import EngineTake, SystemCommit
+from flo.wire.engine_messages import EngineTake, SystemChange, SystemCommit, SystemRead
+from flo.wire.engine_terms import ENDPOINT_END, ENGINE, REGISTRY, owner_of_entries
 from flo.wire.export_messages import ExportRead, ImportRows
+from flo.wire.export_runs import OF_POSTS
 from flo.wire.group_messages import GroupDlqPurge
 from flo.wire.kv_messages import NamespaceList, NamespaceSet
 from flo.wire.queue_messages import QueueDelete, QueueDlqPurge, QueuePurge
@@ -48,6 +52,9 @@ OF_NODE: Final[frozenset[type]] = frozenset(
 )
 """Requests that touch no data."""
 
+_REGISTRY_CHANGED: Final = SystemChange(REGISTRY, b"")
+_TRIGGER_BYTES_MAX: Final = 32 << 10
+
 
 def _any_key(_body: object) -> list[Need]:
     return []
@@ -62,7 +69,8 @@ def _writes_everywhere(_body: object) -> list[Need]:
 
 
 def _export(body: ExportRead) -> list[Need]:
-    return [(READ, body.namespace or None)]
+    """Every export first waits for undelivered posts, of which it is told only numbers."""
+    return [] if body.after == OF_POSTS else [(READ, body.namespace or None)]
 
 
 def _with_posts(body: Commit | TxnCommitPosts | RunReport | SystemCommit) -> list[Need]:
@@ -71,8 +79,41 @@ def _with_posts(body: Commit | TxnCommitPosts | RunReport | SystemCommit) -> lis
     return [(WRITE, each.namespace) for each in nested]
 
 
+def _status(body: wire.ClusterStatusRequest) -> list[Need]:
+    """A digest is made of all namespaces, and holds up the node."""
+    return [(READ, None)] if body.digest else []
+
+
+def _system_read(body: SystemRead) -> list[Need]:
+    return [(READ, owner_of_entries(body.prefix) if body.namespace == ENGINE else body.namespace)]
+
+
+def _system_commit(body: SystemCommit) -> list[Need]:
+    """In `ENGINE`, an entry of the registry belongs to its namespace, and the rest to all."""
+    if body.namespace != ENGINE:
+        return _with_posts(body)
+    writes = [each for each in body.writes if each != _REGISTRY_CHANGED]
+    keys = [each.key for each in body.expected] + [each.key for each in writes]
+    needs: list[Need] = [(WRITE, owner_of_entries(key)) for key in keys] or [(WRITE, None)]
+    for key, value, _ in writes:
+        if value is not None and not key.endswith((b".", ENDPOINT_END)):
+            needs.append((READ, _source_of(value)))
+    return needs + _with_posts(body)[1:]
+
+
+def _source_of(trigger: bytes) -> bytes | None:
+    """The namespace whose stream the entry of a trigger lets the engine read; None if unclear."""
+    try:
+        fields = json.loads(trigger) if len(trigger) <= _TRIGGER_BYTES_MAX else None
+        name = fields[1] if isinstance(fields, list) and len(fields) > 1 else None
+        return name.encode(errors="surrogateescape") if isinstance(name, str) else None
+    except (ValueError, RecursionError):
+        return None
+
+
 _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     **dict.fromkeys(OF_NODE, _any_key),
+    wire.ClusterStatusRequest: _status,
     wire.OpenSession: _any_key,
     NamespaceList: _any_key,
     ExportRead: _export,
@@ -81,7 +122,8 @@ _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     Commit: _with_posts,
     TxnCommitPosts: _with_posts,
     RunReport: _with_posts,
-    SystemCommit: _with_posts,
+    SystemRead: _system_read,
+    SystemCommit: _system_commit,
     access.KeyCreate: _all_rights,
     access.KeyRemove: _all_rights,
     access.KeyRequire: _all_rights,

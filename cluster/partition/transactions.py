@@ -181,7 +181,9 @@ class Transactions:
         is_ending = entry is not None and entry.commits > 0 and code != TXN_COMMIT_ASKED
         if entry is None or is_ending or entry.namespace != namespace:
             known = read_outcome(view.txn, what) if code == TXN_COMMIT_ASKED else None
-            return _UNKNOWN if known is None else (0, known.revision, known.operations)
+            if known is None or known.namespace not in (namespace, b""):
+                return _UNKNOWN
+            return 0, known.revision, known.operations
         entry.used_at = self._clock.monotonic()
         if code == TXN_COMMIT_ASKED:
             # If the commit is proposed twice, it runs once: the state keeps its outcome.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import FIRST, NEWEST
+from cluster.levels import ACCESS, FIRST, NEWEST
 from cluster.primitives.context import Context
 from cluster.primitives.group.lease import lease_due
 from cluster.primitives.group.operations import GROUP_OPERATIONS
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 def _open_session(context: Context, command: OpenSessionCommand) -> Result:
     """Opens a session. A repeated command with the same token returns the same session."""
-    return context.sessions.open(command[4])
+    return context.sessions.open(command[4], may_hide=context.level >= ACCESS)
 
 
 OPERATIONS: Final = (

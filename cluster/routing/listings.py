@@ -76,11 +76,12 @@ class Listings:
         limit = body.limit or _LIMIT_DEFAULT
 
         def gathered(entries: list[Named], last: bytes | None) -> None:
-            cursor = None if last is None else self._cursors.make(last, ask.asker.cursor_bytes_max)
+            most = ask.asker.cursor_bytes_max
+            cursor = None if last is None else self._cursors.make(body.namespace, last, most)
             answer(cast("list[Numbered]", entries), cursor)
 
         try:
-            after = self._cursors.resolve(body.cursor)
+            after = self._cursors.resolve(body.namespace, body.cursor)
         except CursorError as error:
             done(malformed(str(error)))
             return

@@ -14,13 +14,12 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster.state.sessions import SESSION_IDLE_MS
+from cluster.state.sessions import SESSION_IDLE_MS, new_token
 from flo.wire.limits import WAIT_MS_MAX
 
 if TYPE_CHECKING:
     from cluster.routing.calls import Call
 
-_TOKEN_BITS = 63
 _SLACK_MS = 60_000
 _FRESH_S = (SESSION_IDLE_MS - WAIT_MS_MAX - _SLACK_MS) / 1000
 """A session without a known command for this long might expire during a blocking call: a call that
@@ -56,7 +55,7 @@ class NodeSession:
             if not self._opening:
                 self._opening = True
                 # Retries of this command carry the same token, so they register one session.
-                self._open(self, self._rng.getrandbits(_TOKEN_BITS))
+                self._open(self, new_token(self._rng))
             return False
         call.session = self.session_id
         call.sequence = self._next_sequence

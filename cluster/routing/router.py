@@ -16,6 +16,7 @@ from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.routing.action_calls import ActionCalls
 from cluster.routing.calls import Outcome, answering
+from cluster.routing.confinement import Confinement
 from cluster.routing.gather import Gather
 from cluster.routing.import_calls import code_of_import, refuse_import, refuse_page
 from cluster.routing.key_calls import KeyCalls
@@ -27,6 +28,7 @@ from cluster.routing.secret_calls import SecretCalls
 from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from cluster.routing.workflow_calls import WorkflowCalls
+from cluster.state.sessions import new_token
 from flo.wire import messages as wire
 from flo.wire.access_messages import Auth
 from flo.wire.export import pack_place, unpack_place
@@ -70,13 +72,13 @@ if TYPE_CHECKING:
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.scan_cursors import ScanCursors
 
-_TOKEN_BITS = 63
-
 
 class Describe(Protocol):
     """Describes this node and the cluster to clients."""
 
     def partition_table(self) -> wire.PartitionTable: ...
+
+    def level(self) -> int: ...
 
     def status(self, partition: int | None, *, digest: bool) -> bytes:
         """A JSON document. With `digest`, it includes hashes of the partitions' contents."""
@@ -145,6 +147,7 @@ class Router:
         self._partition_count = partition_count
         self._cursors = cursors
         self._describe = describe
+        self._confinement = Confinement(describe.level)
         self._rng = rng
         self._limits = limits
         self.admission = admission
@@ -168,7 +171,7 @@ class Router:
         )
         limits, admission, rng = self._limits, self.admission, self._rng
         listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
-        namespaces = NamespaceCalls(dispatcher, partition_count)
+        namespaces = NamespaceCalls(dispatcher, partition_count, admission.gathered)
         keys = KeyCalls(dispatcher, partition_count, limits)
         workers = WorkerCalls(relay, dispatcher)
         dispatcher.on_tick.append(workers.tick)
@@ -218,6 +221,11 @@ class Router:
             tally = self._new_tally(door, request)
         if request in AUDITED and self._keys is not None:
             done = self._keys.audit.watching(ask, done)
+        if ask.caller is not None:
+            confined = self._confinement.admit(ask, ask.caller, done)
+            if confined is None:
+                return None
+            done = confined
         operation = REQUESTS.get(request)
         if operation is None:
             began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
@@ -321,7 +329,7 @@ class Router:
         def opened(result: "Result") -> wire.Result:
             return wire.SessionOpened(cast(int, result[1]))
 
-        token = self._rng.getrandbits(_TOKEN_BITS)
+        token = new_token(self._rng)
         self._dispatcher.open_session(partition, token, ask.context, answering(opened, done))
 
     def _export(self, ask: "Ask", done: "DoneCallback") -> None:

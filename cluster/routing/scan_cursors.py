@@ -31,12 +31,12 @@ class ScanCursors:
     def __init__(self, node_id: NodeId, clock: Clock, rng: Random) -> None:
         self._node_id = node_id
         self._clock = clock
-        self._kept: OrderedDict[int, tuple[float, bytes]] = OrderedDict()
+        self._kept: OrderedDict[int, tuple[float, bytes, bytes]] = OrderedDict()
         # If numbers started over after a restart, an old cursor could match a new one of another
         # scan.
         self._next = rng.getrandbits(_FIRST_BITS)
 
-    def make(self, last_key: bytes, bytes_max: int) -> bytes:
+    def make(self, namespace: bytes, last_key: bytes, bytes_max: int) -> bytes:
         """A cursor of at most `bytes_max` bytes that continues after `last_key`."""
         if len(_KEY) + len(last_key) <= bytes_max:
             return _KEY + last_key
@@ -44,10 +44,10 @@ class ScanCursors:
         while self._kept and (len(self._kept) >= KEPT_MAX or self._oldest() < now - KEPT_S):
             self._kept.popitem(last=False)
         self._next += 1
-        self._kept[self._next] = (now, last_key)
+        self._kept[self._next] = (now, last_key, namespace)
         return _NAME + _NAMED.pack(self._node_id, self._next)
 
-    def resolve(self, cursor: bytes) -> bytes:
+    def resolve(self, namespace: bytes, cursor: bytes) -> bytes:
         """The key to continue after, b"" for the start. Raises CursorError."""
         if not cursor:
             return b""
@@ -62,7 +62,7 @@ class ScanCursors:
                 " ask that node, or start the scan again"
             )
         kept = self._kept.get(number)
-        if kept is None:
+        if kept is None or kept[2] != namespace:
             raise CursorError("the scan cursor has expired: start the scan again")
         return kept[1]
 

@@ -44,7 +44,7 @@ class Scans:
         only the last page may be empty."""
         body = cast(wire.KvScan, ask.body)
         try:
-            after = self._cursors.resolve(body.cursor)
+            after = self._cursors.resolve(body.namespace, body.cursor)
         except CursorError as error:
             done(malformed(str(error)))
             return
@@ -57,9 +57,8 @@ class Scans:
             nonlocal empty_up_to
             entries, end = merge(list(results.values()), limit, bytes_max)
             if entries or end is None:
-                cursor = (
-                    None if end is None else self._cursors.make(end, ask.asker.cursor_bytes_max)
-                )
+                most = ask.asker.cursor_bytes_max
+                cursor = None if end is None else self._cursors.make(body.namespace, end, most)
                 done(wire.Page(entries, cursor))
                 return
             empty_up_to = end

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.gate.grants import OWN
 from cluster.routing.scripts import Performance, ask, refusing
 from cluster.routing.workflow_finding import (
     bad_request,
@@ -20,8 +21,9 @@ from cluster.routing.workflow_finding import (
 from cluster.routing.workflow_lists import RunListing, history, list_definitions
 from cluster.routing.workflow_starts import start
 from flo.wire import workflow_messages as wire
-from flo.wire.engine_messages import FunctionRule
-from flo.wire.engine_terms import DEPLOY
+from flo.wire.access_messages import READ
+from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
+from flo.wire.engine_terms import DEPLOY, ENGINE
 from flo.wire.limits import WAIT_MS_MAX, cut_text
 from flo.wire.messages import Done
 from flo.wire.run_ids import format_id, new_id, slot_of_id
@@ -38,6 +40,7 @@ from flo.wire.workflow_terms import (
     Deployment,
     Verb,
     function_name,
+    permit_key,
     serial_key,
     source_key,
 )
@@ -47,12 +50,15 @@ if TYPE_CHECKING:
     from random import Random
 
     from cluster.gate.ask import Ask
+    from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.routing.relay import Blocked, Relay
     from cluster.routing.scripts import Script
     from flo.wire.messages import Body
 
 _DEPLOYMENTS: Final = (wire.WorkflowCreate, wire.WorkflowDisable, wire.WorkflowEnable)
+_PERMIT_MS: Final = 86_400_000
+"""A deployment may have to wait for an engine."""
 _STATUS_BYTES: Final = 4096
 """What a status takes beside input and output."""
 
@@ -89,8 +95,22 @@ class WorkflowCalls:
 
     def _create(self, performance: Performance, body: wire.WorkflowCreate) -> Script[Answer]:
         deployment = Deployment(int(Verb.CREATE), body.workflow, body.source)
+        yield from self._permit(performance.asked.caller, body)
         yield from self._deploy(performance, body.namespace, deployment)
         return wire.WorkflowText(body.workflow)
+
+    def _permit(self, caller: Caller | None, body: wire.WorkflowCreate) -> Script[None]:
+        """Tells the engine which other namespaces the author may read, if the text may name one."""
+        grant = OWN if caller is None else caller.grant
+        reads_all = grant.allows(READ, None)
+        others = [] if reads_all else [name for name in grant.rights if name != body.namespace]
+        if (reads_all or others) and b"namespace" in body.source:
+            key, slot = permit_key(body.namespace, body.source), self._slot_of(body.namespace)
+            permit = SystemChange(key, b"\x00".join(others), _PERMIT_MS)
+            yield from ask(SystemCommit(ENGINE, slot, (), (permit,)))
+
+    def _slot_of(self, namespace: bytes) -> int:
+        return self._relay.slot_of(namespace, DEPLOY)
 
     def _switch(
         self, performance: Performance, body: wire.WorkflowDisable | wire.WorkflowEnable
@@ -105,7 +125,7 @@ class WorkflowCalls:
     def _deploy(
         self, performance: Performance, namespace: bytes, deployment: Deployment
     ) -> Script[None]:
-        slot, mode = self._relay.slot_of(namespace, DEPLOY), int(Define.IF_ABSENT)
+        slot, mode = self._slot_of(namespace), int(Define.IF_ABSENT)
         run = new_id(slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
         request = RunStart(namespace, run, DEPLOY, pack(deployment))
         answer = yield request

@@ -12,6 +12,7 @@ numbers are below the floor; if they are so before the entry ends, it is never w
 
 from __future__ import annotations
 
+from hashlib import blake2b
 from heapq import heapify, heappop, heappush, heapreplace
 from itertools import islice
 from struct import Struct
@@ -25,6 +26,7 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
+    from random import Random
 
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction, WriteTransaction
@@ -38,6 +40,11 @@ RESULTS_BYTES_MAX = 16 << 20
 either, new commands of the session are refused."""
 PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
+
+HIDDEN_TOKEN: Final = 1 << 63
+"""In a token: from level `ACCESS` on, its session gets an id that nobody can guess."""
+HIDDEN_ID: Final = 1 << 31
+"""In such an id. Other ids have a count in their lower half, which stays below this."""
 
 _SESSION_KEY: Final = Struct(">Q")
 _SESSION_ROW: Final = Struct("<QQQ")  # token, floor, last_stamp_ms
@@ -168,7 +175,7 @@ class Sessions:
         if len(result) > 2:
             session.nbytes += _bytes_in(result)
 
-    def open(self, token: int) -> Result:
+    def open(self, token: int, *, may_hide: bool = False) -> Result:
         """Returns the session of a token, or opens a new one."""
         session_id = self._tokens.get(token, 0)
         session = self._sessions.get(session_id)
@@ -176,6 +183,8 @@ class Sessions:
             if len(self._sessions) >= self._sessions_max:
                 return _TOO_MANY_SESSIONS
             self.last_session = session_id = (self.last_session or _base(token)) + 1
+            if may_hide and token >= HIDDEN_TOKEN:
+                session_id = self._hidden_id(token)
             session = _Session(token, 0, self._stamp_ms)
             self._sessions[session_id] = session
             self._tokens[token] = session_id
@@ -183,6 +192,15 @@ class Sessions:
         session.last_stamp_ms = self._stamp_ms
         self._changed[session_id] = session
         return 0, session_id
+
+    def _hidden_id(self, token: int) -> int:
+        """62 bits, so that compiled code keeps it in a machine word."""
+        digest = _SESSION_ROW.pack(token, self.last_session, 0)
+        while True:
+            digest = blake2b(digest, digest_size=8).digest()
+            session_id = int.from_bytes(digest, "big") >> 2 | HIDDEN_ID
+            if session_id not in self._sessions:
+                return session_id
 
     def end(self) -> None:
         """Called after an entry's commands: writes their results and removes expired sessions."""
@@ -240,6 +258,10 @@ class Sessions:
         if self._tokens.get(session.token) == session_id:
             del self._tokens[session.token]
         self._txn.delete(Table.SESSIONS, _SESSION_KEY.pack(session_id))
+
+
+def new_token(rng: Random) -> int:
+    return rng.getrandbits(63) | HIDDEN_TOKEN
 
 
 def _bytes_in(result: Result) -> int:

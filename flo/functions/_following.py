@@ -2,7 +2,8 @@
 
 An entry of the registry says that the partition follows the events of a namespace or the stream
 trigger of a function, or that it serves the endpoint of a function. The entries of all namespaces
-are system keys of `ENGINE`, without a home.
+are system keys of `ENGINE`, without a home. A key of one namespace may read and write that
+namespace's entries (`cluster/gate/needs.py`).
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from flo.wire.engine_messages import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
-from flo.wire.engine_terms import ENGINE, system_key
+from flo.wire.engine_terms import ENDPOINT_END, ENGINE, REGISTRY
 from flo.wire.limits import U64_MAX
 from flo.wire.routing import slot_of, stream_home
 from flo.wire.run_messages import Expected
@@ -18,12 +19,6 @@ from flo.wire.stream_messages import StreamId, StreamInfo, StreamInfoResult
 
 if TYPE_CHECKING:
     from flo.functions._gateway import Gateway
-
-REGISTRY = system_key(b"", b"follow/")
-"""Begins the keys of the entries. It is a key too, which each change writes: so a wait for the
-first page notices changes of the others."""
-_ENDPOINT = b".push"
-"""Engines before endpoints take a key with this end for no entry."""
 
 
 def position_of(record: StreamId) -> bytes:
@@ -61,14 +56,15 @@ class Followed(NamedTuple):
     def key(self) -> bytes:
         # In digits, since a name may contain a slash.
         key = REGISTRY + f"{self.namespace.hex()}.{self.function.hex()}".encode()
-        return key + _ENDPOINT if self.is_endpoint else key
+        return key + ENDPOINT_END if self.is_endpoint else key
 
 
 def followed_by(key: bytes) -> Followed | None:
     """None for a key that is no entry."""
     try:
-        namespace, function = key.removeprefix(REGISTRY).removesuffix(_ENDPOINT).decode().split(".")
-        return Followed(bytes.fromhex(namespace), bytes.fromhex(function), key.endswith(_ENDPOINT))
+        names = key.removeprefix(REGISTRY).removesuffix(ENDPOINT_END).decode().split(".")
+        namespace, function = map(bytes.fromhex, names)
+        return Followed(namespace, function, key.endswith(ENDPOINT_END))
     except ValueError:
         return None
 

@@ -69,6 +69,15 @@ async def set_stream_trigger(
             return await _set(gateway, function, trigger)
 
 
+async def may_follow(gateway: Gateway, function: bytes, trigger: StreamTrigger) -> bool:
+    """Whoever writes in a namespace can store any trigger. So a stream of another namespace counts
+    only if the registry names it too, for which the writer needs the right to read there."""
+    if trigger.namespace == gateway.namespace:
+        return True
+    entry = await entry_of(gateway, gateway.home(function), Followed(gateway.namespace, function))
+    return entry is not None and decode_trigger(entry.value)[:2] == trigger[:2]
+
+
 def _check(trigger: StreamTrigger) -> None:
     if len(trigger.namespace) > NAMESPACE_BYTES_MAX or 0 in trigger.namespace:
         raise ValidationError(

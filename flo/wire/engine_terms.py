@@ -54,6 +54,23 @@ def home_of(key: bytes) -> bytes | None:
     return home if end else None
 
 
+REGISTRY: Final = _HOME_END + b"follow/"
+"""Begins the system keys of `ENGINE` that say what a partition follows: its *entries*, which
+`flo/functions/_following.py` describes. It is a key too, which each change writes: so a wait for
+the first page notices changes of the others."""
+ENDPOINT_END: Final = b".push"
+"""Engines before endpoints take a key with this end for no entry."""
+
+
+def owner_of_entries(prefix: bytes) -> bytes | None:
+    """The namespace of all entries that begin so; None if other keys may."""
+    digits, dot, _ = prefix.removeprefix(REGISTRY).partition(b".")
+    try:
+        return bytes.fromhex(digits.decode()) if dot and prefix.startswith(REGISTRY) else None
+    except ValueError:
+        return None
+
+
 def name_key(value: bytes) -> bytes:
     """The system key with the id of a named run; `value` is that of its `NAME_MARK`."""
     return system_key(value, b"run")

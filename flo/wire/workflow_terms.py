@@ -7,6 +7,7 @@ which is the `version` of the runs that start with it. Its system keys are in th
 from __future__ import annotations
 
 from enum import IntEnum
+from hashlib import sha256
 from typing import Final, NamedTuple
 
 from flo.wire.engine_terms import WORKFLOW, system_key
@@ -71,6 +72,13 @@ class Standing(NamedTuple):
 
 def function_name(workflow: bytes) -> bytes:
     return WORKFLOW + workflow
+
+
+def permit_key(namespace: bytes, source: bytes) -> bytes:
+    """A system key of `ENGINE`, in the partition of the namespace's `@deploy`. It says that a
+    caller who may read other namespaces has sent this text, so its trigger may follow a stream
+    there. The value has those namespaces, joined by NUL; it is empty for all."""
+    return system_key(b"", b"permit/" + sha256(namespace + b"\x00" + source).hexdigest().encode())
 
 
 def version_key(workflow: bytes, version: bytes) -> bytes:

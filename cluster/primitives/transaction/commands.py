@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import ACCESS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
@@ -65,7 +66,8 @@ def commit(context: Context, command: CommitCommand) -> Result:
         return refusal
     revision = context.revision
     if txn_id:
-        outcome = Outcome(context.stamp_ms, revision, len(operations))
+        owner: bytes = operations[0][1] if operations and context.level >= ACCESS else b""
+        outcome = Outcome(context.stamp_ms, revision, len(operations), owner)
         context.outcomes.keep(context.txn, txn_id, outcome)
     for post in posts:
         context.posts.add(context, post)

@@ -27,13 +27,19 @@ class Outcome(NamedTuple):
     stamp_ms: int
     revision: int
     operations: int
+    namespace: bytes = b""
+    """Empty without operations, and below level `ACCESS`."""
 
 
 def read_outcome(txn: ReadTransaction, txn_id: int) -> Outcome | None:
     """The outcome of a committed transaction; None if unknown. Raises `CorruptState`."""
     key = _KEY.pack(txn_id)
     row = txn.get(Table.TXNS, key)
-    return None if row is None else Outcome(*_ROW.unpack(unseal(Table.TXNS, key, row)))
+    if row is None:
+        return None
+    body = unseal(Table.TXNS, key, row)
+    stamp_ms, revision, operations = _ROW.unpack_from(body)
+    return Outcome(stamp_ms, revision, operations, body[_ROW.size :])
 
 
 class Outcomes:
@@ -48,13 +54,13 @@ class Outcomes:
         """Reloads the oldest time from the store. Raises `CorruptState`."""
         self._oldest_ms = _NEVER_MS
         for key, row in txn.scan(Table.TXNS, b""):
-            self._oldest_ms = _ROW.unpack(unseal(Table.TXNS, key, row))[0]
+            self._oldest_ms = _ROW.unpack_from(unseal(Table.TXNS, key, row))[0]
             break
 
     def keep(self, txn: WriteTransaction, txn_id: int, outcome: Outcome) -> None:
         """Stores an outcome."""
         key = _KEY.pack(txn_id)
-        txn.put(Table.TXNS, key, seal(key, _ROW.pack(*outcome)))
+        txn.put(Table.TXNS, key, seal(key, _ROW.pack(*outcome[:3]) + outcome.namespace))
         self._oldest_ms = min(self._oldest_ms, outcome.stamp_ms)
 
     def purge(self, txn: WriteTransaction, stamp_ms: int, commands: int) -> None:
@@ -64,7 +70,7 @@ class Outcomes:
         old: list[bytes] = []
         self._oldest_ms = _NEVER_MS
         for key, row in txn.scan(Table.TXNS, b""):
-            kept_ms = _ROW.unpack(unseal(Table.TXNS, key, row))[0]
+            kept_ms = _ROW.unpack_from(unseal(Table.TXNS, key, row))[0]
             if kept_ms > stamp_ms - OUTCOME_MS or len(old) == PURGE_OUTCOMES_MAX + commands:
                 self._oldest_ms = kept_ms
                 break

@@ -72,6 +72,10 @@ class Scope(NamedTuple):
         """Common prefix of the full keys."""
         return b"" if self.namespace is None else self.namespace + b"\x00" + self.prefix
 
+    def has(self, place: Place) -> bool:
+        """Whether the place is in its namespace. A client may send any."""
+        return self.namespace is None or self.namespace == place[1]
+
 
 def export_rows(
     txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place, *, max_bytes: int
@@ -120,7 +124,7 @@ def scan_names(
     if after:
         namespace, name = cast("tuple[bytes, bytes]", after[1:3])
         start = object_key(kind, namespace, name)
-        found = read_object(txn, start, decode)
+        found = read_object(txn, start, decode) if scope.has(after) else None
         if found is not None:
             yield namespace, name, found
     head = b"\x00" + kind
@@ -137,7 +141,8 @@ def _scan_keys(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) 
     start = _BEFORE_KEYS
     if after:
         start = b"\x00".join(cast("tuple[bytes, bytes]", after[1:3]))
-        stored = None if after[0] == Kind.KEY else keyspace.get(txn, start)
+        is_inside = after[0] != Kind.KEY and scope.has(after)
+        stored = keyspace.get(txn, start) if is_inside else None
         if stored is not None and after[0] == Kind.MEMBER:
             if stored.head and live(stored, stamp_ms) is not None:
                 yield from scan_members(txn, start, stored, cast(bytes, after[3]))
