@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from cluster.findings import Finding, Severity, listed
+from cluster.findings import TABLE, Finding, Severity, listed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -29,6 +29,8 @@ _PARTITIONS_PER_LOOK = 64
 _LASTS_S: dict[Severity, float] = {"critical": 3.0, "warning": 10.0}
 """How long something must be wrong before it is said: an election, or a restart, is over by
 then."""
+_LASTING = frozenset(row.code for row in TABLE if row.is_lasting)
+"""These are said as soon as critical ones, also while the cluster is being founded."""
 _OVER_S = 3.0
 """How long it must be right again."""
 _WAIT_EVERY_S = 30.0
@@ -134,8 +136,9 @@ class Chronicle:
         if self._founding:
             self._tell_founding(looks, now)
         found = self._find()
-        if not self._founding:
-            self._tell_findings(found, now)
+        if self._founding:
+            found = [each for each in found if each.code in _LASTING]
+        self._tell_findings(found, now)
 
     # --- peers ---
 
@@ -246,9 +249,10 @@ class Chronicle:
         present = {(each.code, each.nodes): each for each in found}
         self._since = {key: self._since.get(key, now) for key in present}
         for key, finding in present.items():
+            lasts_s = _LASTS_S["critical" if finding.code in _LASTING else finding.severity]
             if key in self._said:
                 self._said[key] = _Said(self._said[key].finding, now)
-            elif now - self._since[key] >= _LASTS_S[finding.severity]:
+            elif now - self._since[key] >= lasts_s:
                 self._said[key] = _Said(finding, now)
                 level = logging.ERROR if finding.severity == "critical" else logging.WARNING
                 text = "%s: %s. To do: %s"

@@ -121,6 +121,18 @@ class Vitals(NamedTuple):
     """Ends of its engine since one last worked for a minute."""
     engine_ending: str = ""
     """How the latest of these came about."""
+    open_address: str = ""
+    """Where it serves other machines without a key, unless its operator has accepted that."""
+    open_network: str = ""
+    """Set if that is so because it trusts this network, which has every address."""
+    keys_in_clear: bool = False
+    """Whether it requires keys, and has no TLS."""
+    certificate_ends_ms: int = 0
+    """Of the certificate in force; 0 without TLS."""
+    certificate_left_s: int = 0
+    """Until then, by its own clock."""
+    certificate_problem: str = ""
+    """Why its files are not in force."""
 
     def document(self) -> dict[str, object]:
         """For reports and the status document."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 import errno
 import logging
 import socket
+from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, cast
 
-from cluster.addresses import is_every_interface
+from cluster.addresses import Address, is_every_interface
 from cluster.forks import forget, keep_from_children
 
 if TYPE_CHECKING:
@@ -53,6 +54,16 @@ def address_of(server: asyncio.Server) -> tuple[Any, ...]:
     """What `getsockname` says."""
     # uvloop has a list of sockets where asyncio has a tuple.
     return cast("tuple[Any, ...]", cast(Any, server).sockets[0].getsockname())
+
+
+def outer_address(server: asyncio.Server) -> str:
+    """One of its addresses that other machines may reach; empty if it listens on loopback alone."""
+    for each in cast(Any, server).sockets:
+        name = each.getsockname()
+        found = ip_address(name[0])
+        if not (getattr(found, "ipv4_mapped", None) or found).is_loopback:
+            return str(Address(name[0], name[1]))
+    return ""
 
 
 def _descriptors(server: asyncio.Server) -> list[int]:

@@ -247,7 +247,8 @@ class NodeCore:
     def _supervise_engine(self) -> None:
         if self._launch_engine is not None:
             self._api.open()
-            access, tls = self._parts.access, None
+            access = self._parts.access
+            tls = None if self.certificates is None else self.certificates.context
             assert access is not None, "only simulations have no control partition"
             site = Site(self.config, self._gateway, self._clock, self._api, access=access, tls=tls)
             launch = partial(self._launch_engine, site)

@@ -87,6 +87,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         tune(self._transport, self._gateway.limits.connection_stall_s)
+        gate = self._gateway.router.admission.gate
         self._answers = ClientAnswers(
             self._gateway,
             self._transport,

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import fcntl
+import socket
 import sys
 import termios
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
 from cluster.gate.callers import origin_of
+from flo._keepalive import keep_alive
 
 if TYPE_CHECKING:
     import asyncio
@@ -17,6 +19,11 @@ if TYPE_CHECKING:
     from cluster.gate.gate import Gate
     from flo.wire.status import Refusal
 
+_SYSTEM_BYTES: Final = 128 << 10
+"""Size of the kernel's receive buffer. Left to itself, it grows to megabytes per connection, and
+the node would be busy with leftover requests after many clients have disconnected."""
+_UNREAD_S: Final = 30
+"""How much longer than `connection_stall_s` the kernel waits for a client to confirm data."""
 _TEXT_BYTES_MAX: Final = 200
 _QUEUE_BYTES: Final = 1 << 10
 """More than a ping that a dead client leaves unconfirmed."""
@@ -80,6 +87,14 @@ def enter(gate: Gate, transport: asyncio.Transport, on_withdrawn: Callable[[], N
     peer, own = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
     is_encrypted = transport.get_extra_info("ssl_object") is not None
     return gate.enter("unknown", origin_of(peer, own, is_encrypted=is_encrypted), on_withdrawn)
+
+
+def tune(transport: asyncio.Transport, stall_s: float) -> None:
+    """Sets the options of a client's socket."""
+    connected = cast("socket.socket | None", transport.get_extra_info("socket"))
+    if connected is not None:
+        connected.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _SYSTEM_BYTES)
+        keep_alive(connected, unread_s=_UNREAD_S + stall_s)
 
 
 def has_send_queue(transport: asyncio.Transport) -> bool:

@@ -9,11 +9,14 @@ from typing import TYPE_CHECKING
 
 from cluster.doors.client_connection import ClientConnection
 from cluster.doors.flo_door import FloDoor
+from cluster.doors.handshakes import HANDSHAKES_MAX, Handshakes
 from cluster.doors.intake import READ_BYTES, Intake
+from cluster.doors.plain_door import PlainDoor
 from cluster.gate.refusals import CONNECTIONS_FULL, STOPPING
-from cluster.listening import listen, port_of, stop_listening
+from cluster.listening import listen, outer_address, port_of, stop_listening
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import Callable
 
     from cluster.config import Limits
@@ -62,15 +65,47 @@ class Gateway:
         """Clients that may have unread answers."""
         self._has_counted = False
         """`_unsent` was counted since the last flush."""
-        self._server: asyncio.Server | None = None
+        self._servers: list[asyncio.Server] = []
+        self.handshakes: Handshakes | None = None
+        self.outer_address = ""
+        """Where it listens beyond loopback; empty if it does not."""
         self._stopping = False
         self._all_gone = asyncio.Event()
 
-    async def listen(self, host: str, port: int) -> int:
+    async def listen(self, host: str, port: int, tls: "ssl.SSLContext | None" = None) -> int:
         """Starts to accept clients and returns the port. Raises OSError if the address is taken."""
-        self._connections_max = min(self.limits.connections_max, _files_left())
-        self._server = await listen(self.loop, lambda: ClientConnection(self), host, port)
-        return port_of(self._server)
+        files = _files_left()
+        if tls is None:
+            self._connections_max = min(self.limits.connections_max, files)
+            return await self._listen(self._new_connection, host, port)
+        handshakes = self.handshakes = Handshakes(
+            tls,
+            self.loop,
+            self.intake,
+            self.read_buffer,
+            new_protocol=self._new_connection,
+            most=max(1, min(HANDSHAKES_MAX, files // 4)),
+        )
+        self._connections_max = min(self.limits.connections_max, max(1, files - handshakes.most))
+        return await self._listen(handshakes.accept, host, port)
+
+    async def listen_plain(self, host: str, port: int) -> int:
+        """The same for a second address, without TLS and for Flo's own protocol alone."""
+        return await self._listen(self._new_plain_connection, host, port)
+
+    async def _listen(
+        self, new_protocol: "Callable[[], asyncio.BaseProtocol]", host: str, port: int
+    ) -> int:
+        server = await listen(self.loop, new_protocol, host, port)
+        self._servers.append(server)
+        self.outer_address = outer_address(server) or self.outer_address
+        return port_of(server)
+
+    def _new_connection(self) -> ClientConnection:
+        return ClientConnection(self)
+
+    def _new_plain_connection(self) -> ClientConnection:
+        return ClientConnection(self, only=PlainDoor(self.new_door(self.limits)))
 
     async def close(self) -> None:
         """Stops accepting, and closes every connection once its running requests are answered and
@@ -79,8 +114,10 @@ class Gateway:
         Connections that take longer than `connection_close_s` are aborted.
         """
         self._stopping = True
-        if self._server is not None:
-            stop_listening(self._server)
+        for server in self._servers:
+            stop_listening(server)
+        if self.handshakes is not None:
+            self.handshakes.close()
         for connection in list(self._connections):
             connection.close()
         if self._connections:
@@ -90,8 +127,8 @@ class Gateway:
             except TimeoutError:
                 for connection in list(self._connections):
                     connection.abort()
-        if self._server is not None:
-            await self._server.wait_closed()
+        for server in self._servers:
+            await server.wait_closed()
 
     @property
     def is_stopping(self) -> bool:

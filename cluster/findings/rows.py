@@ -45,6 +45,8 @@ class Row(NamedTuple):
     """The advice for an alert, which knows neither nodes nor partitions."""
     pages: bool = False
     """Whether its alert wakes somebody."""
+    is_lasting: bool = False
+    """Whether it never passes by itself, so that the log need not wait."""
 
     def find(self, known: Known) -> list[Finding]:
         return [Finding(self.code, self.severity, *each) for each in self.look(known)]

@@ -2,6 +2,14 @@
 
 from collections.abc import Callable, Iterable
 
+from cluster.findings.access import (
+    ENDING_DAYS,
+    ended,
+    ending,
+    keys_in_clear,
+    open_to_network,
+    unusable,
+)
 from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
 from cluster.findings.nodes import apart, clocks, releases, unreachable
 from cluster.findings.partitions import (
@@ -154,5 +162,46 @@ TABLE: tuple[Row, ...] = (
         "nodes run different releases for over a day",
         releases,
         "start the newest release on all nodes, one after the other",
+    ),
+    Row(
+        "open_to_network",
+        "warning",
+        "a node serves other machines without a key",
+        open_to_network,
+        "make a key with `flo key create`, and narrow trusted_networks; if the network is private,"
+        " start with `flo node --open`",
+        is_lasting=True,
+    ),
+    Row(
+        "keys_in_clear",
+        "warning",
+        "a node requires keys, and has no TLS",
+        keys_in_clear,
+        "name a certificate and its key in [tls], and let clients connect over TLS",
+        is_lasting=True,
+    ),
+    Row(
+        "certificate_ended",
+        "critical",
+        "a node's certificate has ended",
+        ended,
+        "replace the files of [tls]; no restart is needed",
+        is_lasting=True,
+    ),
+    Row(
+        "certificate_ending",
+        "warning",
+        f"a node's certificate ends within {ENDING_DAYS} days",
+        ending,
+        "replace the files of [tls]; no restart is needed",
+        is_lasting=True,
+    ),
+    Row(
+        "certificate_unusable",
+        "warning",
+        "a node cannot use the changed files of its certificate",
+        unusable,
+        "correct the file that the finding names, before the node is restarted",
+        is_lasting=True,
     ),
 )

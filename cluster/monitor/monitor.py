@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
 from cluster.monitor import readings
+from cluster.monitor.access import AccessWatch
 from cluster.monitor.disk import DiskWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
@@ -47,6 +48,7 @@ class Monitor:
         self._rests_until = 0.0
         self._delays = Histogram()
         self._disk = DiskWatch(sources)
+        self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
         self._busy = BusyWatch(sources)
@@ -66,7 +68,7 @@ class Monitor:
         self._next_look = now + LOOK_EVERY_S
         describe = self._parts.describe
         self._level.look(now)
-        describe.vitals = self._disk.look(now, describe.vitals)._replace(
+        describe.vitals = self._disk.look(now, self._access.look(describe.vitals))._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=now < self._rests_until,
             behind=self._level.behind(now),

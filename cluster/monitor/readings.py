@@ -43,7 +43,10 @@ def read_requests(sources: "Sources", into: Readings) -> None:
         into.add("flo_requests_total", (*labels, "refused"), tally.refused)
         into.add("flo_requests_total", (*labels, "unknown"), tally.unknown)
         into.add_histogram("flo_request_duration_seconds", labels, tally.durations)
-    into.add("flo_refused_total", ("connections",), sources.gateway.refused_connections)
+    handshakes = sources.gateway.handshakes
+    dropped = 0 if handshakes is None else handshakes.dropped
+    into.add("flo_refused_total", ("connections",), sources.gateway.refused_connections + dropped)
+    into.add("flo_refused_total", ("access",), sources.parts.router.admission.gate.refused)
     for reason, count in counts.reasons.items():
         into.add("flo_refused_total", (reason,), count)
 
@@ -91,6 +94,8 @@ def read_node(sources: "Sources", into: Readings) -> None:
         if member.node_id != sources.topology.node_id:
             is_connected = sources.network.connected(member.node_id)
             into.add("flo_peer_connected", (str(member.node_id),), int(is_connected))
+    for reason, count in sources.network.failed_handshakes.items():
+        into.add("flo_peer_handshake_failures_total", (reason,), count)
     for node, offset_ms in sorted(parts.clocks.offsets_ms.items()):
         into.add("flo_peer_clock_offset_seconds", (str(node),), offset_ms / 1000)
     into.add_histogram("flo_log_sync_duration_seconds", (), parts.turns.policy.durations)
@@ -104,6 +109,9 @@ def read_node(sources: "Sources", into: Readings) -> None:
     vitals = parts.describe.vitals
     into.add("flo_engine_down", (), int(vitals.engine == ENGINE_DOWN))
     into.add("flo_engine_restarts_total", (), vitals.engine_restarts)
+    if sources.certificates is not None:
+        ends_s = sources.certificates.ends_ms / 1000
+        into.add("flo_certificate_expiry_timestamp_seconds", (), ends_s)
     if parts.partitions:
         into.add("flo_level", (), min(each.replica.level for each in parts.partitions.values()))
     into.add("flo_build_info", (full_version(), build()), 1)

@@ -4,10 +4,11 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from cluster.assembly import Assembly
-    from cluster.devices import Data
+    from cluster.certificates import Certificates
     from cluster.clock import Clock
     from cluster.config import NodeConfig
     from cluster.control.topology import Topology
+    from cluster.devices import Data
     from cluster.doors.gateway import Gateway
     from cluster.peers.network import PeerNetwork
     from cluster.upkeep.reports import Reports
@@ -27,6 +28,7 @@ class Sources:
         network: "PeerNetwork",
         reports: "Reports",
         clock: "Clock",
+        certificates: "Certificates | None" = None,
     ) -> None:
         self.config = config
         self.topology = topology
@@ -36,3 +38,4 @@ class Sources:
         self.network = network
         self.reports = reports
         self.clock = clock
+        self.certificates = certificates

@@ -86,6 +86,12 @@ METRICS: tuple[Metric, ...] = (
         "flo_peer_connected", "gauge", _NODE, "1 if this node is connected to the other, else 0"
     ),
     Metric(
+        "flo_peer_handshake_failures_total",
+        "counter",
+        ("reason",),
+        "Connections of the peer network that ended before both sides had accepted each other",
+    ),
+    Metric(
         "flo_peer_clock_offset_seconds",
         "gauge",
         _NODE,
@@ -125,6 +131,12 @@ METRICS: tuple[Metric, ...] = (
     ),
     Metric("flo_engine_down", "gauge", (), "1 if the engine is needed and does not answer, else 0"),
     Metric("flo_engine_restarts_total", "counter", (), "How often the engine was started again"),
+    Metric(
+        "flo_certificate_expiry_timestamp_seconds",
+        "gauge",
+        (),
+        "When the certificate in force ends; only with TLS",
+    ),
     Metric("flo_ready", "gauge", (), "1 if /ready answers with 200, else 0"),
     Metric("flo_level", "gauge", (), "The lowest level of this node's replicas"),
     Metric("flo_build_info", "gauge", ("version", "build"), "Always 1"),

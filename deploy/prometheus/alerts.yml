@@ -164,6 +164,51 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: nodes run different releases for over a day"
           description: "Run `flo doctor`. To do: start the newest release on all nodes, one after the other."
+      - alert: FloOpenToNetwork
+        expr: max by (job, code) (flo_findings{code="open_to_network"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node serves other machines without a key"
+          description: "Run `flo doctor`. To do: make a key with `flo key create`, and narrow trusted_networks; if the network is private, start with `flo node --open`."
+      - alert: FloKeysInClear
+        expr: max by (job, code) (flo_findings{code="keys_in_clear"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node requires keys, and has no TLS"
+          description: "Run `flo doctor`. To do: name a certificate and its key in [tls], and let clients connect over TLS."
+      - alert: FloCertificateEnded
+        expr: max by (job, code) (flo_findings{code="certificate_ended"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node's certificate has ended"
+          description: "Run `flo doctor`. To do: replace the files of [tls]; no restart is needed."
+      - alert: FloCertificateEnding
+        expr: max by (job, code) (flo_findings{code="certificate_ending"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node's certificate ends within 14 days"
+          description: "Run `flo doctor`. To do: replace the files of [tls]; no restart is needed."
+      - alert: FloCertificateUnusable
+        expr: max by (job, code) (flo_findings{code="certificate_unusable"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
+          description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
       - alert: FloNodeNotScraped
         expr: up{job=~"flo.*"} == 0
         for: 2m

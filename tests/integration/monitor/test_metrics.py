@@ -56,6 +56,7 @@ async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched
         await client.stream.append("events", b"x")
         await client.stream.group_create("events", "mail")
     names: set[str] = set()
+    rare = {"flo_copy_progress_ratio", "flo_certificate_expiry_timestamp_seconds"}
 
     async def has_all() -> bool:
         queues = set()
@@ -66,7 +67,7 @@ async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched
             names.update(re.sub("_(bucket|count|sum)$", "", each.name) for each in samples)
             queues |= {each.labels["queue"] for each in samples if "queue" in each.labels}
         lacking = {each.name for each in METRICS} - names
-        return len(queues) == len(ODD_NAMES) and lacking == {"flo_copy_progress_ratio"}
+        return len(queues) == len(ODD_NAMES) and lacking == rare
 
     await eventually("all metrics are there, and no two queues share a label", has_all)
     assert {"process_cpu_seconds_total", "process_resident_memory_bytes"} <= names

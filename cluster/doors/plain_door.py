@@ -1,0 +1,68 @@
+"""Flo's own protocol at `plain_listen`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cluster.doors.door import Received, Replied
+from cluster.doors.wrong_port import not_flo
+from flo.wire.messages import PartitionRow, PartitionTable, PartitionTableRequest
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.doors.connection import Introduction
+    from cluster.doors.door import Door
+    from cluster.primitives.operation import Answer
+    from flo.wire.status import Refusal
+
+
+class _Nameless:
+    """Encodes a partition table without the nodes' addresses, at which they speak TLS. At an empty
+    address a client stays with the nodes that it was given."""
+
+    __slots__ = ("_encode",)
+
+    def __init__(self, encode: Callable[[Answer], bytes]) -> None:
+        self._encode = encode
+
+    def encode(self, answer: Answer) -> bytes:
+        if not isinstance(answer, PartitionTable):
+            return self._encode(answer)
+        rows = [
+            PartitionRow(None if row.leader is None else "", ("",) * len(row.replicas))
+            for row in answer.partitions
+        ]
+        return self._encode(PartitionTable(answer.table_version, tuple(rows)))
+
+
+class PlainDoor:
+    """Implements `Door`."""
+
+    __slots__ = ("_flo", "_is_new")
+
+    def __init__(self, flo: Door) -> None:
+        self._flo = flo
+        self._is_new = True
+
+    @property
+    def buffered_bytes(self) -> int:
+        return self._flo.buffered_bytes
+
+    def receive(self, data: bytes) -> list[Received | Replied]:
+        if self._is_new and data:
+            self._is_new = False
+            refusal = not_flo(data[0])
+            if refusal:
+                return [Replied(refusal, "")]
+        items = self._flo.receive(data)
+        for item in items:
+            if isinstance(item, Received) and type(item.body) is PartitionTableRequest:
+                item.encode = _Nameless(item.encode).encode
+        return items
+
+    def refuse(self, refusal: Refusal) -> bytes:
+        return self._flo.refuse(refusal)
+
+    def introduce(self) -> Introduction:
+        return self._flo.introduce()

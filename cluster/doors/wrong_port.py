@@ -1,0 +1,33 @@
+"""Tells a client in its own protocol that it has come to the wrong address of a node with TLS."""
+
+from typing import Final
+
+from cluster.doors.http.heads import problem
+from cluster.gate.refusals import malformed
+from flo.wire.connection import Rejected
+
+_HTTP: Final = b"CDGHOPT"
+"""The first bytes of the methods."""
+_RESP: Final = 42
+FLO_ALONE: Final = (
+    "this address (plain_listen) serves Flo's binary protocol alone, without TLS:"
+    " connect to the node's main address, over TLS"
+)
+
+
+def needs_tls(first_byte: int) -> bytes:
+    """For a plain client at the address with TLS."""
+    text = "this address speaks TLS alone: connect with"
+    if first_byte in _HTTP:
+        return problem(400, "wrong_port", f"{text} https:// or wss://")
+    if first_byte == _RESP:
+        return f"-ERR {text} rediss:// or --tls\r\n".encode()
+    refusal = malformed(f"{text} flos:// or --tls, or to the node's plain_listen")
+    return Rejected(2, 0, refusal, close=True).encode()
+
+
+def not_flo(first_byte: int) -> bytes:
+    """For a client at `plain_listen`; empty unless it speaks HTTP or RESP."""
+    if first_byte in _HTTP:
+        return problem(400, "wrong_port", FLO_ALONE)
+    return f"-ERR {FLO_ALONE}\r\n".encode() if first_byte == _RESP else b""

@@ -1,0 +1,87 @@
+"""Findings about who gets in, and about certificates."""
+
+from datetime import UTC, datetime
+
+from cluster.findings.rows import Trouble
+from cluster.knowledge import Known
+
+ENDING_DAYS = 14
+_RENEW = "the node takes them up without a restart"
+
+
+def open_to_network(known: Known) -> list[Trouble]:
+    found: list[Trouble] = []
+    for each in known.nodes:
+        address, network = each.vitals.open_address, each.vitals.open_network
+        if not address:
+            continue
+        where = f"node {each.node} listens on {address}"
+        if network:
+            sentence = f"{where}, and trusts {network}: no address needs a key"
+            advice = f"list only your own networks in trusted_networks of node {each.node}"
+        else:
+            sentence = f"{where} and needs no key: its clients may read and delete everything"
+            advice = (
+                "make a key with `flo key create`, or, if the network is private, start with"
+                " `flo node --open`"
+            )
+        found.append(Trouble(sentence, advice, (each.node,)))
+    return found
+
+
+def keys_in_clear(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} requires keys and has no [tls]: keys travel in the clear",
+            f"name a certificate and its key in [tls] of node {each.node}, restart it, and let"
+            " clients connect over TLS (docs/tls.md)",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.keys_in_clear
+    ]
+
+
+def ending(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"the certificate of node {each.node} ends on"
+            f" {_shown(each.vitals.certificate_ends_ms)}",
+            f"replace the files of [tls] of node {each.node} by then; {_RENEW}",
+            (each.node,),
+        )
+        for each in known.nodes
+        if 0 < each.vitals.certificate_left_s <= ENDING_DAYS * 86_400
+    ]
+
+
+def ended(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"the certificate of node {each.node} ended on"
+            f" {_shown(each.vitals.certificate_ends_ms)}: clients refuse to connect",
+            f"replace the files of [tls] of node {each.node}; {_RENEW}",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.certificate_ends_ms and each.vitals.certificate_left_s <= 0
+    ]
+
+
+def unusable(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} keeps the former files of [tls]: {each.vitals.certificate_problem}",
+            f"correct the files before node {each.node} is restarted; {_RENEW}",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.certificate_problem
+    ]
+
+
+def _shown(at_ms: int) -> str:
+    try:
+        return datetime.fromtimestamp(at_ms // 1000, UTC).strftime("%Y-%m-%d %H:%M UTC")
+    except (OverflowError, OSError, ValueError):
+        return "an unknown day"

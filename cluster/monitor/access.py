@@ -1,0 +1,49 @@
+"""Watches how open a node is, and its certificate, for findings."""
+
+from ipaddress import collapse_addresses
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cluster.gate.grants import TrustedNetwork
+    from cluster.knowledge import Vitals
+    from cluster.monitor.sources import Sources
+
+
+class AccessWatch:
+    def __init__(self, sources: "Sources") -> None:
+        self._sources = sources
+        self._everybody = every_address(sources.config.trusted_networks)
+
+    def look(self, vitals: "Vitals") -> "Vitals":
+        sources, config = self._sources, self._sources.config
+        gate = sources.parts.router.admission.gate
+        # A node that is behind may not know yet that there are keys.
+        lacks_keys = not gate.is_closed and not gate.is_behind
+        network = self._everybody if gate.is_closed else ""
+        is_open = (lacks_keys or network != "") and not config.is_open
+        address = sources.gateway.outer_address if is_open else ""
+        vitals = vitals._replace(
+            open_address=address,
+            open_network=network if address else "",
+            keys_in_clear=config.access == "required" and config.tls is None,
+        )
+        certificates = sources.certificates
+        if certificates is None:
+            return vitals
+        return vitals._replace(
+            certificate_ends_ms=certificates.ends_ms,
+            certificate_left_s=(certificates.ends_ms - sources.clock.wall_ms()) // 1000,
+            certificate_problem=certificates.problem,
+        )
+
+
+def every_address(trusted: "Sequence[TrustedNetwork]") -> str:
+    """The network of all addresses of IPv4 or IPv6 if these cover it, also in parts; else empty."""
+    for version in (4, 6):
+        networks: list[Any] = [each.network for each in trusted if each.network.version == version]
+        for whole in collapse_addresses(networks):
+            if whole.prefixlen == 0:
+                return str(whole)
+    return ""
