@@ -79,7 +79,7 @@ from flo.wire.messages import (
 )
 from flo.wire.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
 
-# Operations with two names and a body in v2. Only ping keeps the v1 payload there.
+# Operations with two names and a body in v2. Only ping and auth keep the v1 payload there.
 V2_TABLE_CODES = frozenset(
     (*range(0x100, 0x106), *range(0x10B, 0x10F), *range(0x110, 0x114), 0x115, 0x302, 0x323)
 )

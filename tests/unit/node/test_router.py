@@ -13,6 +13,7 @@ from cluster.state.packing import pack
 from flo.wire import action_messages as action
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
+from flo.wire.access_messages import Auth
 from flo.wire.answers import encode_answer
 from flo.wire.export_messages import ExportRead, ImportRows
 from flo.wire.group_messages import (
@@ -241,6 +242,7 @@ BODIES: dict[int, Body] = {
     0xF075: engine.RunHear(NS, RUN, None, b"", b""),
     0xF076: engine.SystemRead(NS, SLOT, b""),
     0xF077: engine.SystemCommit(NS, SLOT),
+    0x003: Auth(b"key"),
     0xF080: SecretSeal(NS, b"s", b"v"),
     0xF081: SecretOpen(NS, b"s", b""),
 }

@@ -28,9 +28,10 @@ def test_a_row_is_complete(row: tuple[int, Op]) -> None:
     assert op.kind in ("read", "write", "node")
     assert op.routing in get_args(Routing)
     assert op.v1 is not None
-    assert (op.kind == "node") == (op.routing == "none")
+    is_of_control = op.name.startswith(("key.", "audit."))
+    assert (op.kind == "node" or is_of_control) == (op.routing == "none")
     assert op.idempotent or op.kind == "write"
-    fields = getattr(op.request, "_fields", ())
+    fields = () if op.name == "auth" else getattr(op.request, "_fields", ())
     assert bool({"key", "queue"} & set(fields)) == (op.routing == "key")
     assert ("keys" in fields) == (op.routing == "keys")
     assert ("stream" in fields) == (op.routing == "stream")
@@ -71,4 +72,4 @@ def test_v2_table_operations_are_the_specified_ones() -> None:
     outside = {
         op.name.split(".")[0] for code, op in OPS.items() if code not in V2_TABLE_CODES and op.v2
     }
-    assert outside <= {"ping", "queue", "stream", "action", "worker", "workflow"}
+    assert outside <= {"ping", "auth", "queue", "stream", "action", "worker", "workflow"}

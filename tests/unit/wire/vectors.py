@@ -48,6 +48,7 @@ from flo.wire import (
     Values,
 )
 from tests.unit.wire import (
+    vectors_access,
     vectors_action,
     vectors_export,
     vectors_group,
@@ -101,7 +102,7 @@ MORE_RESULTS: dict[str, ResultOf] = {
     **vectors_action.RESULTS,
     **vectors_worker.RESULTS,
 }
-EXAMPLES = {**vectors_runs.EXAMPLES, **vectors_workflow.EXAMPLES}
+EXAMPLES = {**vectors_runs.EXAMPLES, **vectors_workflow.EXAMPLES, **vectors_access.EXAMPLES}
 
 REQUESTS = load("requests.jsonl", {})
 # Of all operations, also of those that are not served yet: their answers wait for them here.
@@ -117,6 +118,7 @@ OWN = [
     *load("own_streams.jsonl", CODES),
     *load("own_runs.jsonl", CODES),
     *load("own_workflows.jsonl", CODES),
+    *load("own_access.jsonl", CODES),
 ]
 OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]

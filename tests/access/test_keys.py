@@ -1,0 +1,174 @@
+"""Keys and the audit in the control partition, on real nodes."""
+
+import asyncio
+import shutil
+
+import pytest
+
+from cluster.control.topology import CONTROL
+from cluster.gate import refusals
+from cluster.gate.ask import Ask, Asker
+from cluster.gate.callers import Origin
+from cluster.routing import access_calls
+from flo import FloClient, UnauthorizedError
+from flo._keys import digest_of, new_key
+from flo.wire import access_messages as wire
+from flo.wire.status import Reason
+from tests.access.kit import PATIENCE_S, ROOT_KEY, running, until
+from tests.builds import interpreted_only
+
+
+def client_of(nodes, key, node=1, **more):
+    return FloClient(nodes.endpoint(node), key=key, timeout_ms=PATIENCE_S * 1000, **more)
+
+
+def names(nodes, node):
+    return sorted(each.name for each in nodes.gate(node).table.keys)
+
+
+def creation(name, key=None, **more):
+    return wire.KeyCreate(name, digest_of((key or new_key()).encode()), wire.WRITE, **more)
+
+
+async def test_changes_through_all_nodes_at_once_are_in_force_everywhere_when_answered(tmp_path):
+    async with running(tmp_path, 3) as nodes:
+        wanted = [f"k{n:02d}" for n in range(30)]
+        await asyncio.gather(
+            *(nodes.create_key(name, node=1 + at % 3) for at, name in enumerate(wanted))
+        )
+        assert [names(nodes, n) for n in (1, 2, 3)] == [wanted] * 3
+        assert await nodes.remove_key("k00", node=3) == wire.KeysChanged(True, ())
+        assert [names(nodes, n) for n in (1, 2, 3)] == [wanted[1:]] * 3
+        first = await nodes.ask(wire.KeyList(limit=20))
+        rest = await nodes.ask(wire.KeyList(first.keys[-1].name))
+        assert [each.name.decode() for each in (*first.keys, *rest.keys)] == wanted[1:]
+        assert (first.more, rest.more) == (True, False)
+        newest = await nodes.ask(wire.AuditRead(limit=1))
+        older = await nodes.ask(wire.AuditRead(newest.cursor))
+        assert (newest.records[0].action, newest.records[0].node) == ("key.remove", 3)
+        assert (sorted(each.name for each in older.records), older.cursor) == (wanted, None)
+        status = await nodes.nodes[1].client().cluster_status()
+        assert [each["partition"] for each in status["partitions"]] == [0, 1]
+
+
+async def test_a_node_that_was_away_is_named_and_refuses_the_key_from_its_return_on(tmp_path):
+    async with running(tmp_path, 3) as nodes:
+        key = await nodes.create_key("web")
+        await nodes.stop(3)
+        assert (await nodes.remove_key("web")).unconfirmed == (3,)
+        await nodes.start(3)
+        caller = nodes.gate(3).enter("flo", Origin("10.0.0.1"))
+        while (refusal := caller.present(key.encode())) is None:
+            assert caller.refuse_right(wire.READ, b"default", "get") is refusals.KEYS_BEHIND
+            await asyncio.sleep(0)
+        assert refusal in (refusals.WRONG_KEY, refusals.KEYS_BEHIND)
+        await until(lambda: not nodes.gate(3).is_behind)
+        assert (await nodes.remove_key("web")).unconfirmed == ()
+
+
+async def test_keys_hold_without_a_majority_a_state_or_a_disk(tmp_path):
+    async with running(tmp_path, 3) as nodes:
+        key = await nodes.create_key("web")
+        await nodes.stop_all()
+        shutil.rmtree(tmp_path / "node-1" / "state" / str(CONTROL))
+        await nodes.start(1)
+        assert (nodes.gate(1).is_closed, names(nodes, 1)) == (True, ["web"])
+        shutil.rmtree(tmp_path / "node-2")
+        (tmp_path / "node-3" / "keys.json").write_text("{")
+        await nodes.start(3)
+        assert nodes.gate(3).is_closed
+        await nodes.start(2, repair=True)
+        directory = nodes.nodes[2]._core._data.directory
+        await until(lambda: names(nodes, 2) == ["web"] and not directory.repairing)
+        await nodes.stop(1)
+        await nodes.create_key("other", node=2)
+        async with client_of(nodes, key, 2) as client:
+            await client.kv.put("k", b"v")
+        for path in tmp_path.rglob("*"):
+            assert not path.is_file() or key.encode() not in path.read_bytes()
+
+
+async def test_a_removal_waits_for_the_calls_that_were_let_in_before(tmp_path):
+    async with running(tmp_path) as nodes:
+        await nodes.create_key("web")
+        parts, held = nodes.nodes[1]._core._parts, []
+        data = [each.group for each in parts.partitions.values()]
+        await until(lambda: all(each.is_ready for each in data))
+        for partition in parts.partitions.values():
+            partition.takes_part = False  # So calls are parked.
+        parts.dispatcher.open_session(0, 1, None, held.append)
+        removal = asyncio.create_task(nodes.remove_key("web"))
+        await until(lambda: not names(nodes, 1))
+        for partition in parts.partitions.values():
+            assert held or not removal.done()
+            partition.takes_part = True
+        await removal
+        assert held
+
+
+async def test_whoever_closes_the_cluster_or_removes_their_own_key_gets_the_answer(tmp_path):
+    async with running(tmp_path) as nodes:
+        async with client_of(nodes, None) as client:
+            key = (await client.keys.create("ops", "admin")).key
+            with pytest.raises(UnauthorizedError):
+                await client.kv.get("k")
+        async with client_of(nodes, key) as client:
+            await client.keys.remove("ops")
+            with pytest.raises(UnauthorizedError):
+                await client.kv.get("k")
+        assert nodes.gate().is_closed, "also without keys"
+        async with client_of(nodes, ROOT_KEY) as client:
+            await client.keys.require(False)
+        async with client_of(nodes, None) as client:
+            assert await client.kv.get("k") is None
+
+
+async def test_the_audit_has_what_needs_admin_and_no_reads_or_writes(tmp_path):
+    async with running(tmp_path) as nodes:
+        key = await nodes.create_key("ops", "admin", "shop")
+        async with client_of(nodes, key, namespace="shop") as client:
+            await client.queue.enqueue("mail\n", b"1")
+            await client.queue.purge("mail\n")
+            with pytest.raises(UnauthorizedError):
+                await client.with_namespace("other").queue.purge("mail")
+        purge, creation = (await nodes.ask(wire.AuditRead())).records
+        assert purge[1:] == ("ops", "127.0.0.1", "flo", 1, "queue.purge", "shop", "mail\n", "")
+        assert creation[5:] == ("key.create", "shop", "ops", "admin")
+        (listed,) = (await nodes.ask(wire.KeyList())).keys
+        assert listed.used_ms >= listed.created_ms > 0
+
+
+async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
+    async with running(tmp_path) as nodes:
+        key = new_key()
+        assert (await nodes.ask(wire.KeyRequire(True))).reason is Reason.CONDITION_FAILED
+        for _ in range(2):
+            answer = await nodes.ask(creation(b"a", key, keeps_open=True))
+            assert answer == wire.KeysChanged(False, ())
+        for body, words in (
+            (creation(b"a"), "exists: remove it"),
+            (creation(b"b", key), "under another name"),
+            (creation(b"a b"), "no name for a key"),
+            (creation(b"b", scope=b"flo.engine"), "the engine's"),
+            (creation(b"b", scope=b"\x00y"), "namespace"),
+            (wire.KeyRemove(b"b"), "there is no key 'b'"),
+        ):
+            assert words in (await nodes.ask(body)).message
+        stranger, answers = nodes.gate().enter("flo", Origin("10.0.0.1")), []
+        nodes.nodes[1]._core.router.run(
+            Ask(creation(b"c"), None, Asker(), stranger), answers.append
+        )
+        assert answers == [refusals.FIRST_KEY_ELSEWHERE]
+        assert await nodes.ask(wire.KeyRequire(True)) == wire.KeysChanged(True, ())
+        await nodes.remove_key("a")
+        await nodes.remove_key("a")
+        assert "was removed" in (await nodes.ask(creation(b"a", key))).message
+        assert nodes.gate().table == (3, True, ())
+
+
+@interpreted_only("it replaces a constant")
+async def test_the_number_of_keys_is_limited(tmp_path, monkeypatch):
+    monkeypatch.setattr(access_calls.wire, "KEYS_MAX", 1)
+    async with running(tmp_path) as nodes:
+        await nodes.create_key("a")
+        assert "remove some" in (await nodes.ask(creation(b"b"))).message
