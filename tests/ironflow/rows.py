@@ -23,7 +23,7 @@ AREAS = {
     "KV buckets": range(169, 184),
     "config": range(184, 191),
     "secrets": range(191, 197),
-    "environments": range(248, 249),
+    "keys, environments": range(247, 249),
     "errors": range(249, 266),
     "variables and utilities": range(266, 278),
     "the test client": range(278, 290),

@@ -6,6 +6,7 @@ import json
 import logging
 import socket
 from contextlib import asynccontextmanager
+from functools import partial
 from types import SimpleNamespace
 
 import httpx
@@ -18,10 +19,13 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from cluster.engine.porter import GatePorter
 from cluster.gate.gate import Gate
+from cluster.gate.grants import ApiKey, KeyTable
 from flo import exceptions
+from flo._keys import digest_of
 from flo.engine.ironflow import app, bodies, connections, probes, server
 from flo.engine.ironflow.calls import ApiError, Reply, Rest, Rpc, ServerStream, Watch, not_found
 from flo.engine.ironflow.connect import frame
+from flo.wire.access_messages import ADMIN, READ, WRITE
 from flo.wire.status import Ran
 
 PATIENCE_S = 60
@@ -244,6 +248,36 @@ async def test_pages_of_other_sites_are_kept_away(door):
     allowed = (await door.http.options(SYNC, headers=asked)).headers
     assert allowed["access-control-allow-headers"] == "x-ironflow-environment"
     assert allowed["access-control-allow-origin"] == SHOP
+
+
+def keys(right, scope=b""):
+    return KeyTable(1, True, (ApiKey("k", digest_of(b"k"), right, scope),))
+
+
+async def test_a_handler_without_a_stated_right_needs_them_all(door):
+    for table, status in ((keys(ADMIN, b"a"), 403), (keys(WRITE), 403), (keys(ADMIN), 201)):
+        door.gate.set_table(table)
+        answer = await door.http.get("/do/x", headers={"authorization": "bearer  k"})
+        assert answer.status_code == status
+
+
+async def test_a_node_that_lacks_keys_says_so_and_ends_what_waits(door):
+    waiting = asyncio.create_task(door.http.post(SYNC, json={"event": "wait"}))
+    await until(lambda: door.waiting)
+    door.gate.is_behind = True
+    answer = await door.http.post(SYNC, json={})
+    assert (answer.status_code, answer.headers["retry-after"]) == (503, "1")
+    assert (await door.http.get("/health")).status_code == 200
+    assert (await waiting).status_code == 504
+
+
+async def test_what_an_open_cluster_let_in_ends_when_it_lacks_the_right(door):
+    post = partial(door.http.post, SYNC, json={"event": "wait"})
+    waiting = asyncio.gather(post(), post(headers={"authorization": "Bearer k"}))
+    await until(lambda: door.waiting == 2)
+    door.gate.set_table(keys(READ))
+    assert [each.status_code for each in await waiting] == [401, 403]
+    assert (door.waiting, door.gate._callers) == (0, set())
 
 
 async def test_a_watch_tells_its_items_and_its_end(door):

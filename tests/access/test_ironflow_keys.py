@@ -1,0 +1,316 @@
+"""Keys at Ironflow's API, served by an engine inside the node and by one in its own process."""
+
+import asyncio
+import http.client
+import json
+import re
+import sys
+import uuid
+from contextlib import aclosing, closing, contextmanager
+from functools import partial
+from select import select
+
+import httpx
+import ironflow
+import pytest
+from ironflow.rpc import v1
+from ironflow.worker import Worker, WorkerAuthError, function
+from websockets.exceptions import ConnectionClosed, InvalidStatus
+from websockets.sync.client import connect
+
+from cluster.engine.child import ChildEngine
+from cluster.testing import HOST
+from flo._keys import digest_of, new_key
+from flo.engine.ironflow import catalog, needs
+from flo.engine.ironflow.connect import frame
+from flo.engine.ironflow.routes import ROUTES
+from flo.engine.ironflow.routing import CONNECT_PREFIX
+from flo.wire import access_messages as wire
+from flo.wire.messages import CallContext
+from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET
+from tests.ironflow.conftest import no_discovery, running_node  # noqa: F401
+from tests.ironflow.kit import Poller, call
+from tests.ironflow.test_port import until
+from tests.patience import patient_clients
+
+CALLS = [catalog.call_of(route) for route in ROUTES]
+GUARDED = [each for each in CALLS if each not in needs.PUBLIC]
+HEALTH = "IronflowService/Health"
+SUBSCRIBE = "PubSubService/Subscribe"
+_HANDSHAKE = {
+    "connection": "upgrade",
+    "upgrade": "websocket",
+    "sec-websocket-version": "13",
+    "sec-websocket-key": "AAAAAAAAAAAAAAAAAAAAAA==",
+}
+
+
+class Closed:
+    """A node that needs keys."""
+
+    def __init__(self, served):
+        self.served = served
+        self.url = served.url
+        self.port = served.node.config.ironflow_port
+        self.gate = served.node._core.router.admission.gate
+
+    def ask(self, body):
+        work = self.served.node._connector.ask(body, CallContext(deadline_ms=PATIENCE_S * 1000))
+        return asyncio.run_coroutine_threadsafe(work, self.served.loop).result(2 * PATIENCE_S)
+
+    def key(self, right, namespace="", **more):
+        key = new_key()
+        fields = name_of(key).encode(), digest_of(key.encode()), wire.RIGHTS[right]
+        assert self.ask(wire.KeyCreate(*fields, namespace.encode(), **more)).is_required
+        return key
+
+    def remove(self, key):
+        assert self.ask(wire.KeyRemove(name_of(key).encode())) == wire.KeysChanged(True)
+
+    def http(self, key=None, env=None):
+        options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
+        return httpx.Client(base_url=self.url, headers=headers_of(key, env), **options)
+
+    @contextmanager
+    def sent(self, name, key, env=None, *, body=None, query="", source=HOST):
+        """The connection of a call of the catalog, with "x" for the parts of its path."""
+        verb, _, path = name.partition(" ")
+        headers, data = headers_of(key, env), json.dumps(body or {}).encode()
+        headers["content-type"] = "application/json"
+        if not path:
+            verb, path = "POST", CONNECT_PREFIX + name
+        if name == SUBSCRIBE:
+            headers["content-type"], data = "application/connect+json", frame(data)
+        if verb == catalog.WEBSOCKET:
+            verb, headers = "GET", headers | _HANDSHAKE
+        path = re.sub(r"\{.*?\}", "x", path) + query
+        line = http.client.HTTPConnection(HOST, self.port, PATIENCE_S, (source, 0))
+        with closing(line):
+            line.request(verb, path, None if verb == "GET" else data, headers)
+            yield line
+
+    def status(self, *given, **options):
+        with self.sent(*given, **options) as line, line.getresponse() as answer:
+            return answer.status
+
+    def under_way(self):
+        with self.http() as client:
+            return int(client.get("/metrics").text.split()[-1]) - 1
+
+    def watch(self, path):
+        return connect(f"ws://{HOST}:{self.port}{path}", proxy=None, open_timeout=PATIENCE_S)
+
+
+def name_of(key):
+    return "k" + digest_of(key.encode()).hex()[:16]
+
+
+def headers_of(key, env):
+    given = {"authorization": key and f"Bearer {key}", "x-ironflow-environment": env}
+    return {name: value for name, value in given.items() if value}
+
+
+def fresh():
+    return f"e-{uuid.uuid4().hex[:12]}"
+
+
+@pytest.fixture(scope="module", params=["inline", "process"])
+def closed(request, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("keys")
+    with pytest.MonkeyPatch.context() as patch, patient_clients():
+        if request.param == "process":
+            patch.setattr("cluster.engine.inline.InlineEngine", ChildEngine)
+            patch.setattr("cluster.engine.child.MODULE", "tests.access.patient_engine")
+        with running_node(directory, partition_count=2, secret=SECRET, access="required") as node:
+            found = Closed(node)
+            assert found.status(HEALTH, None) == 401
+            yield found
+
+
+def test_each_served_call_has_one_right_and_reads_are_named_so():
+    assert sorted([*needs.RIGHTS, *needs.PUBLIC]) == sorted(CALLS)
+    for name, right in needs.RIGHTS.items():
+        only_reads = re.match(r"GET (?!.*/jobs)|WebSocket |\w+/(Get|List|Info|Subscribe)", name)
+        assert (right == wire.READ) == bool(only_reads), name
+    assert [name for name, right in needs.RIGHTS.items() if not right] == [HEALTH]
+
+
+@pytest.mark.row(247, 258)
+def test_without_a_key_only_the_probes_answer(closed):
+    for name in CALLS:
+        assert closed.status(name, None) == (200 if name in needs.PUBLIC else 401), name
+    with closed.http() as client:
+        assert client.get("/api/v1/capabilities").json()["auth_required"] is True
+        assert client.get("/api/v1/apikeys").status_code == 401
+        answer = client.get("/api/v1/config", params={"token": ROOT_KEY})
+    assert (answer.status_code, answer.headers["www-authenticate"]) == (401, "Bearer")
+    assert (answer.json()["code"], answer.json()["retryable"]) == ("unauthenticated", False)
+    assert "flo key create" in answer.json()["error"]
+
+
+@pytest.mark.row(247, 248, 259)
+def test_each_call_needs_its_right_in_its_environment(closed):
+    own, other = fresh(), fresh()
+    for right, level in wire.RIGHTS.items():
+        key = closed.key(right, own)
+        for name in GUARDED:
+            is_allowed = needs.RIGHTS[name] <= level
+            status = closed.status(name, key, own)
+            assert (status not in (401, 403, 500)) if is_allowed else (status == 403), (right, name)
+            if name != HEALTH:
+                assert closed.status(name, key, other) == 403, (right, name)
+    with closed.http(key) as client:
+        for given in (
+            {"params": {"env": other}},
+            {"headers": {"x-ironflow-environment-id": f"env_{other}"}},
+            {"headers": {"x-ironflow-environment": "default"}},
+        ):
+            assert client.get("/api/v1/config", **given).json()["code"] == "permission_denied"
+        both = {"params": {"env": other}, "headers": {"x-ironflow-environment": own}}
+        assert client.get("/api/v1/config", **both).status_code == 400
+        assert not {own, other} & set(re.split(r"[^\w-]", client.get("/metrics").text))
+        assert "`flo key`" in client.post("/api/v1/apikeys").json()["message"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
+def test_a_withdrawn_key_is_refused_everywhere_and_told_to_slow_down(closed):
+    key, kept, source = closed.key("admin"), closed.key("read"), "127.0.0.2"
+    assert closed.status(HEALTH, key, source=source) == 200
+    closed.remove(key)
+    statuses = [closed.status(name, key, source=source) for name in GUARDED]
+    assert (statuses[0], set(statuses)) == (401, {401, 429})
+    assert closed.status(HEALTH, kept, source=source) == 200
+
+
+@pytest.mark.row(248)
+@pytest.mark.parametrize("closed", ["inline"], indirect=True)
+def test_a_key_of_one_namespace_stays_there_whatever_a_call_names(closed):
+    own, other = f"env_{fresh()}", fresh()
+    with closed.http(closed.key("write", own)) as ours, closed.http(ROOT_KEY, other) as theirs:
+        for client in (ours, theirs):
+            call(client, "RegisterFunction", id="f", triggers=[{"event": "go"}])
+        (run,) = call(theirs, "Trigger", event="go")["runIds"]
+        worker, intruder = Poller(theirs, "f"), Poller(ours, "f")
+        job = worker.job()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("flo.engine.ironflow.runs._ARRIVAL_S", 0)
+            for method in ("GetRun", "CancelRun", "RetryRun"):
+                call(ours, method, 404, id=run, environmentId=f"env_{other}", namespace=other)
+        assert intruder.put(job, "/ack").status_code == 409
+        assert intruder.put(job, status="completed", output="stolen").status_code == 409
+        assert ours.put(f"{intruder.path}/jobs/{job['job_id']}", content=b"{").status_code == 409
+        assert worker.put(job, status="completed", output="kept").status_code == 200
+        assert call(theirs, "GetRun", id=run)["outputValue"] == "kept"
+
+        emit = {"event": "go", "namespace": other, "environmentId": f"env_{other}"}
+        (started,) = ours.post(f"{CONNECT_PREFIX}PubSubService/Emit", json=emit).json()["runIds"]
+        assert call(ours, "GetRun", id=started)["environmentId"] == f"env_{own}"
+        assert [each["id"] for each in call(theirs, "ListRuns")["runs"]] == [run]
+
+
+def test_calls_that_wait_end_when_their_key_is_withdrawn(closed):
+    env = fresh()
+    key, kept = closed.key("write", env), closed.key("write", env)
+    with closed.http(kept) as client:
+        for name in ("idle", "slow"):
+            call(client, "RegisterFunction", id=name, triggers=[{"event": name}])
+        Poller(client, "idle", name="x")
+        until(lambda: closed.under_way() == 0)
+        waits = {"event": "slow", "timeoutMs": 3_600_000}
+        with (
+            closed.sent("IronflowService/TriggerSync", key, body=waits) as sync,
+            closed.sent(SUBSCRIBE, key, body={"pattern": "topic:>"}) as stream,
+            closed.watch(f"/api/v1/config/c/watch?token={key}") as watch,
+            closed.watch(f"/api/v1/config/c/watch?token={kept}") as stays,
+            closed.sent("GET /api/v1/workers/x/jobs", key, query="?wait=25") as poll,
+        ):
+            until(lambda: closed.under_way() == 5 or select([poll.sock], [], [], 0)[0])
+            closed.remove(key)
+            call(client, "Trigger", event="idle")
+            client.post("/api/v1/config/c", json={"a": 1}).raise_for_status()
+            client.post(f"{CONNECT_PREFIX}PubSubService/Publish", json={"topic": "t"})
+            assert sync.getresponse().status == 401
+            assert poll.getresponse().status in (401, 204)  # On a stalled host its time was over.
+            assert b'"code":"unauthenticated"' in (told := stream.getresponse().read())
+            assert b"topic:t" not in told
+            assert json.loads(watch.recv(PATIENCE_S))["code"] == "unauthenticated"
+            with pytest.raises(ConnectionClosed, match="1008"):
+                watch.recv(PATIENCE_S)
+            assert json.loads(stays.recv(PATIENCE_S))["data"] == {"a": 1}
+
+
+def test_a_key_ends_with_its_time(closed):
+    key = closed.key("read", ttl_ms=500)
+    try:
+        with closed.watch(f"/api/v1/config/c/watch?token={key}") as watch:
+            assert json.loads(watch.recv(PATIENCE_S))["code"] == "unauthenticated"
+    except InvalidStatus as refusal:  # The host has stalled for all of its time.
+        assert refusal.response.status_code == 401  # noqa: PT017
+
+
+def test_the_node_learns_of_uses_refusals_and_deleted_buckets(closed):
+    env = fresh()
+    key, refused = closed.key("admin", env), closed.gate.refused
+    with closed.http(key) as client:
+        client.post("/api/v1/kv/buckets", json={"name": "b"}).raise_for_status()
+        assert client.delete("/api/v1/kv/buckets/b!").status_code == 400
+        assert client.delete("/api/v1/kv/buckets/b", params={"env": "other"}).status_code == 403
+        assert client.delete("/api/v1/kv/buckets/b").status_code == 204
+
+    def records():
+        found = closed.ask(wire.AuditRead()).records
+        return [each[1:-1] for each in found if each.who == name_of(key)]
+
+    until(records)
+    assert records() == [(name_of(key), HOST, "ironflow", 1, "bucket_delete", env, "b")]
+    until(lambda: closed.gate.refused > refused)
+    access = closed.served.node._core._parts.access
+
+    def was_used():
+        access._tell_at = 0.0  # The node looks at its own gate only every few seconds.
+        return digest_of(key.encode()) in access.used_ms
+
+    until(was_used)
+
+
+def test_any_host_is_served_but_no_foreign_page(closed):
+    with closed.http(ROOT_KEY) as client:
+        get = partial(client.get, "/api/v1/config")
+        assert get(headers={"host": "flo.example"}).status_code == 200
+        assert get(headers={"origin": "https://other.example"}).status_code == 403
+
+
+@pytest.mark.row(247, 258, 259)
+async def test_the_sdk_works_with_its_api_key(closed):
+    env = fresh()
+    key, reader = [await asyncio.to_thread(closed.key, each, env) for each in ("write", "read")]
+
+    @function(id="greet", triggers=[{"event": "go"}])
+    async def greet(ctx):
+        return await ctx.step.run("write", lambda: "hello")
+
+    worker = Worker(functions=[greet], server_url=closed.url, api_key=key)
+    serving = asyncio.create_task(worker.start())
+    await asyncio.to_thread(until, lambda: worker.state == "connected")
+    async with ironflow.AsyncIronflowRPC(closed.url, api_key=key, timeout=PATIENCE_S) as rpc:
+        (result,) = (await rpc.runs.trigger_sync(v1.TriggerSyncRequest(event="go"))).results
+        assert result.status == v1.RunStatus.COMPLETED
+    async with ironflow.AsyncIronflowRPC(closed.url, timeout=PATIENCE_S) as rpc:
+        with pytest.raises(ironflow.IronflowRPCError, match="needs an API key") as caught:
+            await anext(rpc.pubsub.subscribe(v1.SubscribeRequest(pattern="topic:>")))
+        assert caught.value.code == "unauthenticated"
+
+    writes, reads = (
+        ironflow.IronflowClient(closed.url, api_key=each, timeout=PATIENCE_S)
+        for each in (key, reader)
+    )
+    await asyncio.to_thread(writes.request, "POST", "/api/v1/config/c", body={"a": 1})
+    async with aclosing(reads.watch_config("c")) as watch:
+        assert (await anext(watch)).data == {"a": 1}
+    with pytest.raises(ironflow.IronflowError, match="needs the right write") as caught:
+        await asyncio.to_thread(reads.request, "DELETE", "/api/v1/config/c")
+    assert (caught.value.status_code, caught.value.code) == (403, "permission_denied")
+
+    await asyncio.to_thread(closed.remove, key)
+    with pytest.raises(WorkerAuthError):
+        await serving
