@@ -46,11 +46,6 @@ _DEED = record(
 routes = Routes("Access", _NAME)
 
 
-def _before_change(request: Request) -> None:
-    if request.visitor is not None:
-        request.visitor.outlast_key()
-
-
 def _change(done: KeyChange | NewKey) -> Document:
     return {"required": done.required, "unconfirmed": done.unconfirmed}
 
@@ -84,7 +79,6 @@ async def get_access(request: Request) -> Document:
     right=ADMIN,
 )
 async def require_keys(request: Request) -> Document:
-    _before_change(request)
     return _change(await request.client.keys.require(request.args["required"]))
 
 
@@ -117,7 +111,6 @@ async def list_api_keys(request: Request) -> Document:
     right=ADMIN,
 )
 async def create_api_key(request: Request) -> Document:
-    _before_change(request)
     args = request.args
     made = await request.client.keys.create(
         args["name"],
@@ -137,7 +130,6 @@ async def create_api_key(request: Request) -> Document:
     right=ADMIN,
 )
 async def remove_api_key(request: Request) -> Document:
-    _before_change(request)
     (name,) = request.names
     return {"name": name, **_change(await request.client.keys.remove(name))}
 

@@ -174,10 +174,10 @@ class App:
         if checker is not None and (denial := checker.refuse_key(headers.get(b"authorization"))):
             raise ProblemError(*denial)
         _read_url(request, route, names, scope["query_string"])
-        if checker is not None and (
-            denial := checker.refuse_right(route.needs, _namespace_of(route, request), "this route")
-        ):
-            raise ProblemError(*denial)
+        if checker is not None:
+            namespace = _namespace_of(route, request)
+            if denial := checker.refuse_right(route.needs, namespace, "this request"):
+                raise ProblemError(*denial)
         return route, request
 
     async def _answer(

@@ -50,10 +50,6 @@ class Visitor(Protocol):
         """None stands for all namespaces; with the right 0 any key will do."""
         ...
 
-    def outlast_key(self) -> None:
-        """Lets the request be answered although it may take its own rights away."""
-        ...
-
     def rights(self) -> tuple[str | None, int, dict[bytes, int]]:
         """The name of the key, its right in all namespaces, and higher ones in single ones."""
         ...

@@ -83,9 +83,6 @@ class Visitor:
         refusal = self.caller.refuse_right(right, namespace, what)
         return None if refusal is None else denial_of(refusal)
 
-    def outlast_key(self) -> None:
-        self.needs_key = False
-
     def rights(self) -> tuple[str | None, int, dict[bytes, int]]:
         grant = self.caller.grant
         return self.caller.key_name, grant.everywhere, grant.rights

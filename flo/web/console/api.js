@@ -5,11 +5,13 @@
 
 import { encoded, queryOf } from "./bytes.js";
 import { current } from "./route.js";
+import { ownKey, refused } from "./session.js";
 import { useLayoutEffect, useRef, useState } from "./vendor/standalone.module.js";
 
 const EVERY_MS = 2000;
 const LATE_MS = 5000;
 const GIVE_UP_MS = 30_000;
+const KEY_PROBLEMS = ["no_key", "wrong_key", "too_many_wrong_keys"];
 
 /** A request that failed. `status` is 0 if no answer came. */
 export class Problem extends Error {
@@ -36,17 +38,46 @@ export function inNamespace(query = {}) {
 const exact = (_, value, context) =>
   Number.isInteger(value) && !Number.isSafeInteger(value) ? (context?.source ?? value) : value;
 
+/** `fetch` with this tab's key, or with `key`. If the tab's is refused, the console asks for one. */
+export async function fetchWithKey(url, { key = ownKey(), headers, ...options }) {
+  const sent = key ? { ...headers, Authorization: `Bearer ${key}` } : headers;
+  const response = await fetch(url, { ...options, headers: sent, cache: "no-store" });
+  if (response.status === 401 || response.status === 429) {
+    const { code, detail } = await response.clone().json().catch(() => ({}));
+    if (KEY_PROBLEMS.includes(code)) refused(key, { code, message: detail });
+  }
+  return response;
+}
+
+/** Calls `onEvent` with id and data of each server-sent message, until the answer ends. */
+export async function follow(url, { signal, onOpen, onEvent }) {
+  const response = await fetchWithKey(url, { signal });
+  if (!response.ok) return;
+  onOpen();
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    const events = (rest + part.value).split("\n\n");
+    rest = events.pop();
+    for (const event of events) {
+      // With format=json the data is one line.
+      const [, id, data] = /^id: (\S+)\ndata: (.*)$/s.exec(event) ?? [];
+      if (id) onEvent(id, data);
+    }
+  }
+}
+
 /** Sends a request and returns the JSON of its answer, or of HEAD the headers. Throws a Problem. */
 export async function request(method, target, options = {}) {
-  const { query, json, body, headers, signal, asText } = options;
+  const { query, json, body, headers, signal, asText, key } = options;
   const limit = AbortSignal.timeout(GIVE_UP_MS);
   let response, text;
   try {
-    response = await fetch(target + queryOf(query ?? {}), {
+    response = await fetchWithKey(target + queryOf(query ?? {}), {
+      key,
       method,
       headers: json ? { "Content-Type": "application/json", ...headers } : headers,
       body: json ? JSON.stringify(json) : body,
-      cache: "no-store",
       signal: signal ? AbortSignal.any([signal, limit]) : limit,
     });
     text = await response.text();

@@ -1,10 +1,11 @@
-// The frame: navigation, the namespace, and whether the node answers.
+// The frame: navigation, the namespace, the key, and whether the node answers.
 
 import { useLive } from "./api.js";
 import { shown } from "./bytes.js";
 import { ask, Dialogs, Field } from "./dialog.js";
 import { clock, plural } from "./format.js";
 import { Icon } from "./icons.js";
+import { Access, Lacking } from "./pages/access.js";
 import { Clients } from "./pages/clients.js";
 import { Docs } from "./pages/docs.js";
 import { Keys } from "./pages/keys.js";
@@ -12,10 +13,12 @@ import { Overview } from "./pages/overview.js";
 import { Queues } from "./pages/queues.js";
 import { Runs } from "./pages/runs.js";
 import { Schedules } from "./pages/schedules.js";
+import { SignIn } from "./pages/sign_in.js";
 import { Streams } from "./pages/streams.js";
 import { TryIt } from "./pages/try.js";
 import { Workflows } from "./pages/workflows.js";
-import { go, href, useRoute } from "./route.js";
+import { go, href, useRoute, vary } from "./route.js";
+import { may, ownKey, rightText, signOut, useSession } from "./session.js";
 import { Alert, Empty, Heading, Notices, Sentence } from "./ui.js";
 import {
   html,
@@ -27,22 +30,26 @@ import {
 } from "./vendor/standalone.module.js";
 
 const PAGES = [
-  { at: "", icon: "overview", title: "Overview", Page: Overview },
+  { at: "", icon: "overview", title: "Overview", Page: Overview, isGlobal: true },
   { at: "queues", title: "Queues", Page: Queues },
   { at: "streams", title: "Streams", Page: Streams },
   { at: "keys", title: "Keys", Page: Keys },
   { at: "runs", title: "Runs", Page: Runs },
   { at: "workflows", title: "Workflows", Page: Workflows },
   { at: "schedules", title: "Schedules", Page: Schedules },
-  { at: "clients", title: "Clients", Page: Clients },
+  { at: "clients", title: "Clients", Page: Clients, isGlobal: true },
+  { at: "access", title: "Access", Page: Access, isGlobal: true },
   { at: "try", title: "Try it", Page: TryIt },
-  { at: "docs", title: "API", Page: Docs },
+  { at: "docs", title: "API", Page: Docs, isGlobal: true },
 ];
 
-function Namespaces({ route }) {
+/** The namespace to begin in: that of the key, if it has one. */
+const homeOf = (access) => access?.rights?.[0]?.namespace ?? "default";
+
+function Namespaces({ route, access }) {
   const { data } = useLive((get) => get.plain("v1/namespaces", { limit: 1000 }));
   const known = data?.namespaces.map((each) => each.namespace);
-  const names = [...new Set(["default", ...(known ?? []), route.namespace])];
+  const names = [...new Set([homeOf(access), ...(known ?? []), route.namespace])];
   // What is shown of one namespace means nothing in another: go to the list.
   const enter = (namespace) => go([route.path[0]], { namespace });
   const chosen = ({ target }) => {
@@ -124,6 +131,23 @@ const Lost = () =>
   html`<${Heading} title="No such page" />
     <${Empty} title="This address leads nowhere"><a href=${href([""])}>Go to the overview</a><//>`;
 
+const Elsewhere = ({ route, access }) =>
+  html`<${Heading} title=${PAGES.find(({ at }) => at === route.path[0]).title} />
+    <${Lacking} title="The namespace ${shown(route.namespace)} is out of reach" access=${access}>
+      <a href=${href([route.path[0]], { namespace: homeOf(access) })}>Go there</a>
+    <//>`;
+
+function OwnKey({ access }) {
+  if (!ownKey()) return null;
+  return html`<div class="own-key">
+    <div>
+      <strong>${access?.key}</strong>${" "}
+      <span class="muted">${access?.rights?.map(rightText).join(", ")}</span>
+    </div>
+    <button class="small" onClick=${signOut}>Sign out</button>
+  </div>`;
+}
+
 /** A fault in one page leaves the navigation usable. */
 function Guarded({ Page, ...rest }) {
   const [error] = useErrorBoundary((fault) => reportError(fault));
@@ -134,6 +158,9 @@ function Guarded({ Page, ...rest }) {
 function App() {
   const route = useRoute();
   const cluster = useLive((get) => get.plain("v1/cluster"));
+  const { data: access, error: unknown } = useLive((get) => get.plain("v1/access"));
+  const isAway = !route.query.namespace && homeOf(access) !== "default";
+  useLayoutEffect(() => void (isAway && vary({ namespace: homeOf(access) })), [isAway, route]);
   const main = useRef();
   const page = PAGES.find(({ at }) => at === route.path[0]);
   const place = JSON.stringify([route.namespace, route.path]);
@@ -145,6 +172,8 @@ function App() {
     if (!document.activeElement.closest(".namespace")) main.current.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [place]);
+  const isReached = page?.isGlobal || may(access, "read", route.namespace);
+  const Page = page ? (isReached ? page.Page : Elsewhere) : Lost;
   const silent = cluster.error || cluster.late;
   const { hosted, node_id: node, version } = cluster.data ?? {};
 
@@ -156,7 +185,7 @@ function App() {
         <strong>Flo</strong>
         <${Health} cluster=${cluster} />
       </div>
-      <${Namespaces} route=${route} />
+      <${Namespaces} route=${route} access=${access} />
       <nav aria-label="Main">
         ${PAGES.map(
           (each) =>
@@ -165,6 +194,7 @@ function App() {
             </a>`,
         )}
       </nav>
+      <${OwnKey} access=${access} />
       <footer>
         <span class="muted" title=${version}>
           ${hosted && `Node ${node} · `}${version?.split(" ")[0]}
@@ -175,12 +205,24 @@ function App() {
     <main ref=${main} tabindex="-1" class=${silent ? "silent" : ""}>
       <div class="silence">${silent && html`<${Silence} cluster=${cluster} />`}</div>
       <div class="page" key=${place}>
-        <${Guarded} Page=${page?.Page ?? Lost} route=${route} cluster=${cluster} />
+        ${
+          (access || unknown) &&
+          !isAway &&
+          html`<${Guarded} Page=${Page} route=${route} cluster=${cluster} access=${access} />`
+        }
       </div>
     </main>
+  `;
+}
+
+/** Dialogs outlast a change of the key: one of them may show a new key for the only time. */
+function Root() {
+  const { key, refusal } = useSession();
+  return html`
+    ${refusal ? html`<${SignIn} refusal=${refusal} />` : html`<${App} key=${key ?? ""} />`}
     <${Dialogs} />
     <${Notices} />
   `;
 }
 
-render(html`<${App} />`, document.getElementById("app"));
+render(html`<${Root} />`, document.getElementById("app"));

@@ -11,7 +11,7 @@ let opened = 0;
  * Opens a dialog with a `title`, a `text`, `fields`, and a button named `verb`.
  *
  * `run` gets the values of the fields and returns what to tell; if it throws, the dialog stays.
- * With `destroys`, that name has to be typed first.
+ * With `destroys`, that name has to be typed first. Without `verb` it only shows something.
  */
 export const ask = (question) => show({ ...question, key: ++opened });
 
@@ -64,9 +64,12 @@ function Dialog({ title, text, fields, verb, destroys, run, closed }) {
       ${error && html`<${Alert}>${error}<//>`}
       <div class="actions">
         <button type="button" onClick=${() => dialog.current.close()}>Close</button>
-        <button class=${guarded ? "danger solid" : "solid"} aria-disabled=${!allowed}>
+        ${
+          verb &&
+          html`<button class=${guarded ? "danger solid" : "solid"} aria-disabled=${!allowed}>
           ${verb}
-        </button>
+        </button>`
+        }
       </div>
     </form>
   </dialog>`;

@@ -10,6 +10,7 @@ const PATHS = {
   workflows: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
   schedules: `${RING}M12 7v5l3.5 2`,
   clients: "M9 3v5M15 3v5M6 8h12v4a6 6 0 0 1-12 0zM12 18v3",
+  access: "M5 11h14v10H5zM8 11V7.5a4 4 0 0 1 8 0V11M12 15v2",
   try: "M4 6l6 6l-6 6M13 18h7",
   docs: "M6 3h9l4 4v14H6zM9.5 12h6M9.5 16h6",
   good: `${RING}M8 12.5l3 3l5-6`,

@@ -1,8 +1,11 @@
 // One call, written for curl, Python, JavaScript and redis-cli.
+//
+// They read the API key from FLO_KEY, so that it gets onto no screen and into no history.
 
 import { inNamespace, path } from "./api.js";
 import { bytesOf, hex, queryOf, textOf } from "./bytes.js";
 import { current } from "./route.js";
+import { ownKey } from "./session.js";
 
 const CONTROL = /[\x00-\x09\x0b-\x1f\x7f-\x9f]/;
 
@@ -107,7 +110,7 @@ export const CALLS = {
       target: path`functions/${name}/runs`,
       body: value,
     }),
-    imports: ["import json", ""],
+    imports: ["import json"],
     python: ({ function: name, value }) => [
       `print(client.start(${python(name)}, json.loads(${python(value)})).id)`,
     ],
@@ -120,7 +123,8 @@ function asCurl(call, values) {
   const { method, target, body } = call.http(values);
   const url = urlOf(target);
   const words = ["curl", url.includes("[") && "--globoff", method !== "GET" && `-X ${method}`];
-  const line = (data) => [...words, data, shell(url)].filter(Boolean).join(" ");
+  const key = ownKey() && '-H "Authorization: Bearer $FLO_KEY"';
+  const line = (data) => [...words, key, data, shell(url)].filter(Boolean).join(" ");
   if (body === undefined) return line();
   if (isText(body) && !CONTROL.test(body)) return line(`--data-raw ${shell(body)}`);
   // No argument can hold a zero byte, and a terminal would act on other control characters.
@@ -132,6 +136,7 @@ function asJavaScript(call, values) {
   const { method, target, body } = call.http(values);
   const options = [
     method !== "GET" && `  method: "${method}",\n`,
+    ownKey() && "  headers: { Authorization: `Bearer ${process.env.FLO_KEY}` },\n",
     body !== undefined && `  body: ${javascript(body)},\n`,
   ].filter(Boolean);
   const rest = options.length ? `, {\n${options.join("")}}` : "";
@@ -141,14 +146,23 @@ function asJavaScript(call, values) {
   ].join("\n");
 }
 
+/** Whether this page has come from the address over TLS. */
+const speaksTls = (address) =>
+  location.protocol === "https:" && address === `${location.hostname}:${location.port || 443}`;
+
+export const redisCli = () => `${ownKey() ? 'REDISCLI_AUTH="$FLO_KEY" ' : ""}redis-cli`;
+
 function asPython(call, values, address) {
   const { namespace } = current();
   const chosen = namespace === "default" ? "" : `, namespace=${python(namespace)}`;
+  const key = ownKey() ? ', key=os.environ["FLO_KEY"]' : "";
+  const imports = [...(call.imports ?? []), ...(key ? ["import os"] : [])];
+  const endpoint = speaksTls(address) ? `flos://${address}` : address;
   return [
-    ...(call.imports ?? []),
+    ...(imports.length ? [...imports, ""] : []),
     "from flo.sync import FloClient",
     "",
-    `with FloClient(${python(address)}${chosen}) as client:`,
+    `with FloClient(${python(endpoint)}${chosen}${key}) as client:`,
     ...call.python(values).map((line) => `    ${line}`),
   ].join("\n");
 }
@@ -160,7 +174,7 @@ function asRedis(call, values, address) {
   const [, host, port] = /^\[?(.*?)\]?:(\d+)$/.exec(address);
   const [command, ...words] = call.redis(values);
   return [
-    `redis-cli -h ${shell(host)} -p ${port} <<'END'`,
+    `${redisCli()} -h ${shell(host)} -p ${port}${speaksTls(address) ? " --tls" : ""} <<'END'`,
     `SELECT ${redis(namespace)}`,
     [command, ...words.map(redis)].join(" "),
     "END",

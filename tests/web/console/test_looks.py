@@ -117,6 +117,7 @@ async def every_page(console: Console, run: str) -> AsyncIterator[None]:
         (["workflows", "order", "runs", "order-1043"], {}, "signal matched"),
         (["schedules"], {}, "Run now"),
         (["clients"], {}, "127.0.0.1"),
+        (["access"], {}, "No API keys yet"),
         (["try"], {"key": LONG}, "curl -X PUT"),
         (["docs"], {"route": "post /v1/queues/{queue}/messages"}, "dedup"),
         (["queues", LONG], {}, "Deliveries"),

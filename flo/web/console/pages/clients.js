@@ -2,6 +2,7 @@ import { change, path, useLive } from "../api.js";
 import { shown } from "../bytes.js";
 import { ask } from "../dialog.js";
 import { count, NOTHING, size } from "../format.js";
+import { may } from "../session.js";
 import {
   Ago,
   Badge,
@@ -18,6 +19,7 @@ import {
   Table,
 } from "../ui.js";
 import { html } from "../vendor/standalone.module.js";
+import { Lacking } from "./access.js";
 
 const PROTOCOLS = { flo: "Flo", resp: "Redis", http: "HTTP", websocket: "WebSocket" };
 
@@ -55,6 +57,7 @@ const COLUMNS = [
             <span class="muted" title=${library}>${shown(brief(library ?? ""))}</span>`
         : NOTHING,
   },
+  { title: "Key", cell: ({ key }) => key ?? NOTHING },
   { title: "Address", kind: "tight mono", cell: ({ address }) => address },
   { title: "Connected", cell: (client) => html`<${Ago} ms=${client.connected_ms} />` },
   {
@@ -90,7 +93,7 @@ function Connections({ route }) {
   const { rows, next } = pageOf(
     route,
     all?.filter((client) => !protocol || client.protocol === protocol) ?? [],
-    ({ name, library, address }) => [name, library, address].join(" "),
+    ({ name, library, address, key }) => [name, library, address, key].join(" "),
   );
   const tools = html`<${Filter} route=${route} name="filter" label="Name, library or address" />
     <${Choice}
@@ -129,7 +132,11 @@ function Connections({ route }) {
   `;
 }
 
-export function Clients({ route, cluster }) {
+export function Clients({ route, cluster, access }) {
+  if (!may(access, "admin")) {
+    return html`<${Heading} title="Clients" />
+      <${Lacking} title="The clients are shown to admins of all namespaces" access=${access} />`;
+  }
   const { hosted, node_id: node } = cluster.data ?? {};
   const note = hosted && `The connections to node ${node}. Each node has its own.`;
   return html`

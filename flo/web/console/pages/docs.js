@@ -3,6 +3,7 @@
 import { request } from "../api.js";
 import { capital } from "../format.js";
 import { vary } from "../route.js";
+import { ownKey } from "../session.js";
 import { Badge, Card, Empty, Filter, Heading, Loaded, Sentence, Table } from "../ui.js";
 import { html, useLayoutEffect, useRef, useState } from "../vendor/standalone.module.js";
 
@@ -155,7 +156,11 @@ export function Docs({ route }) {
     const timer = setTimeout(load, live.error ? AGAIN_MS : 0);
     return () => clearTimeout(timer);
   }, [live]);
-  const note = html`What the console uses. For tools: <a href="openapi.json">openapi.json</a>`;
+  // A link would carry no key.
+  const source = ownKey()
+    ? html`<code>GET /openapi.json</code>`
+    : html`<a href="openapi.json">openapi.json</a>`;
+  const note = html`What the console uses. For tools: ${source}`;
   return html`
     <${Heading} title="API" note=${note}>
       <${Filter} route=${route} name="filter" label="Find a route" />

@@ -5,7 +5,7 @@ import { bytesIn } from "../bytes.js";
 import { ask, Field, TimeField } from "../dialog.js";
 import { NOTHING, plural, size, span } from "../format.js";
 import { go, href } from "../route.js";
-import { example } from "../snippets.js";
+import { example, redisCli } from "../snippets.js";
 import {
   Badge,
   Card,
@@ -99,8 +99,9 @@ function Rows({ route, database }) {
     [prefix, type, cursor],
   );
   const columns = [keyColumn(database), ...(database ? REDIS_COLUMNS : VALUE_COLUMNS)];
+  const scheme = location.protocol === "https:" ? "rediss" : "redis";
   const first = database
-    ? `redis-cli -u redis://${location.host}/${database} SET greeting hello`
+    ? `${redisCli()} -u ${scheme}://${location.host}/${database} SET greeting hello`
     : example("put");
   return html`
     <${Loaded} live=${live}>

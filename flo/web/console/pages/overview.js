@@ -3,6 +3,7 @@ import { Chart } from "../chart.js";
 import { ask } from "../dialog.js";
 import { count, NOTHING, plural, size, span } from "../format.js";
 import { Icon } from "../icons.js";
+import { may } from "../session.js";
 import {
   Badge,
   Card,
@@ -143,7 +144,7 @@ const handOver = (node) =>
     },
   });
 
-function Nodes({ status, partitions }) {
+function Nodes({ status, partitions, access }) {
   const replicasOf = ({ id }) =>
     partitions.flatMap(({ replicas }) => replicas.filter(({ node }) => node === id));
   const lagOf = (node) => {
@@ -195,6 +196,7 @@ function Nodes({ status, partitions }) {
     { title: "Data", kind: "number", cell: used },
     { title: "Disk free", kind: "number", cell: free },
     status.hosted &&
+      may(access, "admin") &&
       status.nodes.length > 1 && {
         kind: "end",
         cell: ({ id, self }) =>
@@ -257,7 +259,7 @@ function Partitions({ route, partitions }) {
   <//>`;
 }
 
-export function Overview({ route, cluster }) {
+export function Overview({ route, cluster, access }) {
   return html`
     <${Heading} title="Overview" />
     <${Loaded} live=${cluster}>
@@ -266,7 +268,7 @@ export function Overview({ route, cluster }) {
         return html`
           <${Findings} status=${status} />
           ${status.hosted && html`<${Rates} />`}
-          <${Nodes} status=${status} partitions=${partitions} />
+          <${Nodes} status=${status} partitions=${partitions} access=${access} />
           <${Partitions} route=${route} partitions=${partitions} />
         `;
       }}

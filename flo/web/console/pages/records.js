@@ -1,6 +1,6 @@
 // The records of a stream: from any place, or as they come.
 
-import { inNamespace, path, Problem, useLive } from "../api.js";
+import { follow, inNamespace, path, Problem, useLive } from "../api.js";
 import { bytesIn, queryOf, shown } from "../bytes.js";
 import { count, date } from "../format.js";
 import { Badge, Card, Empty, Filter, Loaded, PAGE, Pager, Table, Tabs } from "../ui.js";
@@ -96,7 +96,7 @@ function useFollowed(stream, lastId) {
       setRecords((old) => [...added.reverse(), ...old].slice(0, KEPT_LIVE));
     };
     const stop = () => {
-      source?.close();
+      source?.abort();
       clearTimeout(again);
     };
     // A hidden page lets go, since a browser has only six connections to one address.
@@ -104,18 +104,22 @@ function useFollowed(stream, lastId) {
       stop();
       if (document.hidden) return;
       const query = queryOf(inNamespace({ from: after(seen), format: "json" }));
-      source = new EventSource(path`streams/${stream}/follow` + query);
-      source.onopen = () => setOpen(true);
-      source.onmessage = ({ data, lastEventId }) => {
-        seen = lastEventId;
+      const { signal } = (source = new AbortController());
+      const onEvent = (id, data) => {
+        if (signal.aborted) return;
+        seen = id;
         fresh.push(data);
         drawing ??= setTimeout(draw, DRAW_MS);
       };
-      source.onerror = () => {
+      const ended = () => {
+        if (signal.aborted) return;
         stop();
         setOpen(false);
         again = setTimeout(connect, AGAIN_MS);
       };
+      // Not EventSource, which can send no key.
+      const url = path`streams/${stream}/follow` + query;
+      follow(url, { signal, onOpen: () => setOpen(true), onEvent }).then(ended, ended);
     };
     connect();
     document.addEventListener("visibilitychange", connect);

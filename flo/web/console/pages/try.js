@@ -1,7 +1,8 @@
-import { Problem } from "../api.js";
+import { fetchWithKey, Problem } from "../api.js";
 import { bytesOf, shown } from "../bytes.js";
 import { ask } from "../dialog.js";
 import { capital, span } from "../format.js";
+import { ownKey } from "../session.js";
 import { CALLS, LANGUAGES, urlOf } from "../snippets.js";
 import { Action, Alert, Badge, Card, Code, Heading, Tabs, useTyped } from "../ui.js";
 import { Value } from "../value.js";
@@ -19,10 +20,9 @@ function nodeAddress(status) {
 async function send({ method, target, body }) {
   const began = performance.now();
   try {
-    const response = await fetch(urlOf(target), {
+    const response = await fetchWithKey(urlOf(target), {
       method,
       body: body === undefined ? undefined : bytesOf(body),
-      cache: "no-store",
     });
     const bytes = new Uint8Array(await response.arrayBuffer());
     return { response, bytes, ms: performance.now() - began };
@@ -104,8 +104,10 @@ const Answer = ({ response: { ok, status, statusText }, bytes, ms }) =>
 
 export function TryIt({ route, cluster }) {
   const name = Object.hasOwn(CALLS, route.query.call) ? route.query.call : "put";
+  const note = html`The same call for each client, ready to copy.
+  ${ownKey() && html` Put your API key into the environment variable <code>FLO_KEY</code> first.`}`;
   return html`
-    <${Heading} title="Try it" note="The same call for each client, ready to copy." />
+    <${Heading} title="Try it" note=${note} />
     <${Tabs} label="Call" name="call" tabs=${CALL_TABS} chosen=${name} />
     <${Call} key=${name} route=${route} call=${CALLS[name]} address=${nodeAddress(cluster.data)} />
   `;
