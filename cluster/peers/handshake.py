@@ -143,8 +143,10 @@ class Handshake:
         tls = self.tls
         if tls is None:
             return answer + self._converse(data)
+        # Tested twice, the attribute would be narrowed, and mypyc would drop what follows.
+        was_ready = tls.is_ready
         try:
-            if not tls.is_ready:
+            if not was_ready:
                 answer += tls.shake_hands(data)
                 if not tls.is_ready:
                     return answer

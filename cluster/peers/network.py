@@ -98,10 +98,10 @@ class PeerNetwork:
         if self._certificate is not None and config.peers:
             try:
                 _ = self._certificate.contexts
-            except OSError as error:
+            except OSError as failed:
                 raise ListenError(
-                    f"cannot set up TLS between nodes: {error}. It needs /dev/fd, and TLS 1.3"
-                ) from error
+                    f"cannot set up TLS between nodes: {failed}. It needs /dev/fd, and TLS 1.3"
+                ) from failed
         try:
             self._server = await listen(
                 loop, partial(self._new_link, 0), config.listen.host, config.listen.port

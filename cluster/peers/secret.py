@@ -42,7 +42,9 @@ def load_secret(path: Path, what: str = _CLUSTER_SECRET) -> bytes:
         _log.warning(
             "the lines of the %s %s count as one secret, because one of them is a comment or has"
             " fewer than %d bytes: join them into one line before you add another secret",
-            *(what, path, SECRET_LENGTH_MIN),
+            what,
+            path,
+            SECRET_LENGTH_MIN,
         )
     # A warning only: container platforms mount secrets readable for all users of the container.
     if mode & _OTHERS_MAY_READ:
