@@ -2,6 +2,7 @@
 
 import click
 
+from bench.commands.access import access
 from bench.commands.costs import client_cost, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
@@ -48,6 +49,7 @@ for _command in (
     peers,
     redis,
     http,
+    access,
     runs,
     sleepers,
     workflows,

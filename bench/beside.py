@@ -56,7 +56,7 @@ class BesidePlan:
     directory: Path | None = None
 
 
-class _FloCluster:
+class FloCluster:
     """Our own nodes with the interface of a peer."""
 
     def __init__(self, cluster: MeasuredCluster, clients: Clients) -> None:
@@ -80,9 +80,9 @@ def flo(
     """Flo as a system to measure."""
 
     @contextmanager
-    def start(directory: Path | None) -> Generator[_FloCluster]:
+    def start(directory: Path | None) -> Generator[FloCluster]:
         with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
-            yield _FloCluster(cluster, clients)
+            yield FloCluster(cluster, clients)
 
     about = f"nodes: {nodes}, partitions: {partitions}; a write is synced by a majority"
     return Peer("flo", about, OPERATIONS, lambda: None, start, clients)

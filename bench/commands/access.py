@@ -1,0 +1,47 @@
+"""`python -m bench access`."""
+
+from functools import partial
+from pathlib import Path
+
+import click
+
+from bench.access import check_costs, systems
+from bench.beside import BesidePlan, Case, run_beside
+from bench.commands.options import (
+    keep,
+    place_options,
+    told_in_a_sentence,
+    value_bytes_option,
+    window_of,
+    window_options,
+)
+from bench.commands.peers import complain
+from bench.window import Window
+
+_CALLS = 100_000
+_OUTSTANDING = 64
+
+
+@click.command("access")
+@value_bytes_option
+@partial(window_options, default=Window(seconds=4.0, warmup_s=0.5))
+@place_options
+def access(
+    *,
+    value_bytes: int,
+    seconds: float,
+    count: int | None,
+    warmup: float,
+    repetitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure the checks of a key, and puts with and without TLS between nodes. About 2 minutes."""
+    window = window_of(seconds, count, warmup)
+    cases = (Case("put", _OUTSTANDING),)
+    plan = BesidePlan(systems(setting), cases, value_bytes, repetitions, window, directory)
+    with told_in_a_sentence():
+        for name, nanoseconds in check_costs(_CALLS).items():
+            print(f"{name:<28}{nanoseconds:>7.0f} ns", flush=True)
+        keep(json, run_beside(plan, complain))
