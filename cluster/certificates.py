@@ -20,6 +20,7 @@ LOOK_S = 1.0
 """How often the files are read."""
 SETTLE_S = 5.0
 """How long files may be unusable before that is a problem: they change one after the other."""
+_HANGS_S = 30.0
 FILE_BYTES_MAX = 1 << 20
 
 
@@ -106,7 +107,7 @@ class Certificates:
         if now - self._looked_at < LOOK_S:
             return
         if self._reader is not None and self._reader.is_alive():
-            if now - self._looked_at >= 6 * SETTLE_S:
+            if now - self._looked_at >= _HANGS_S:
                 self.problem = f"reading {self._tls.certificate} or its key does not end"
             return
         self._looked_at = now

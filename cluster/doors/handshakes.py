@@ -22,6 +22,8 @@ HANDSHAKE_BYTES_MAX: Final = 64 << 10
 """Of what a client sends, with its certificates."""
 _FIRST_BYTE: Final = 22
 """The type of a record with a handshake message."""
+_START_BYTES: Final = 1 << 10
+"""So much of a plain client's first read is looked at."""
 _LINGER_S: Final = 2.0
 _QUIET_S: Final = 60.0
 """Between two lines of the log about the same kind of trouble."""
@@ -113,10 +115,9 @@ class Handshake(asyncio.BufferedProtocol):
             return
         owner, cipher = self._owner, self._cipher
         if cipher is None:
-            first = owner.buffer[0]
-            if first != _FIRST_BYTE:
+            if owner.buffer[0] != _FIRST_BYTE:
                 self.tell("plain", "it speaks without TLS, which this address needs")
-                self._refuse(needs_tls(first))
+                self._refuse(needs_tls(bytes(owner.buffer[: min(nbytes, _START_BYTES)])))
                 return
             cipher = self._cipher = Cipher(owner.context)
         self._received_bytes += nbytes

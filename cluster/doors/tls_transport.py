@@ -139,10 +139,9 @@ class TlsTransport(asyncio.BufferedProtocol):
         return True
 
     def write_eof(self) -> None:
-        """Later input is dropped, until the client closes as well."""
+        """Later input is dropped, until the client closes as well. The socket stays open: at its
+        end a client on uvloop would discard what it has not decrypted yet."""
         self._say_goodbye()
-        if not self._raw.is_closing():
-            self._raw.write_eof()
 
     def close(self) -> None:
         self._say_goodbye()

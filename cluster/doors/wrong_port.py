@@ -2,9 +2,11 @@
 
 from typing import Final
 
+from cluster.doors.door import Received
+from cluster.doors.flo_door import FloDoor
 from cluster.doors.http.heads import problem
-from cluster.gate.refusals import malformed
-from flo.wire.connection import Rejected
+from cluster.limits import Limits
+from flo.wire.status import Ran, Reason, Refusal, Status
 
 _HTTP: Final = b"CDGHOPT"
 """The first bytes of the methods."""
@@ -15,15 +17,21 @@ FLO_ALONE: Final = (
 )
 
 
-def needs_tls(first_byte: int) -> bytes:
-    """For a plain client at the address with TLS."""
-    text = "this address speaks TLS alone: connect with"
+def needs_tls(start: bytes) -> bytes:
+    """For a plain client at the address with TLS, by the start of what it has sent."""
+    first_byte, text = start[0], "this address speaks TLS alone: connect with"
     if first_byte in _HTTP:
         return problem(400, "wrong_port", f"{text} https:// or wss://")
     if first_byte == _RESP:
         return f"-ERR {text} rediss:// or --tls\r\n".encode()
-    refusal = malformed(f"{text} flos:// or --tls, or to the node's plain_listen")
-    return Rejected(2, 0, refusal, close=True).encode()
+    text = f"{text} flos:// or --tls, or to the node's plain_listen"
+    refusal = Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.UNAUTHORIZED)
+    door = FloDoor(Limits())
+    for item in door.receive(start):
+        if isinstance(item, Received):
+            # At the answer to its request a client gives up; at any other it connects again.
+            return item.encode(refusal)
+    return door.refuse(refusal)
 
 
 def not_flo(first_byte: int) -> bytes:

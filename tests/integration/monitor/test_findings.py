@@ -18,6 +18,7 @@ from cluster.engine.inline import InlineEngine
 from cluster.findings import TABLE
 from flo import FloError
 from flo.wire.run_ids import format_id
+from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import ACTING, Watched, repeating, until
@@ -25,7 +26,8 @@ from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, wri
 
 
 def test_every_row_has_its_test() -> None:
-    assert not [row.code for row in TABLE if f"test_{row.code}" not in globals()]
+    tests = {*globals(), *vars(of_access)}
+    assert not [row.code for row in TABLE if f"test_{row.code}" not in tests]
 
 
 def _is_below(descriptor: int, folder: Path) -> bool:

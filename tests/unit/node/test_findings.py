@@ -151,6 +151,32 @@ CASES = [
         "engine_failing",
         "the engine of node 3 has failed 3 times in a row; the last one was killed by SIGSEGV",
     ),
+    (
+        _nodes(vitals=Vitals(open_address="0.0.0.0:9000")),
+        "open_to_network",
+        "node 3 listens on 0.0.0.0:9000 and needs no key",
+    ),
+    (
+        _nodes(vitals=Vitals(open_address="[::]:9000", open_network="::/0")),
+        "open_to_network",
+        "node 3 listens on [::]:9000, and trusts ::/0",
+    ),
+    (_nodes(vitals=Vitals(keys_in_clear=True)), "keys_in_clear", "node 3 requires keys and has no"),
+    (
+        _nodes(vitals=Vitals(certificate_ends_ms=86_400_000, certificate_left_s=14 * 86_400)),
+        "certificate_ending",
+        "the certificate of node 3 ends on 1970-01-02 00:00 UTC",
+    ),
+    (
+        _nodes(vitals=Vitals(certificate_ends_ms=1 << 62)),
+        "certificate_ended",
+        "the certificate of node 3 ended on an unknown day",
+    ),
+    (
+        _nodes(vitals=Vitals(certificate_problem="a.key is junk")),
+        "certificate_unusable",
+        "node 3 keeps the former files of [tls]: a.key is junk",
+    ),
 ]
 
 
@@ -203,6 +229,7 @@ def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
         _nodes(version="0.3.0")._replace(releases_differ_s=80_000),
         _replica(behind=9_999),
         _nodes(vitals=Vitals(full_in_s=90_000)),
+        _nodes(vitals=Vitals(certificate_ends_ms=1, certificate_left_s=15 * 86_400)),
         # Two replicas never have one to spare, and a node below level 6 sends no reports.
         _partition(1, THREE[:2]),
         _partition(3, THREE[:2], (), (3,)),
