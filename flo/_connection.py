@@ -279,7 +279,8 @@ class Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if exc is not None:
             self._lost = self._lost._replace(message=f"{self._lost.message}: {exc}")
-        if self._last_sent_s and not self._last_received_s and not self._is_closed_here:
+        was_turned_away = self._is_encrypted or bool(self._replies)
+        if was_turned_away and not self._last_received_s and not self._is_closed_here:
             advice = silent_end_advice(is_encrypted=self._is_encrypted)
             self._lost = self._lost._replace(message=f"{self._lost.message}; {advice}")
         self._transport = None

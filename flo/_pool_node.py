@@ -77,8 +77,12 @@ class Refused(NamedTuple):
 
 
 def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> Refused | None:
-    """The earliest refusal of the key that still holds."""
-    found = [(node.refused_s or 0, at) for at, node in nodes.items() if node.refuses(now)]
+    """The earliest refusal of the key by a node that is not being asked again."""
+    found = [
+        (node.refused_s, endpoint)
+        for endpoint, node in nodes.items()
+        if node.refused_s is not None and node.connecting is None
+    ]
     if not found:
         return None
     refused_s, endpoint = min(found)

@@ -157,7 +157,7 @@ EXPECTED: dict[str, object] = {
         "in vain": None,
         "in vain for a change": None,
     },
-    "endpoints": ["v", *["InvalidEndpointError"] * 4],
+    "endpoints": ["v", *["InvalidEndpointError"] * 3],
     "a_client_says_whether_it_is_connected": [
         "NotConnectedError",
         [False, True, True, False],

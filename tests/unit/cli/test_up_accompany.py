@@ -12,6 +12,9 @@ from flo.cli.up import accompany
 from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
+from flo.wire.access_messages import Auth
+from flo.wire.messages import Done
+from tests.access.kit import ROOT_KEY, SECRET
 from tests.unit.cli.up_kit import Recorder, started
 from tests.unit.client.fake_node import FakeCluster
 
@@ -46,14 +49,16 @@ class Running:
 
 
 @asynccontextmanager
-async def running(directory: Path) -> AsyncGenerator[tuple[Running, asyncio.Task[None]]]:
+async def running(
+    directory: Path, secret: Path | None = None
+) -> AsyncGenerator[tuple[Running, asyncio.Task[None]]]:
     async with FakeCluster(2) as cluster:
         _lead(cluster, 0)
         children = [await started(1, directory), await started(2, directory)]
         for child, node in zip(children, cluster.nodes, strict=True):
             child.port = int(node.address.rpartition(":")[2])
         screen = Recorder()
-        company = Company(children, screen)
+        company = Company(children, screen, secret)
         watches = [asyncio.create_task(child.watch(company.news)) for child in children]
         run = asyncio.create_task(company.run())
         try:
@@ -84,6 +89,19 @@ async def test_it_waits_for_leaders_and_welcomes(tmp_path: Path) -> None:
         assert any(line.startswith("Ironflow's SDKs: http://127.0.0.1:") for line in screen.lines)
         await screen.until(lambda it: it.pictures[-1].progress == "")
         assert [row.state for row in screen.pictures[-1].rows] == ["up", "up"]
+
+
+async def test_it_presents_the_secret_and_says_where_that_is(tmp_path: Path) -> None:
+    secret = tmp_path / "secret"
+    secret.write_bytes(SECRET)
+    async with running(tmp_path, secret) as (up, _):
+        for node in up.cluster.nodes:
+            node.script = lambda request: Done() if isinstance(request.body, Auth) else None
+        _lead(up.cluster, 1)
+        await up.screen.until(lambda it: any("Ctrl-C" in line for line in it.lines))
+        assert any(line.endswith(f"--secret-file {secret}") for line in up.screen.lines)
+        for node in up.cluster.nodes:
+            assert node.requests[0].body == Auth(ROOT_KEY.encode())
 
 
 async def test_it_says_how_another_terminal_finds_the_command(tmp_path, monkeypatch) -> None:
