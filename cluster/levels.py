@@ -52,7 +52,8 @@ LEVELS: tuple[Level, ...] = (
         10,
         "0.8.0",
         "The control partition with API keys and the audit; TLS between nodes; ids of sessions"
-        " cannot be guessed, and the outcome of a transaction names its namespace.",
+        " cannot be guessed, the outcome of a transaction names its namespace, and runs of two"
+        " namespaces may have the same id.",
     ),
 )
 """All levels that this program knows, in order."""

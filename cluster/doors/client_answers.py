@@ -9,6 +9,7 @@ from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
 from flo.wire import messages as wire
+from flo.wire.access_messages import Auth
 from flo.wire.deliveries import REPORTS, TAKES, without_deliveries
 from flo.wire.messages import CancelWait
 from flo.wire.registry import OP_OF_REQUEST
@@ -215,6 +216,8 @@ class ClientAnswers:
         if not pings and self.blocked and received.in_order and type(body) in REPORTS:
             # The answer to this one must follow that of the blocked request.
             self._stop_taking()
+        elif self.blocked and type(body) is Auth:
+            self.stop_blocking()  # Or they would outlast a withdrawal of the former key.
         call = router.run(received, slot.done)
         if call is not None and slot.frame is None:
             slot.call = call

@@ -36,10 +36,10 @@ _GRACE_MS: Final = 1000
 _RUN_OVER: Final = b"the run did not end within the longest time that its function allows"
 
 
-def run_due(context: Context, run_id: bytes) -> None:
-    run = read_run(context.txn, run_id)
+def run_due(context: Context, key: bytes) -> None:
+    run = read_run(context.txn, key)
     if run is None:
-        raise corrupt(Table.RUNS, run_id, "the run of a timer is missing")
+        raise corrupt(Table.RUNS, key, "the run of a timer is missing")
     run.at_ms = 0
     now_ms, before = context.stamp_ms, (run.state, run.order)
     if run.has_ended:
@@ -98,7 +98,7 @@ def _take_back(context: Context, run: Run) -> None:
 def _remove(context: Context, run: Run) -> None:
     txn, function = context.txn, function_of(context, run)
     withdraw(context, function, run)
-    txn.delete(Table.RUNS, run.id)
+    txn.delete(Table.RUNS, run.key)
     txn.delete(Table.LISTED, function.listed_key(run.number))
     if run.by_engine:
         name = marked(rows.need(txn, run, rows.BIRTH)[1], NAME_MARK)

@@ -83,7 +83,7 @@ def advance(context: Context, run: Run) -> None:
     """Takes a run whose time has come as far as its lane allows."""
     lane, rules = read_lane(context.txn, run.lane), function_of(context, run).rules
     now_ms = due_ms = context.stamp_ms
-    if lane.pending == run.id:
+    if lane.pending == run.key:
         lane.pending, lane.first_ms = b"", 0
     if run.gate == BEFORE and rules.throttle_ms:
         due_ms = min(max(now_ms, lane.next_ms), now_ms + TTL_MS_MAX)
@@ -95,7 +95,7 @@ def advance(context: Context, run: Run) -> None:
         run.gate = QUEUED
         lane.queued += 1
         key = line_key(run.lane, run)
-        context.txn.insert(_LANES, key, seal(key, run.id))
+        context.txn.insert(_LANES, key, seal(key, run.key))
         move(context, run, DELAYED)
     else:
         run.gate = INSIDE
@@ -122,7 +122,7 @@ def leave(context: Context, function: Function, run: Run) -> None:
     elif run.gate == QUEUED:
         lane.queued -= 1
         context.txn.delete(_LANES, line_key(run.lane, run))
-    elif lane.pending == run.id:
+    elif lane.pending == run.key:
         lane.pending, lane.first_ms = b"", 0
     run.gate = 0
     _admit(context, function, lane, _ADMITTED_MAX if context.posts.room > 0 else 1)

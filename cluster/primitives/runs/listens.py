@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.runs import rows
 from cluster.primitives.runs.inputs import value_at
-from cluster.primitives.runs.record import Run, read_run
+from cluster.primitives.runs.record import Run, find_run
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 from flo.wire.engine_terms import AFTER_MARK, POSITION_BYTES_MAX, Listen, decode_listen, marked
@@ -130,7 +130,7 @@ def read_listeners(view: View, args: Sequence[Any]) -> Result:
                 return 0, found, True
             run_id, step = key[-18:-2], rows.step_of(key)
             found.append((number, run_id, None if step == CANCELS else step))
-            run = read_run(view.txn, run_id) if step == CANCELS else None
+            run = find_run(view.txn, namespace, run_id) if step == CANCELS else None
             cuts += 0 if run is None else run.waits
             starts[head] = key + b"\x00"
     return 0, found, False

@@ -62,7 +62,7 @@ def enlist(context: Context, function: Function, run: Run) -> None:
             line, topic = function.line_of(run), function_key(run.namespace, run.function)
             function.lines[line] = function.lines.get(line, 0) + 1
         key = line_key(line, run)
-        context.txn.insert(_LINES, key, seal(key, run.id))
+        context.txn.insert(_LINES, key, seal(key, run.key))
         context.touch(topic, 1)
 
 
@@ -106,9 +106,9 @@ def save(context: Context, run: Run, *, is_news: bool = True) -> None:
     at_ms = run.next_ms()
     if at_ms != run.at_ms:
         if run.at_ms:
-            context.timers.remove(context.txn, run.at_ms, RUN_TIMER, run.id)
+            context.timers.remove(context.txn, run.at_ms, RUN_TIMER, run.key)
         if at_ms:
-            context.timers.insert(context.txn, at_ms, RUN_TIMER, run.id)
+            context.timers.insert(context.txn, at_ms, RUN_TIMER, run.key)
             if at_ms < context.stamp_ms + SOON_MS:
                 context.touch(SOON, 1)
         run.at_ms = at_ms

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.levels import ACCESS
 from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
+from flo.wire.run_ids import ID_BYTES
 from flo.wire.run_terms import RunState
 
 if TYPE_CHECKING:
@@ -43,8 +45,11 @@ _NO_RULES: Final = (False, b"", 0, 0)
 class Run:
     """Times are unix milliseconds, and 0 where there is none."""
 
-    def __init__(self, run_id: bytes, row: tuple[Any, ...] = _BLANK) -> None:
-        self.id = run_id
+    def __init__(self, key: bytes, row: tuple[Any, ...] = _BLANK) -> None:
+        self.key = key
+        """In RUNS, and wherever the partition refers to it: its id, followed by its namespace if a
+        run of another namespace had the id first."""
+        self.id = key if len(key) == ID_BYTES else key[:ID_BYTES]
         self.number: bytes = row[0]
         """Begins the keys of its other rows: an id may come back, a number never does."""
         self.namespace: bytes = row[1]
@@ -156,20 +161,47 @@ def _earlier(one_ms: int, other_ms: int) -> int:
     return one_ms if not other_ms or 0 < one_ms < other_ms else other_ms
 
 
-def read_run(txn: ReadTransaction, run_id: bytes) -> Run | None:
+def read_run(txn: ReadTransaction, key: bytes) -> Run | None:
     """Raises `CorruptState`."""
-    stored = txn.get(_RUNS, run_id)
+    stored = txn.get(_RUNS, key)
     if stored is None:
         return None
-    row: Any = unpack(unseal(_RUNS, run_id, stored))
-    return Run(run_id, row)
+    row: Any = unpack(unseal(_RUNS, key, stored))
+    return Run(key, row)
 
 
 def find_run(txn: ReadTransaction, namespace: bytes, run_id: bytes) -> Run | None:
     """A run of this namespace. Raises `CorruptState`."""
     run = read_run(txn, run_id)
+    if run is None or run.namespace != namespace:
+        run = read_run(txn, run_id + namespace)
     return run if run is not None and run.namespace == namespace else None
 
 
+def place_run(
+    txn: ReadTransaction, namespace: bytes, run_id: bytes, level: int
+) -> tuple[bytes, Run | None]:
+    """The key for a new run, and the run that is in its way. Anybody can compute an id from a name,
+    so from level `ACCESS` on that is never one of another namespace."""
+    first = read_run(txn, run_id)
+    if level < ACCESS or (first is not None and first.namespace == namespace):
+        return run_id, first
+    apart = run_id + namespace
+    return run_id if first is None else apart, read_run(txn, apart)
+
+
+def find_engine_run(txn: ReadTransaction, run_id: bytes, task: int) -> Run | None:
+    """A run of the engine in any namespace; of several, the one with this task."""
+    found = read_run(txn, run_id)
+    if found is None or found.task != task:
+        for key, _ in txn.scan(_RUNS, run_id + b"\x00"):
+            if not key.startswith(run_id):
+                break
+            other = read_run(txn, key)
+            if other is not None and other.task == task:
+                found = other
+    return found if found is not None and found.by_engine else None
+
+
 def write_run(txn: WriteTransaction, run: Run) -> None:
-    txn.put(_RUNS, run.id, seal(run.id, pack(run.row())))
+    txn.put(_RUNS, run.key, seal(run.key, pack(run.row())))

@@ -9,7 +9,7 @@ from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.moves import enlist, move, note, save
 from cluster.primitives.runs.reads import describe_function
-from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, read_run
+from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, place_run, read_run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo.wire.run_ids import format_id
@@ -95,7 +95,7 @@ def _start(
     step: int | None = None,
 ) -> Result:
     namespace, run_id, name, data, delay_ms, priority, labels, version = command[4:12]
-    run = read_run(context.txn, run_id)
+    key, run = place_run(context.txn, namespace, run_id, context.level)
     existed = run is not None
     if run is None:
         full = function_key(namespace, name)
@@ -106,7 +106,7 @@ def _start(
             return refusals.disabled(name)
         version = version or function.rules.version
         labels = tuple(sorted(set(labels))) if labels else ()
-        run = Run(run_id)
+        run = Run(key)
         run.demand = function.add_demand(labels, version, context.level)
         if not run.demand:
             return refusals.TOO_MANY_DEMANDS
@@ -137,7 +137,7 @@ def _create(context: Context, function: Function, run: Run, delay_ms: int) -> No
     if function.settings.run_ms:
         run.run_end_ms = context.stamp_ms + delay_ms + function.settings.run_ms
     key = function.listed_key(run.number)
-    context.txn.insert(_LISTED, key, seal(key, run.id))
+    context.txn.insert(_LISTED, key, seal(key, run.key))
     enlist(context, function, run)
 
 
@@ -154,7 +154,7 @@ def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> N
             note(context, older, b"cancelled", reason)
             abort(context, older, CANCELLED, reason)
             lane = lanes.read_lane(context.txn, run.lane)
-        lane.pending, lane.first_ms = run.id, first_ms
+        lane.pending, lane.first_ms = run.key, first_ms
         lanes.write_lane(context, lane)
         quiet_ms = now_ms + rules.debounce_ms
         if rules.debounce_max_ms:

@@ -17,7 +17,15 @@ from cluster.primitives.runs.functions import (
 )
 from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
-from cluster.primitives.runs.record import HELD, LATE_WORK, READY, Run, read_run
+from cluster.primitives.runs.record import (
+    HELD,
+    LATE_WORK,
+    READY,
+    Run,
+    find_engine_run,
+    find_run,
+    read_run,
+)
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
@@ -34,7 +42,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 _TAKEN: Final = b"tasks"
-"""Marks a result that has only ids and task numbers."""
+"""Marks a result that has only keys of runs and task numbers."""
 _LINES: Final = Table.LINES
 
 
@@ -72,7 +80,7 @@ def take(context: Context, command: Fields) -> Result:
             break
         _hold(context, run, worker, versions[run.function])
         lengths[run.function] -= 1
-        taken.append((run.id, run.task))
+        taken.append((run.key, run.task))
     for name, length in lengths.items():
         if length:  # This take may have been woken for a run that it has left.
             context.touch(function_key(namespace, name), 1)
@@ -102,7 +110,7 @@ def engine_take(context: Context, command: Fields) -> Result:
         if taken and room < 0:
             break
         _hold(context, run, worker, None)
-        taken.append((run.id, run.task))
+        taken.append((run.key, run.task))
     if len(taken) < len(found):
         context.touch(ENGINE_TOPIC, 1)
     return (0, _TAKEN, tuple(taken)) if taken else (EMPTY,)
@@ -139,8 +147,8 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
     taken: Any = result[2]
     tasks: list[Fields] = []
     room = PAGE_BYTES
-    for run_id, task in taken:
-        run = read_run(txn, run_id)
+    for key, task in taken:
+        run = read_run(txn, key)
         if run is None or run.task != task or run.state != HELD:
             continue
         data, _, _, parent, parent_function = rows.need(txn, run, rows.BIRTH)
@@ -170,9 +178,8 @@ def touch(context: Context, command: Fields) -> Result:
     namespace, worker, leases, lease_ms, releases = command[4:]
     reasons: list[int] = []
     for run_id, task in leases:
-        run = read_run(context.txn, run_id)
-        if run is not None and run.namespace != namespace:
-            run = run if run.by_engine and namespace == ENGINE else None
+        run = find_engine_run(context.txn, run_id, task) if namespace == ENGINE else None
+        run = run or find_run(context.txn, namespace, run_id)
         if run is None or run.state != HELD or not is_of_task(run, task, worker):
             reasons.append(int(Reason.NOT_FOUND if run is None else Reason.STALE_REPORT))
             continue

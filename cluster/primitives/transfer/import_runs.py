@@ -18,7 +18,7 @@ from cluster.primitives.runs import lanes, rows, system
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.layouts import REJOIN
-from cluster.primitives.runs.record import read_run
+from cluster.primitives.runs.record import place_run, read_run
 from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import CALL, read_step
 from cluster.primitives.sizes import bytes_of
@@ -152,15 +152,15 @@ def _collect(context: Context, marks: bytes, count: int, last: Fields) -> WholeR
 
 
 def _import_run(context: Context, marks: bytes, whole: WholeRun) -> int:
-    key, present = marks + _RUN + whole.id, read_run(context.txn, whole.id)
-    outcome = THERE
+    run_key, present = place_run(context.txn, whole.namespace, whole.id, context.level)
+    key, outcome = marks + _RUN + (run_key if present is None else present.key), THERE
     if present is not None:
         if present.namespace != whole.namespace or present.function != whole.function:
             return REFUSED
     elif context.txn.get(Table.META, key) is None:
         if whole.head.ended_ms and 0 < whole.head.until_ms <= context.stamp_ms:
             return EXPIRED
-        if not rebuild(context, whole):
+        if not rebuild(context, whole, run_key):
             return REFUSED
         outcome = WRITTEN
     # Also for a run that is there: it may come from an import that was never finished.
@@ -168,9 +168,9 @@ def _import_run(context: Context, marks: bytes, whole: WholeRun) -> int:
     return outcome
 
 
-def _join_children(context: Context, run_id: bytes) -> int:
+def _join_children(context: Context, run_key: bytes) -> int:
     """Makes a run the caller of all that it waits for; returns the number of its waits."""
-    run = read_run(context.txn, run_id)
+    run = read_run(context.txn, run_key)
     if run is None or not run.waits:
         return 0
     for place, _ in list(rows.scan(context.txn, run, rows.WAIT)):

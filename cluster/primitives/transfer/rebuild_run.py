@@ -20,9 +20,9 @@ _TASKS_APART: Final = 1_000_000_000
 """New tasks get numbers far from those that workers of the exported cluster may still hold."""
 
 
-def rebuild(context: Context, whole: WholeRun) -> bool:
-    """Writes a run without a flaw whose id is free; false if its function cannot have it."""
-    txn, head, run = context.txn, whole.head, _record_of(whole)
+def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
+    """Writes a run without a flaw whose key is free; false if its function cannot have it."""
+    txn, head, run = context.txn, whole.head, _record_of(whole, run_key)
     full = function_key(run.namespace, run.function)
     function = context.functions.get(txn, full)
     if function is None:
@@ -39,7 +39,7 @@ def rebuild(context: Context, whole: WholeRun) -> bool:
     run.number = context.new_id().to_bytes(8, "big")
     fence(context, run)
     key = function.listed_key(run.number)
-    txn.insert(Table.LISTED, key, seal(key, run.id))
+    txn.insert(Table.LISTED, key, seal(key, run.key))
     enlist(context, function, run)
     birth = (whole.input, labels, head.asked_version, head.parent, head.parent_function)
     rows.put(txn, run, rows.BIRTH, birth)
@@ -62,8 +62,8 @@ def rebuild(context: Context, whole: WholeRun) -> bool:
     return True
 
 
-def _record_of(whole: WholeRun) -> Run:
-    head, run = whole.head, Run(whole.id)
+def _record_of(whole: WholeRun, key: bytes) -> Run:
+    head, run = whole.head, Run(key)
     run.namespace, run.function, run.holder = whole.namespace, whole.function, head.worker
     run.state = READY if head.state == HELD else head.state
     run.paused, run.suspect = bool(head.paused), bool(head.suspect)

@@ -51,7 +51,7 @@ def audit(txn):
     assert keys_of(txn, Table.LINES) == sorted(lines)
     assert keys_of(txn, Table.LISTED) == sorted(listed)
     timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == RUN_TIMER]
-    due = sorted((run.next_ms(), run.id) for run in runs if run.next_ms())
+    due = sorted((run.next_ms(), run.key) for run in runs if run.next_ms())
     assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
     garbage = {key[1:] for key in keys_of(txn, Table.GARBAGE) if key[0] == Table.RUN_ROWS}
     owners = {key[:8] for key in keys_of(txn, Table.RUN_ROWS)}
@@ -76,7 +76,7 @@ def _audit_lanes(txn, runs):
     assert all(run.state == DELAYED for run in runs if 0 < run.gate < INSIDE)
     assert not any(run.gate for run in runs if run.has_ended)
     gates = Counter((run.lane, run.gate) for run in runs)
-    pending = {(run.lane, run.id) for run in runs if run.gate == BEFORE}
+    pending = {(run.lane, run.key) for run in runs if run.gate == BEFORE}
     for key, lane in stored.items():
         assert (lane.inside, lane.queued) == (gates[key, INSIDE], gates[key, QUEUED])
         assert lane.inside or not lane.queued, "a run is queued in an empty lane"

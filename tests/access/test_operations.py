@@ -1,0 +1,191 @@
+"""Walks the registry of Flo's protocol with keys that lack the right."""
+
+import pytest
+import pytest_asyncio
+
+from cluster.gate.callers import Origin
+from cluster.state.packing import pack
+from flo.wire import engine_messages as engine
+from flo.wire import messages as kv
+from flo.wire import run_messages as run
+from flo.wire.access_messages import Auth
+from flo.wire.group_messages import SettledRecord
+from flo.wire.outcomes import Retries
+from flo.wire.queue_messages import QueueEnqueue, QueueItem, SettledMessage
+from flo.wire.registry import OPS
+from flo.wire.stream_messages import StreamAppend, StreamId, StreamItem
+from tests.access.kit import running
+from tests.access.wires import is_denied, wire
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+A, B = b"shop", b"shop2"
+RUN = b"r" * 16
+NEEDS = {
+    "no key": "auth",
+    "any key": """ping cluster.partition_table cluster.open_session cluster.status
+        cluster.cancel_wait namespace.list""",
+    "read": """kv.get kv.mget kv.scan kv.history kv.json_get kv.exists kv.ttl kv.watch stream.read
+        stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
+        stream.group_list queue.dlq_list queue.stats queue.peek queue.list function.list run.get
+        run.result run.list run.notes event.paths event.listeners engine.read action.status
+        action.list action.list_runs worker.list workflow.status workflow.history workflow.list_runs
+        workflow.get_definition workflow.list_definitions workflow.scan redis.read
+        cluster.export""",
+    "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
+        kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
+        stream.append stream.trim stream.create stream.alter stream.group_create stream.group_join
+        stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
+        stream.group_touch stream.group_delete stream.group_configure stream.group_settle
+        stream.group_set_retries stream.group_dlq_requeue queue.enqueue queue.dequeue queue.ack
+        queue.nack queue.dlq_requeue queue.touch queue.enqueue_batch queue.configure queue.settle
+        queue.set_retries queue.dlq_requeue_after function.define function.rule run.start run.take
+        run.report run.touch run.send run.order run.hear engine.commit secret.seal secret.open
+        action.register action.invoke action.delete action.await action.complete action.fail
+        action.touch worker.register worker.heartbeat worker.deregister worker.drain workflow.create
+        workflow.start workflow.signal workflow.cancel workflow.disable workflow.enable
+        redis.write""",
+    "admin": """stream.delete stream.group_dlq_purge queue.purge queue.dlq_purge queue.delete
+        namespace.set""",
+    "write everywhere": "engine.take",
+    "admin everywhere": "cluster.import key.create key.remove key.require key.list audit.read",
+}
+"""From the least to the most. A new operation is entered here."""
+NEED_OF = {name: need for need, names in NEEDS.items() for name in names.split()}
+SCOPES = {
+    "any key": ("admin", A.decode()),
+    **{right: (right, B.decode()) for right in ("read", "write", "admin")},
+    "admin everywhere": ("admin",),
+}
+"""Keys that have no more than a need, in namespace B."""
+
+FIELDS = {
+    "namespace": B,
+    "keys": (b"k",),
+    "path": b"$",
+    "document": b"1",
+    "records": (StreamItem(b"x"),),
+    "ids": (StreamId(1, 1),),
+    "retries": Retries(1, 1),
+    "sequences": (1,),
+    "run": RUN,
+    "functions": (run.Served(b"f"),),
+    "leases": (),
+    "posts": (),
+    "events": (),
+    "matches": (),
+    "actions": (b"a",),
+    "commands": pack([[b"get", b"k"]]),
+    "digest": bytes(32),
+    "rows": (),
+    "place": None,
+    "exact": False,
+    "is_required": True,
+    "kind": 0,
+}
+OF_OPERATION = {
+    "stream.group_settle": {"items": (SettledRecord(StreamId(1, 1), 1, 0),)},
+    "queue.settle": {"items": (SettledMessage(1, 1, 0),)},
+    "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
+    "stream.trim": {"max_len": 1},
+    "cluster.export": {"namespace": B},
+}
+
+
+def body_of(op):
+    request = op.request
+    fields = {
+        name: FIELDS.get(name, b"x" if "bytes" in str(request.__annotations__[name]) else 1)
+        for name in request._fields
+        if name not in request._field_defaults
+    }
+    return request(**{**fields, **OF_OPERATION.get(op.name, {})})
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def nodes(tmp_path_factory):
+    async with running(tmp_path_factory.mktemp("operations")) as nodes:
+        nodes.keys = {
+            need: await nodes.create_key(need.replace(" ", "-"), *scope)
+            for need, scope in SCOPES.items()
+        }
+        yield nodes
+
+
+def above(need):
+    rank = list(NEEDS).index
+    return [op for op in OPS.values() if rank(NEED_OF[op.name]) > rank(need)]
+
+
+async def served(connection, ops):
+    """Those of the operations that are not denied, in any revision that has them."""
+    return [
+        (op.name, revision, answer)
+        for op in ops
+        for revision in ((1,) if op.v2 is None else (1, 2))
+        if not is_denied(answer := await connection.ask(body_of(op), revision=revision))
+    ]
+
+
+async def test_every_operation_has_a_decision():
+    assert NEED_OF.keys() == {op.name for op in OPS.values()}
+
+
+@pytest.mark.parametrize("need", SCOPES)
+async def test_a_key_gets_what_it_has_the_right_for_and_no_more(nodes, need):
+    async with wire(nodes.endpoint(), nodes.keys[need]) as connection:
+        assert await served(connection, above(need)) == []
+    caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
+    assert caller.present(nodes.keys[need].encode()) is None
+    allowed = [op for op in OPS.values() if op not in above(need)]
+    assert [op.name for op in allowed if caller.refuse(body_of(op))] == []
+    caller.leave()
+
+
+async def test_a_read_key_of_all_namespaces_gets_only_reads(nodes):
+    async with wire(nodes.endpoint(), await nodes.create_key("reader", "read")) as connection:
+        assert await served(connection, above("read")) == []
+    assert {op.kind for op in OPS.values() if NEED_OF[op.name] == "read"} == {"read"}
+
+
+async def test_nothing_is_served_without_a_key_or_with_a_withdrawn_one(nodes):
+    key = await nodes.create_key("former", "admin")
+    async with wire(nodes.endpoint(), key) as before, wire(nodes.endpoint()) as after:
+        assert await served(after, above("no key")) == []
+        await nodes.remove_key("former")
+        with pytest.raises(ConnectionError):
+            await before.ask(kv.Ping())
+        assert is_denied(await after.ask(Auth(key.encode())))
+        assert await served(after, above("no key")) == []
+
+
+def posts_in(namespace):
+    return [
+        kv.KvPut(namespace, b"k", b"v"),
+        kv.KvDelete(namespace, b"k"),
+        kv.KvIncr(namespace, b"k"),
+        QueueEnqueue(namespace, b"q", b"v"),
+        StreamAppend(namespace, b"s", (StreamItem(b"v"),)),
+        run.RunStart(namespace, RUN, b"f", b""),
+        run.RunSend(namespace, RUN, b"m", b""),
+        run.RunOrder(namespace, RUN, 0),
+        engine.RunHear(namespace, RUN, None, b"", b""),
+        engine.FunctionRule(namespace, 0, b"f"),
+    ]
+
+
+async def test_each_post_and_change_needs_the_right_in_its_own_namespace(nodes):
+    carriers = [
+        (op, field)
+        for op in OPS.values()
+        for field in ("posts", "changes")
+        if field in op.request._fields
+    ]
+    assert len(carriers) == 5
+    async with wire(nodes.endpoint(), nodes.keys["admin"]) as connection:
+        for op, field in carriers:
+            for own, other in zip(posts_in(B), posts_in(A), strict=True):
+                assert is_denied(
+                    await connection.ask(body_of(op)._replace(**{field: (own, other)}))
+                )
+            assert not is_denied(await connection.ask(body_of(op)._replace(**{field: (own,)})))

@@ -1,0 +1,213 @@
+"""Keys at the door of Redis clients."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+import pytest_asyncio
+import redis
+import redis.asyncio
+
+from cluster.doors.resp.door import KEYLESS_BYTES_MAX, KEYLESS_COMMANDS_MAX
+from cluster.doors.resp.table import GROUPS
+from cluster.state.packing import pack
+from flo.wire.access_messages import AuditRead
+from flo.wire.redis_messages import TAG, TAGGED, RedisWrite
+from flo.wire.routing import slot_of
+from tests.access.kit import PATIENCE_S, running
+from tests.access.wires import is_denied, resp, wire
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+OK, QUEUED = b"OK", b"QUEUED"
+ROWS = [row for rows in GROUPS.values() for row in rows]
+NO_KEY_NEEDED = {"auth", "quit", "reset"}
+ANY_KEY = {
+    *("ping", "echo", "select", "hello", "info", "time", "wait", "command"),
+    *("multi", "exec", "discard", "unwatch"),
+    *("config|get", "slowlog|get", "module|list", "function|flush"),
+    *(f"command|{each}" for each in ("count", "list", "info", "docs", "getkeys")),
+    *(f"client|{each}" for each in ("id", "info", "list", "getname", "setname", "setinfo")),
+    *(f"client|{each}" for each in ("no-evict", "no-touch", "reply")),
+}
+"""Every other command that the node answers must be refused to a key of one namespace."""
+ABOVE_WRITE = {"flushdb", "flushall", "client|kill"}
+SCOPES = {right: (right, "redis3") for right in ("read", "write", "admin")} | {"all": ("admin",)}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def nodes(tmp_path_factory):
+    async with running(tmp_path_factory.mktemp("resp")) as nodes:
+        nodes.keys = {name: await nodes.create_key(name, *each) for name, each in SCOPES.items()}
+        yield nodes
+
+
+def connect(nodes, key=None, database=None):
+    return resp(nodes.endpoint(), nodes.keys.get(key, key), database)
+
+
+async def refused(send, rows, word, before=()):
+    """The names of the commands that get this error, each on a connection without a past."""
+    names = set()
+    for row in rows:
+        words = row.name.split("|")
+        command = " ".join(words + ["1"] * (abs(row.arity) - len(words)))
+        if (await send("RESET", *before, command))[-1] == word:
+            names.add(row.name)
+    return names
+
+
+async def audited(nodes, who):
+    page = await nodes.ask(AuditRead())
+    return [(each.action, each.namespace, each.door) for each in page.records if each.who == who]
+
+
+async def until_audited(nodes, who, expected):
+    async with asyncio.timeout(PATIENCE_S):
+        while len(found := await audited(nodes, who)) < len(expected):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+    assert sorted(found) == sorted(expected)
+
+
+async def test_without_a_key_only_the_commands_pass_that_send_one_or_leave(nodes):
+    rows = [row for row in ROWS if row.name != "quit"]
+    for at in range(0, len(rows), 100):
+        async with connect(nodes) as send:
+            some = rows[at : at + 100]
+            assert await refused(send, some, "NOAUTH") == {row.name for row in some} - NO_KEY_NEEDED
+    async with connect(nodes) as send:
+        assert await send("NO-SUCH", "EVAL 1 1", "QUIT") == ["NOAUTH", "NOAUTH", OK]
+
+
+@pytest.mark.parametrize(
+    ("key", "database"),
+    [("admin", 0), ("admin", "default"), ("read", 3), ("write", 3), ("admin", 3), ("all", 3)],
+)
+async def test_each_command_needs_its_right(nodes, key, database):
+    names = {row.name for row in ROWS}
+    expected = {
+        "read": {row.name for row in ROWS if row.is_write} | ABOVE_WRITE | {"watch"},
+        "write": ABOVE_WRITE,
+        "admin": ABOVE_WRITE - {"flushdb"},
+        "all": set(),
+    }[key]
+    if database != 3:
+        expected = names - ANY_KEY - NO_KEY_NEEDED
+    rows = [row for row in ROWS if row.name not in ("quit", "auth")]
+    before = (f"AUTH {nodes.keys[key]}", f"SELECT {database}")
+    async with connect(nodes) as send:
+        assert await refused(send, rows, "NOPERM", before) == expected
+        assert await refused(send, rows, "NOPERM", (*before, "MULTI")) == expected
+
+
+async def test_a_key_comes_in_three_forms_and_reset_forgets_it(nodes):
+    key = nodes.keys["read"]
+    async with connect(nodes) as send:
+        for form in (f"AUTH {key}", f"AUTH ada {key}", f"HELLO 3 AUTH ada {key}"):
+            replies = await send(form, "PING", "RESET", "PING")
+            assert replies[1:] == [b"PONG", b"RESET", "NOAUTH"]
+        wrong = await send("AUTH no", "HELLO 3 AUTH ada no SETNAME x", "PING")
+        assert wrong == ["WRONGPASS", "WRONGPASS", "NOAUTH"]
+        assert await send(f"AUTH {key}", "AUTH no", "CLIENT GETNAME") == [OK, "WRONGPASS", None]
+
+
+async def test_each_command_of_a_pipeline_has_the_key_before_it(nodes):
+    read, write = (f"AUTH {nodes.keys[each]}" for each in ("read", "write"))
+    async with connect(nodes) as send:
+        replies = await send("SET p 0", write, "SELECT 3", "SET p 1", read, "GET p", "SET p 2")
+        assert replies == ["NOAUTH", OK, OK, OK, OK, b"1", "NOPERM"]
+        replies = await send("GET p", "DEL p", "GET p", "SELECT 0", "GET p")
+        assert replies == [b"1", "NOPERM", b"1", OK, "NOPERM"]
+
+
+async def test_a_transaction_with_a_refused_command_does_nothing(nodes):
+    async with connect(nodes, "write", 3) as send:
+        replies = await send("SET t 1", "MULTI", "SET t 2", "FLUSHDB", "EXEC", "GET t")
+        assert replies == [OK, OK, QUEUED, "NOPERM", "EXECABORT", b"1"]
+        replies = await send("WATCH t", f"AUTH {nodes.keys['read']}", "MULTI", "GET t", "EXEC")
+        assert replies[-1] == "NOPERM"
+        assert await send("MULTI", "GET t", "EXEC") == [OK, QUEUED, [b"1"]]
+        wrong = (await send("MULTI", "AUTH no", "EXEC"))[-1]
+        assert wrong[0].message.startswith("WRONGPASS")
+
+
+async def test_other_databases_and_clients_stay_hidden(nodes):
+    async with connect(nodes, "all", 4) as other, connect(nodes, "write", 3) as send:
+        await other("SET hidden 1", "CLIENT SETNAME other")
+        replies = await send("SET c 1", "COPY c d DB 4", "MOVE c 4", "SWAPDB 3 4")
+        assert replies == [OK, "CROSSSLOT", "ERR", "ERR"]
+        keyspace, clients = await send("INFO keyspace", "CLIENT LIST")
+        assert (b"db3:" in keyspace, b"db4:" in keyspace) == (True, False)
+        assert (b"db=3" in clients, b"name=other" in clients) == (True, False)
+        keyspace, clients = await other("INFO keyspace", "CLIENT LIST")
+        assert (b"db3:" in keyspace, b"db4:" in keyspace, b"db=3" in clients) == (True, True, True)
+
+
+async def test_flushes_are_audited_once_however_they_come(nodes):
+    key = await nodes.create_key("cleaner", "admin")
+    flush = RedisWrite(b"redis3", slot_of(b"redis3", TAG, 2), TAGGED, pack([[b"FlushDb"]]))
+    harmless = flush._replace(commands=pack([[b"set", b"flushdb", b"flushdb"]]))
+    async with wire(nodes.endpoint(), nodes.keys["write"]) as writer:
+        assert (await writer.do(harmless)).replies == (b"+OK\r\n",)
+        assert is_denied(await writer.ask(flush))
+    async with connect(nodes, key, 3) as send, wire(nodes.endpoint(), key) as admin:
+        assert await send("EXISTS flushdb", "FLUSHDB now", "FLUSHDB") == [1, "ERR", OK]
+        await send("MULTI", "FLUSHDB", "DISCARD", "MULTI", "FLUSHDB", "EXEC", "FLUSHALL")
+        await admin.do(harmless)
+        await admin.do(flush)
+    one = ("redis.flushdb", "redis3")
+    expected = [(*one, "resp"), (*one, "resp"), ("redis.flushall", "", "resp"), (*one, "flo")]
+    await until_audited(nodes, "cleaner", expected)
+
+
+async def test_a_client_without_a_key_can_make_the_node_hold_little(nodes):
+    long_one = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n" + b"x" * (KEYLESS_BYTES_MAX + 1)
+    async with connect(nodes) as send:
+        send.writer.write(long_one)
+        assert (await send.rest()).startswith(b"-NOAUTH")
+    async with connect(nodes) as send:
+        send.writer.write(b"*1\r\n$5\r\nRESET\r\n" * 2 * KEYLESS_COMMANDS_MAX)
+        assert (await send.rest()).count(b"+RESET") == KEYLESS_COMMANDS_MAX
+    async with connect(nodes) as send:
+        replies = await send(f"AUTH {nodes.keys['write']}", "SELECT 3", f"SET k {'x' * 500_000}")
+        assert replies == [OK, OK, OK]
+
+
+async def test_a_node_that_is_behind_with_the_keys_has_clients_try_again(nodes):
+    async with connect(nodes, "write", 3) as known, connect(nodes) as new:
+        nodes.gate().is_behind = True
+        try:
+            assert await new("AUTH newer", "PING") == ["LOADING", "LOADING"]
+            assert await known("GET k") == ["LOADING"]
+        finally:
+            nodes.gate().is_behind = False
+        assert await known("EXISTS nothing") == [0]
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+async def test_redis_py_sends_its_key_and_sees_it_withdrawn(nodes, protocol):
+    key = await nodes.create_key(f"app-{protocol}", "write", "redis3")
+    url = f"redis://{nodes.endpoint()}/3"
+    async with redis.asyncio.from_url(url, password=key, protocol=protocol) as client:
+        assert await client.pipeline().set("r", 1).incr("r").execute() == [True, 2]
+        with pytest.raises(redis.exceptions.NoPermissionError, match="needs the right admin"):
+            await client.flushall()
+        await nodes.remove_key(f"app-{protocol}")
+        with pytest.raises(redis.ConnectionError):  # It may find its connection closed.
+            await client.incr("r")
+        with pytest.raises(redis.AuthenticationError, match="withdrawn"):
+            await client.incr("r")
+    async with connect(nodes, "read", 3) as send:
+        assert await send("GET r") == [b"2"]
+
+
+async def test_an_open_cluster_takes_any_password_and_a_key_that_comes_into_force_counts(tmp_path):
+    async with running(tmp_path) as nodes:
+        key = await nodes.create_key("early", "write", "redis3", keeps_open=True)
+        async with resp(nodes.endpoint(), "anything") as old, resp(nodes.endpoint(), key, 3) as new:
+            assert await old("SET a 1") == [OK]
+            assert await new("MULTI", "SET a 1") == [OK, QUEUED]
+            await nodes.create_key("first")
+            assert await new("EXEC") == [[OK]]
+            with suppress(ConnectionResetError):
+                assert await old.rest() == b""
