@@ -53,9 +53,9 @@ class ChildEngine:
         )
         try:
             self._thread.start()
-        except RuntimeError as error:
+        except RuntimeError as refused:
             theirs.close()
-            self._ending = f"could not be started: {error}"
+            self._ending = f"could not be started: {refused}"
 
     def assign(self, duty: "Duty") -> None:
         if self._line is not None:

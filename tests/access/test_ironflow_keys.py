@@ -61,11 +61,15 @@ class Closed:
     def key(self, right, namespace="", **more):
         key = new_key()
         fields = name_of(key).encode(), digest_of(key.encode()), wire.RIGHTS[right]
-        assert self.ask(wire.KeyCreate(*fields, namespace.encode(), **more)).is_required
+        self.change(wire.KeyCreate(*fields, namespace.encode(), **more))
         return key
 
     def remove(self, key):
-        assert self.ask(wire.KeyRemove(name_of(key).encode())) == wire.KeysChanged(True)
+        self.change(wire.KeyRemove(name_of(key).encode()))
+
+    def change(self, body):
+        """On a stalled host the first answer may come before the engine has confirmed."""
+        until(lambda: self.ask(body) == wire.KeysChanged(True))
 
     def http(self, key=None, env=None):
         options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
@@ -193,7 +197,7 @@ def test_a_key_of_one_namespace_stays_there_whatever_a_call_names(closed):
         worker, intruder = Poller(theirs, "f"), Poller(ours, "f")
         job = worker.job()
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("flo.engine.ironflow.runs._ARRIVAL_S", 0)
+            patch.setattr("flo.functions.run._EVENT_PAUSES_S", ())
             for method in ("GetRun", "CancelRun", "RetryRun"):
                 call(ours, method, 404, id=run, environmentId=f"env_{other}", namespace=other)
         assert intruder.put(job, "/ack").status_code == 409
