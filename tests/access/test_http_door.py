@@ -11,6 +11,9 @@ import pytest_asyncio
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from cluster.doors.http.visitor import Visitor
+from cluster.gate.callers import Origin
+from cluster.gate.gate import Gate
 from cluster.http_config import HttpConfig
 from flo import FloClient
 from flo.web import create_app
@@ -93,10 +96,12 @@ async def test_many_wrong_keys_are_slowed_and_right_ones_served(nodes, http, mon
     ok(await http.get("/v1/kv", headers=bearer(ROOT_KEY)))
 
 
-async def test_a_node_that_is_behind_asks_to_come_again(nodes, root, monkeypatch):
-    monkeypatch.setattr(type(nodes.nodes[1]._core._parts.access), "tick", lambda *_: None)
-    monkeypatch.setattr(nodes.gate(), "is_behind", True)
-    refused(await root.get("/v1/kv"), 503, "keys_behind")
+async def test_a_node_that_is_behind_asks_to_come_again():
+    gate = Gate(is_required=True)
+    gate.is_behind = True
+    visitor = Visitor(gate.enter("unknown", Origin("127.0.0.1")))
+    for header in (None, b"Bearer flo_new"):
+        assert visitor.refuse_key(header)[:2] == (503, "keys_behind")
 
 
 async def test_a_body_is_not_awaited_without_the_right(nodes, name):

@@ -105,7 +105,7 @@ class HttpServer:
             loading.add_done_callback(lambda _: self.check_head(connection, request))
             return
         exchange = Exchange(request, connection)
-        refusal = self.app and self.app.refusal(connection.scope_of(exchange))
+        refusal = None if self.app is None else self.app.refusal(connection.scope_of(exchange))
         if refusal is None:
             connection.ask_for_body()
         else:

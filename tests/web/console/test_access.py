@@ -117,4 +117,6 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
             await console.confirm("boss")
             await console.tells("Withdrew the key boss")
             await console.shows("Sign in to Flo")
+        # No page has asked for what its key may not; only the new key was refused.
+        assert sum("status of 403" in line for line in console.log) == 1
         console.excuse("status of 4(01|03|29)|net::ERR_")
