@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cluster.doors.http.heads import problem
 from cluster.gate import refusals
+from cluster.gate.grants import NOBODY
 from flo.wire.group_messages import GroupSettle
 from flo.wire.messages import OpenSession
 from flo.wire.queue_messages import QueueSettle
@@ -61,7 +62,7 @@ class Visitor:
 
     def refuse_key(self, header: bytes | None) -> Denial | None:
         caller = self.caller
-        if header != self._header or not caller.has_rights:
+        if header != self._header or caller.grant is NOBODY:
             self._header = None
             denial = self.present(key_in(header))
             if denial is not None:
