@@ -187,8 +187,9 @@ class AccessCalls:
         while True:
             head, version = yield from _read_head()
             decision = yield from self._decide(change.asked, head)
-            change.head = decision.head
             if not decision.writes:
+                # An earlier try has done it, perhaps after the head was read.
+                change.head, _ = yield from _read_head()
                 return Done()
             change.head = decision.head._replace(version=head.version + 1)
             writes = (
@@ -227,7 +228,8 @@ class AccessCalls:
         removed = yield from read_row(keys.REMOVED + body.name)
         if removed is not None and removed.value == body.digest:
             raise refusing(_conflict("this key was removed: make a new one"))
-        if any(each.digest == body.digest for each in self._access.gate.table.keys):
+        others = [each for each in self._access.gate.table.keys if each.name != name]
+        if any(each.digest == body.digest for each in others):
             raise refusing(_conflict("this key exists under another name: make a new one"))
         if head.keys >= wire.KEYS_MAX:
             message = f"the cluster has {wire.KEYS_MAX} keys, which is the limit: remove some"

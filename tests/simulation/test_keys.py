@@ -26,6 +26,11 @@ def test_fixed_seeds_meet_every_case():
     assert not {name: met[name] for name, least in AT_LEAST.items() if met[name] < least}
 
 
+@pytest.mark.parametrize(("seed", "size"), [(26, 4), (26, 5), (35, 3)])
+def test_a_repeated_change_that_meets_its_first_try(seed, size):
+    assert run(seed, size)["removed"]
+
+
 @pytest.mark.parametrize("size", SIZES)
 def test_fresh_or_named_seed(size, fresh_or_named_seed):
     run(fresh_or_named_seed, size)
