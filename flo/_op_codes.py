@@ -1,4 +1,4 @@
-"""The operations that the official Python client names."""
+"""The operations that the official Python client names, and `auth`."""
 
 from enum import IntEnum
 
@@ -7,6 +7,7 @@ class OpCode(IntEnum):
     """Codes of the operations in the protocol."""
 
     PING = 0x000
+    AUTH = 0x003
     KV_PUT = 0x100
     KV_GET = 0x101
     KV_MGET = 0x102

@@ -64,7 +64,7 @@ class KeyOperations:
             print(made.key.startswith("flo_"))  # True
             await client.keys.remove("web")
         """
-        if not isinstance(allow, str) or allow not in RIGHTS:
+        if allow not in tuple(RIGHTS):
             raise ValidationError(f'allow of {allow!r:.40}: give "read", "write" or "admin"')
         if namespace == "":
             raise ValidationError("the namespace of a key is empty: name one, or none for all")

@@ -50,8 +50,10 @@ class TlsFiles:
             why = error.strerror
             if isinstance(error, ssl.SSLError):
                 why = "a PEM certificate and its private key without a password are needed"
-            files = self.certificate + ("" if self.key is None else f" with --tls-key {self.key}")
-            raise ConfigurationError(f"cannot use --tls-cert {files}: {why}") from error
+            files = f"--tls-cert {self.certificate}" + f" with --tls-key {self.key}" * bool(
+                self.key
+            )
+            raise ConfigurationError(f"cannot use {files}: {why}") from error
         return context
 
 

@@ -48,7 +48,8 @@ def test_commands_and_options_are_completed() -> None:
     assert _complete("flo", "queue", "dlq", "") == ["list", "purge", "requeue"]
     assert _complete("flo", "stream", "group", "re") == ["read"]
     assert _complete("flo", "stream", "group", "create", "s", "g", "--mode", "e") == ["exclusive"]
-    assert _complete("flo", "kv", "set", "key", "value", "--t") == ["--ttl", "--txn", "--timeout"]
+    found = _complete("flo", "kv", "set", "key", "value", "--t")
+    assert found == ["--ttl", "--txn", "--timeout", "--tls", "--tls-ca", "--tls-cert", "--tls-key"]
     assert _complete("flo", "--format", "j") == ["json"]
     assert _complete("flo", "completion", "") == ["bash", "zsh", "fish"]
 
