@@ -1,22 +1,38 @@
-# Three nodes on one machine, for trying Flo out:
+# Three nodes on one machine, for trying Flo out. In production each has a machine of its own.
 #
-#   (umask 077; head -c 32 /dev/urandom | od -An -vtx1 | tr -d ' \n' > deploy/cluster-secret)
-#   sudo chown 10001 deploy/cluster-secret        # the user that a node runs as
-#   docker compose -f deploy/compose.yaml up --build
+#   cd deploy
+#   (umask 077; openssl rand -hex 32 > cluster-secret)
+#   sudo chown 10001 cluster-secret        # the user that a node runs as
+#   docker compose up --build --wait
+#   export FLO_KEY=$(docker compose exec -T node1 \
+#       flo key create admin --allow admin --secret-file /run/secrets/cluster-secret)
 #   flo --host localhost:9001,localhost:9002,localhost:9003 kv set greeting hello
 #
-# In production every node is on a machine of its own.
+# The ports are open to this machine alone, since keys travel in the clear without TLS.
+# docs/deployment.md says how to turn it on, and how to start Prometheus.
 x-node: &node
   image: flo
   # node1 builds it; it is in no registry.
   pull_policy: never
   restart: unless-stopped
-  stop_grace_period: 30s
+  stop_grace_period: 60s
   secrets: [cluster-secret]
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  healthcheck:
+    # So `up --wait` returns when the cluster serves.
+    test: [CMD, python, /opt/flo/healthcheck.py, /ready]
+    interval: 5s
+    timeout: 10s
+    start_period: 5m
 
 x-environment: &environment
-  FLO_CLUSTER: 1=node1:9500,2=node2:9500,3=node3:9500
+  # A node takes the entry with its host name.
+  FLO_CLUSTER: node1:9500,node2:9500,node3:9500
   FLO_SECRET_FILE: /run/secrets/cluster-secret
+  FLO_ACCESS: required
 
 services:
   node1:
@@ -25,35 +41,49 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
     pull_policy: build
+    hostname: node1
     environment:
       <<: *environment
-      FLO_NODE_ID: "1"
-      # Clients are on this machine; others would be given its name.
+      # For clients on this machine. Without it they are given node1:9000, which suits containers.
       FLO_ADVERTISE: localhost:9001
-    ports: ["9001:9000"]
+    ports: ["127.0.0.1:9001:9000", "127.0.0.1:9124:9123"]
     volumes: ["data1:/var/lib/flo"]
   node2:
     <<: *node
+    hostname: node2
     environment:
       <<: *environment
-      FLO_NODE_ID: "2"
       FLO_ADVERTISE: localhost:9002
-    ports: ["9002:9000"]
+    ports: ["127.0.0.1:9002:9000", "127.0.0.1:9125:9123"]
     volumes: ["data2:/var/lib/flo"]
   node3:
     <<: *node
+    hostname: node3
     environment:
       <<: *environment
-      FLO_NODE_ID: "3"
       FLO_ADVERTISE: localhost:9003
-    ports: ["9003:9000"]
+    ports: ["127.0.0.1:9003:9000", "127.0.0.1:9126:9123"]
     volumes: ["data3:/var/lib/flo"]
+  prometheus:
+    # It needs a key, so it starts later: docker compose --profile monitoring up --detach
+    profiles: [monitoring]
+    image: prom/prometheus:v3.5.0
+    restart: unless-stopped
+    secrets: [prometheus-key]
+    ports: ["127.0.0.1:9090:9090"]
+    volumes:
+      - ./prometheus/compose.yml:/etc/prometheus/prometheus.yml:ro
+      - ./prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - metrics:/prometheus
 
 secrets:
   cluster-secret:
     file: ./cluster-secret
+  prometheus-key:
+    file: ./prometheus-key
 
 volumes:
   data1:
   data2:
   data3:
+  metrics:

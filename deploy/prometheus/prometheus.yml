@@ -15,3 +15,10 @@ scrape_configs:
   - job_name: flo
     static_configs:
       - targets: ["127.0.0.1:9000", "127.0.0.1:9001", "127.0.0.1:9002"]
+    # Once the cluster has keys: flo key create prometheus --allow read > /etc/prometheus/flo-key
+    # authorization:
+    #   credentials_file: /etc/prometheus/flo-key
+    # With TLS:
+    # scheme: https
+    # tls_config:
+    #   ca_file: /etc/prometheus/flo-ca.pem

@@ -1,0 +1,112 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: flo
+  labels:
+    app.kubernetes.io/name: flo
+spec:
+  # As many as FLO_CLUSTER names. Both are fixed at the first start: a further pod is refused.
+  replicas: 3
+  serviceName: flo
+  # The first node is not ready before it has a majority.
+  podManagementPolicy: Parallel
+  # A rolling restart waits until the last node has caught up, and has stayed so.
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: flo
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: flo
+    spec:
+      terminationGracePeriodSeconds: 60
+      automountServiceAccountToken: false
+      # The service flo-client would add variables that begin with FLO_.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: flo
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: flo
+      containers:
+        - name: flo
+          image: flo
+          imagePullPolicy: IfNotPresent
+          env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            # A pod takes the entry with its name. Clients are given these names too, so they
+            # include the namespace.
+            - name: FLO_CLUSTER
+              value: flo-0.flo.$(NAMESPACE).svc:9500,flo-1.flo.$(NAMESPACE).svc:9500,flo-2.flo.$(NAMESPACE).svc:9500
+            # Further names that HTTP requests may use. Add that of your ingress.
+            - name: FLO_HTTP_HOSTS
+              value: flo-client,flo-client.$(NAMESPACE),flo-client.$(NAMESPACE).svc,flo-client.$(NAMESPACE).svc.cluster.local
+            - name: FLO_SECRET_FILE
+              value: /etc/flo/secret/cluster-secret
+            - name: FLO_ACCESS
+              value: required
+            - name: FLO_LOG_FORMAT
+              value: json
+          ports:
+            - {name: client, containerPort: 9000}
+            - {name: ironflow, containerPort: 9123}
+            - {name: peer, containerPort: 9500}
+          # No liveness probe: a restart cures neither a missing majority nor a slow disk.
+          readinessProbe:
+            httpGet:
+              path: /ready
+              port: client
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # docs/overload.md says how much memory a node can take.
+          resources:
+            requests:
+              cpu: "1"
+              memory: 1536Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/flo}
+            - {name: secret, mountPath: /etc/flo/secret, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: secret
+          secret:
+            secretName: flo
+            defaultMode: 0440
+        - name: tmp
+          emptyDir:
+            medium: Memory
+            sizeLimit: 16Mi
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 20Gi

@@ -1,0 +1,11 @@
+# The same three nodes, with TLS for clients. The certificate names flo-client.NAMESPACE.svc,
+# *.flo.NAMESPACE.svc and localhost. Nodes take up a renewed one without a restart.
+#
+#   kubectl create secret tls flo-tls --cert certificate.pem --key key.pem
+#   kubectl apply -k deploy/kubernetes/tls
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../base
+patches:
+  - path: statefulset.yaml
