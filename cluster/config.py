@@ -135,10 +135,8 @@ class NodeConfig:
         http: HttpConfig | None = None,
     ) -> None:
         """Raises ConfigError for invalid settings."""
-        listen, found = _address("listen", listen), _members(members)
-        own_id = _own_id(node_id, found)
-        peer = _optional_address("peer_listen", peer_listen) or _peer_listen(listen, own_id, found)
-        found = found or (Member(own_id, peer, ""),)
+        listen = _address("listen", listen)
+        own_id, peer, found = _place(node_id, listen, peer_listen, _members(members))
         values: dict[str, object] = {
             "data_dir": Path(data_dir),
             "node_id": own_id,
@@ -323,6 +321,15 @@ def _is_namespace(name: object) -> bool:
     if not isinstance(name, str) or not name.isprintable():
         return False
     return 0 < len(name.encode()) <= NAMESPACE_BYTES_MAX
+
+
+def _place(
+    node_id: int | None, listen: Address, peer: Address | str | None, members: tuple[Member, ...]
+) -> tuple[int, Address, tuple[Member, ...]]:
+    """The node's id, its address for other nodes, and all members."""
+    own_id = _own_id(node_id, members)
+    own = _optional_address("peer_listen", peer) or _peer_listen(listen, own_id, members)
+    return own_id, own, members or (Member(own_id, own, ""),)
 
 
 def _own_id(node_id: int | None, members: tuple[Member, ...]) -> int:

@@ -66,7 +66,7 @@ class Handshakes:
         if len(self.pending) >= self.most:
             oldest = next(iter(self.pending))
             self.dropped += 1
-            oldest.tell("crowded", f"{self.most} TLS handshakes are unfinished, and this is oldest")
+            oldest.tell("crowded", f"its TLS handshake is the oldest of {self.most} unfinished")
             oldest.abort()
         self.pending[handshake] = None
         if self._is_closed:

@@ -5,7 +5,9 @@ from typing import Final
 from cluster.doors.door import Received
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.http.heads import problem
+from cluster.gate.refusals import malformed
 from cluster.limits import Limits
+from flo.wire.access_messages import Auth
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 _HTTP: Final = b"CDGHOPT"
@@ -25,11 +27,12 @@ def needs_tls(start: bytes) -> bytes:
     if first_byte == _RESP:
         return f"-ERR {text} rediss:// or --tls\r\n".encode()
     text = f"{text} flos:// or --tls, or to the node's plain_listen"
-    refusal = Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.UNAUTHORIZED)
-    door = FloDoor(Limits())
+    refusal, door = malformed(text), FloDoor(Limits())
     for item in door.receive(start):
         if isinstance(item, Received):
-            # At the answer to its request a client gives up; at any other it connects again.
+            # A client gives up at the answer to its request, and at only this one to its key.
+            if type(item.body) is Auth:
+                refusal = Refusal(Reason.UNCLASSIFIED, Ran.NO, text, Status.UNAUTHORIZED)
             return item.encode(refusal)
     return door.refuse(refusal)
 
