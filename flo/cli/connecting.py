@@ -68,7 +68,9 @@ async def run_with_client(
 
 
 def access_hint(settings: Settings, error: FloError) -> str:
-    """The options that help after a refusal for lack of rights; empty if there are none."""
+    """What helps after a refusal that concerns API keys; empty if nothing is known."""
+    if error.code == "UNKNOWN_OP" and str(error).startswith(("key.", "audit.")):
+        return "API keys need release 0.8.0 or later: upgrade all nodes first"
     if error.code != "UNAUTHORIZED":
         return ""
     credentials, text = settings.credentials, str(error)

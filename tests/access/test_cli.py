@@ -7,6 +7,7 @@ import os
 import pytest
 from click.testing import CliRunner
 
+from cluster.gate.refusals import not_served
 from flo._keys import new_key
 from flo.cli import cluster, connecting, credentials, doctor, main
 from flo.cli.config import load
@@ -151,6 +152,16 @@ async def test_late_nodes_are_named_and_texts_stay_text():
         assert "nodes 2, 3 have not confirmed" in said
         assert "Repeat the command" in said
         assert "\t\\x1b[2J\tc\\nd\t" in (await flo("audit")).stdout
+
+
+async def test_a_node_of_an_earlier_release_is_to_be_upgraded():
+    async with FakeCluster() as fake:
+        unknown = not_served("this")
+        fake.nodes[0].script = lambda it: (
+            unknown if type(it.body) in (AuditRead, KeyRemove) else None
+        )
+        for line in ("audit", "key remove web"):
+            assert "upgrade all nodes" in (await commands_at(fake.endpoints)(line, 3)).stderr
 
 
 ALL = {"FLO_KEY": "flo_variable", "FLO_KEY_FILE": "key", "FLO_SECRET_FILE": "secret"}
