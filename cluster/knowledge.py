@@ -133,6 +133,10 @@ class Vitals(NamedTuple):
     """Until then, by its own clock."""
     certificate_problem: str = ""
     """Why its files are not in force."""
+    lacks_keys: bool = False
+    """Whether another node has newer API keys, so that this one serves no data."""
+    control_stopped: bool = False
+    """Whether its replica of the control partition has stopped."""
 
     def document(self) -> dict[str, object]:
         """For reports and the status document."""

@@ -96,7 +96,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             on_stall=self._stalled,
             on_silence=self._fell_silent,
         )
-        self.caller.on_spared = self._answers.stop_blocking
+        self.caller.stop_waiting = self._answers.stop_blocking
         if self._pusher is not None:
             self.caller.speaks(self._pusher.introduce().protocol)
         self._refusal = self._gateway.admit(self)

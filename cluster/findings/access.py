@@ -42,6 +42,20 @@ def keys_in_clear(known: Known) -> list[Trouble]:
     ]
 
 
+def keys_behind(known: Known) -> list[Trouble]:
+    found: list[Trouble] = []
+    for each in known.nodes:
+        if each.vitals.control_stopped:
+            sentence = f"node {each.node} learns no changes of API keys: their replica has stopped"
+            advice = f"the log of node {each.node} names the file, and the commands that help"
+            found.append(Trouble(sentence, advice, (each.node,)))
+        elif each.vitals.lacks_keys:
+            sentence = f"node {each.node} has missed a change of API keys, and serves no data"
+            advice = f"start a majority of all nodes, and check the disk of node {each.node}"
+            found.append(Trouble(sentence, advice, (each.node,)))
+    return found
+
+
 def ending(known: Known) -> list[Trouble]:
     return [
         Trouble(

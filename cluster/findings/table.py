@@ -6,6 +6,7 @@ from cluster.findings.access import (
     ENDING_DAYS,
     ended,
     ending,
+    keys_behind,
     keys_in_clear,
     open_to_network,
     unusable,
@@ -179,6 +180,13 @@ TABLE: tuple[Row, ...] = (
         keys_in_clear,
         "name a certificate and its key in [tls], and let clients connect over TLS",
         is_lasting=True,
+    ),
+    Row(
+        "keys_behind",
+        "critical",
+        "a node does not have the present API keys",
+        keys_behind,
+        "start a majority of all nodes; check the node's disk and its log",
     ),
     Row(
         "certificate_ended",

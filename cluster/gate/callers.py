@@ -58,9 +58,9 @@ class Caller:
         "door",
         "gate",
         "grant",
-        "on_spared",
         "on_withdrawn",
         "origin",
+        "stop_waiting",
     )
 
     def __init__(
@@ -72,8 +72,8 @@ class Caller:
         self.on_withdrawn = on_withdrawn
         self.changes = 0
         """Its unanswered changes of keys."""
-        self.on_spared: Callable[[], None] | None = None
-        """Called in place of `on_withdrawn` while there are any: it ends what else is waiting."""
+        self.stop_waiting: Callable[[], None] | None = None
+        """Ends its blocked calls, and leaves the connection open."""
         self.digest: bytes | None = None
         """Of the key that it has presented."""
         self.grant: Grant = NOBODY
@@ -97,12 +97,18 @@ class Caller:
         return self.gate.present(self, key)
 
     def forget_key(self) -> None:
-        self.digest = None
+        self.become(None)
+
+    def become(self, digest: bytes | None) -> None:
+        """Changes the key. Calls that wait under the former one end, as its removal would not."""
+        if digest != self.digest and self.stop_waiting is not None:
+            self.stop_waiting()
+        self.digest = digest
         self.grant = self.gate.grant_of(self)
 
     def withdraw(self) -> None:
         """Ends it, unless it may have locked itself out: then it gets that answer first."""
-        end = self.on_spared if self.changes else self.on_withdrawn
+        end = self.stop_waiting if self.changes else self.on_withdrawn
         if end is not None:
             end()
 

@@ -84,7 +84,7 @@ class Gate:
 
     def leave(self, caller: Caller) -> None:
         self._callers.discard(caller)
-        caller.on_withdrawn = caller.on_spared = None
+        caller.on_withdrawn = caller.stop_waiting = None
 
     def present(self, caller: Caller, key: bytes) -> Refusal | None:
         """See `Caller.present`. An open cluster takes any key, and looks at it again when it
@@ -92,7 +92,7 @@ class Gate:
         digest = digest_of(key)
         grant = self._grant_of_key(digest, caller)
         if grant is not NOBODY:
-            caller.digest, caller.grant = digest, grant
+            caller.become(digest)
             grant.was_used = True
             return None
         if self.is_behind:

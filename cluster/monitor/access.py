@@ -3,6 +3,9 @@
 from ipaddress import collapse_addresses
 from typing import TYPE_CHECKING, Any
 
+from cluster.control.topology import CONTROL
+from cluster.upkeep.compaction import INSTALLING
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -20,11 +23,14 @@ class AccessWatch:
         sources, config = self._sources, self._sources.config
         gate = sources.parts.router.admission.gate
         # A node that is behind may not know yet that there are keys.
-        lacks_keys = not gate.is_closed and not gate.is_behind
+        needs_none = not gate.is_closed and not gate.is_behind
         network = self._everybody if gate.is_closed else ""
-        is_open = (lacks_keys or network != "") and not config.is_open
+        is_open = (needs_none or network != "") and not config.is_open
         address = sources.gateway.outer_address if is_open else ""
+        access, control = sources.parts.access, sources.parts.groups.get(CONTROL)
         vitals = vitals._replace(
+            lacks_keys=access is not None and access.is_outdated,
+            control_stopped=control is not None and control.broken not in (None, INSTALLING),
             open_address=address,
             open_network=network if address else "",
             keys_in_clear=config.access == "required" and config.tls is None,

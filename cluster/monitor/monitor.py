@@ -116,6 +116,8 @@ class Monitor:
         """Why the node is not ready, a sentence each."""
         if self.is_stopping or self._is_closed():
             return [_STOPPING]
+        if self._parts.router.admission.gate.is_behind:
+            return ["this node is catching up with the cluster's API keys"]
         now = self._clock.monotonic()
         if now >= self._issues_until:
             self._issues, self._issues_until = self._find_issues(now), now + _ISSUES_GOOD_S

@@ -98,6 +98,7 @@ class Access:
         """What each connected peer has confirmed; None before its first message."""
         self._needed = 0
         """Below this version the node serves no data."""
+        self._was_outdated = False
         self._lag: tuple[int, float] | None = None
         """A version that a peer has, and when it becomes needed."""
         self._alone_until = self._clock.monotonic() + _ALONE_S if self._peers else 0.0
@@ -108,6 +109,11 @@ class Access:
     def has_partition(self) -> bool:
         """Whether this node has its replica of the control partition yet."""
         return CONTROL in self._groups
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether another node has had newer keys since before its link, or for long."""
+        return self.gate.table.version < self._needed
 
     @property
     def knows_of_no_keys(self) -> bool:
@@ -209,10 +215,10 @@ class Access:
         gate, now = self.gate, self._clock.monotonic()
         if self._lag is not None and (gate.table.version >= self._lag[0] or now >= self._lag[1]):
             self._needed, self._lag = max(self._needed, self._lag[0]), None
-        is_outdated = gate.table.version < self._needed
-        was_behind = gate.is_behind
+        is_outdated, was_outdated = self.is_outdated, self._was_outdated
+        self._was_outdated = is_outdated
         gate.is_behind = is_outdated or (gate.is_closed and now < self._alone_until)
-        if is_outdated and not was_behind:
+        if is_outdated and not was_outdated:
             # They were let in by keys that may be withdrawn.
             self._dispatcher.end_calls()
 

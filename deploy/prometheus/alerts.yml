@@ -182,6 +182,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node requires keys, and has no TLS"
           description: "Run `flo doctor`. To do: name a certificate and its key in [tls], and let clients connect over TLS."
+      - alert: FloKeysBehind
+        expr: max by (job, code) (flo_findings{code="keys_behind"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node does not have the present API keys"
+          description: "Run `flo doctor`. To do: start a majority of all nodes; check the node's disk and its log."
       - alert: FloCertificateEnded
         expr: max by (job, code) (flo_findings{code="certificate_ended"}) > 0
         for: 5m

@@ -71,7 +71,7 @@ def access_hint(settings: Settings, error: FloError) -> str:
     """What helps after a refusal that concerns API keys; empty if nothing is known."""
     if error.code == "UNKNOWN_OP" and str(error).startswith(("key.", "audit.")):
         return "API keys need release 0.8.0 or later: upgrade all nodes first"
-    if error.code != "UNAUTHORIZED":
+    if error.code != "UNAUTHORIZED" or "speaks TLS alone" in str(error):
         return ""
     credentials, text = settings.credentials, str(error)
     if "needs the right" in text:

@@ -1,5 +1,5 @@
-"""The findings about keys and certificates: each appears in `flo doctor` and the metrics, leaves
-the node ready, and goes away when its advice is followed."""
+"""The findings about keys and certificates: each appears in `flo doctor` and the metrics, and
+goes away when its advice is followed."""
 
 import asyncio
 import json
@@ -11,10 +11,14 @@ from click.testing import CliRunner
 
 from cluster import certificates
 from cluster.access_config import trusted_networks_of
+from cluster.control.topology import CONTROL
+from cluster.gate.callers import Origin
+from cluster.gate.refusals import KEYS_BEHIND
 from cluster.monitor.access import every_address
 from flo import FloClient, FloError
 from flo._keys import new_key
 from flo.cli import main
+from flo.wire.messages import KvGet
 from tests.access.certificates import Authority, write
 from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running, until
 from tests.access.tls_kit import plain_address, served
@@ -176,3 +180,28 @@ async def test_certificate_unusable(tmp_path, monkeypatch):
         assert f"{node.files.key} holds no private key" in said
         node.authority.server()
         await findings(node.nodes, [], *over_tls(node))
+
+
+async def test_keys_behind(tmp_path):
+    async with running(tmp_path, 3) as nodes:
+        key = await nodes.create_key("web")
+        third = nodes.nodes[3]._core
+        await third.monitor.hand_over()
+        control = third._parts.groups[CONTROL]
+
+        def sentences():
+            return [each.sentence for each in third._parts.describe.find()]
+
+        control.broken = "for a test"
+        await until(lambda: "node 3 learns no changes of API keys" in str(sentences()))
+        removal = asyncio.create_task(nodes.remove_key("web"))
+        await until(
+            lambda: "catching up with the cluster's API keys" in str(third.monitor.issues())
+        )
+        caller = nodes.gate(3).enter("flo", Origin("10.0.0.1"))
+        assert caller.present(key.encode()) is None
+        assert caller.refuse(KvGet(b"default", b"k")) is KEYS_BEHIND
+        control.broken = None
+        await removal
+        await until(lambda: not caller.has_rights and not sentences())
+        await until(lambda: not third.monitor.issues())

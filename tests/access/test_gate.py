@@ -79,6 +79,15 @@ def test_a_caller_that_has_left_is_forgotten():
     assert not ended
 
 
+def test_calls_that_wait_end_when_their_connection_takes_another_key():
+    gate, stops = closed(*KEYS), []
+    caller = gate.enter("flo", FAR)
+    caller.present(b"a")
+    caller.stop_waiting = lambda: stops.append(1)
+    assert (caller.present(b"a"), caller.present(b"x"), stops) == (None, refusals.WRONG_KEY, [])
+    assert (caller.present(b"b"), stops) == (None, [1])
+
+
 def test_required_access_refuses_every_request_before_the_first_key():
     assert Gate(is_required=True).enter("flo", FAR).refuse(Ping()) is refusals.NO_KEY
 
