@@ -1,0 +1,74 @@
+"""The files of deploy/ as data, and the programs that check them."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+ROOT = Path(__file__).parents[2]
+DEPLOY = ROOT / "deploy"
+FLO = (sys.executable, "-m", "flo.cli")
+PATIENCE_S = 120
+
+
+def need(program):
+    """Its path. Without it the test is skipped, except in CI."""
+    found = shutil.which(program) or shutil.which(program, path="/usr/sbin:/sbin")
+    if found is None:
+        if os.environ.get("CI"):
+            pytest.fail(f"{program} is not installed")
+        pytest.skip(f"needs {program}")
+    return found
+
+
+def output_of(*command, **options):
+    done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def plain_environment():
+    """That of the tests, without settings of Flo."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("FLO_")}
+    return {name: value for name, value in kept.items() if "proxy" not in name.lower()}
+
+
+def image():
+    """The last argument of each instruction in the Dockerfile."""
+    lines = (DEPLOY / "Dockerfile").read_text().replace("\\\n", " ").splitlines()
+    found = dict(line.split(" ", 1) for line in lines if re.match("[A-Z]+ ", line))
+    variables = dict(each.split("=", 1) for each in shlex.split(found["ENV"]))
+    del variables["PATH"]
+    return {
+        **found,
+        "ENV": variables,
+        "ENTRYPOINT": json.loads(found["ENTRYPOINT"]),
+        "HEALTHCHECK": json.loads(found["HEALTHCHECK"].partition("CMD")[2]),
+    }
+
+
+def compose():
+    return yaml.safe_load((DEPLOY / "compose.yaml").read_text())
+
+
+def manifests(variant="base"):
+    """By kind and name. Only kubectl can apply the patches of another variant."""
+    folder = DEPLOY / "kubernetes" / variant
+    if variant == "base":
+        names = yaml.safe_load((folder / "kustomization.yaml").read_text())["resources"]
+        text = "\n---\n".join((folder / name).read_text() for name in names)
+    else:
+        text = output_of(need("kubectl"), "kustomize", folder)
+    return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(text)}
+
+
+def unit():
+    lines = (DEPLOY / "systemd" / "flo.service").read_text().splitlines()
+    return dict(line.split("=", 1) for line in lines if re.match(r"\w+=", line))
