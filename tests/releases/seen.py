@@ -34,6 +34,12 @@ async def seen(
         found["engine workflow"] = plain(
             await client.with_namespace("engine").workflow.status("waiting")
         )
+    if "two" in namespaces:  # Since 0.8.0.
+        for space in ("one", "two"):
+            found[f"{space} export"] = [each async for each in client.export(space)]
+        keys = map(plain, (await client.keys.list()).keys)
+        found["keys"] = [{name: key[name] for name in key if "used" not in name} for key in keys]
+        found["audit"] = [plain(each) for each in (await client.keys.audit()).records]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
