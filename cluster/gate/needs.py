@@ -75,7 +75,7 @@ def _export(body: ExportRead) -> list[Need]:
 
 def _with_posts(body: Commit | TxnCommitPosts | RunReport | SystemCommit) -> list[Need]:
     """Each change and each post has a namespace of its own."""
-    nested = (body, *getattr(body, "changes", ()), *body.posts)
+    nested: tuple[Any, ...] = (body, *getattr(body, "changes", ()), *body.posts)
     return [(WRITE, each.namespace) for each in nested]
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster.state.sessions import SESSION_IDLE_MS, new_token
+from cluster.state.sessions import HIDDEN_TOKEN, SESSION_IDLE_MS
 from flo.wire.limits import WAIT_MS_MAX
 
 if TYPE_CHECKING:
@@ -24,6 +24,10 @@ _SLACK_MS = 60_000
 _FRESH_S = (SESSION_IDLE_MS - WAIT_MS_MAX - _SLACK_MS) / 1000
 """A session without a known command for this long might expire during a blocking call: a call that
 only queues, or finds nothing at another node, does not show whether its session is still alive."""
+
+
+def new_token(rng: Random) -> int:
+    return rng.getrandbits(63) | HIDDEN_TOKEN
 
 
 class NodeSession:

@@ -22,13 +22,13 @@ from cluster.routing.import_calls import code_of_import, refuse_import, refuse_p
 from cluster.routing.key_calls import KeyCalls
 from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
+from cluster.routing.node_sessions import new_token
 from cluster.routing.relay import Blocked, Relay, ignore
 from cluster.routing.scans import Scans
 from cluster.routing.secret_calls import SecretCalls
 from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from cluster.routing.workflow_calls import WorkflowCalls
-from cluster.state.sessions import new_token
 from flo.wire import messages as wire
 from flo.wire.access_messages import Auth
 from flo.wire.export import pack_place, unpack_place

@@ -26,7 +26,6 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
-    from random import Random
 
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction, WriteTransaction
@@ -258,10 +257,6 @@ class Sessions:
         if self._tokens.get(session.token) == session_id:
             del self._tokens[session.token]
         self._txn.delete(Table.SESSIONS, _SESSION_KEY.pack(session_id))
-
-
-def new_token(rng: Random) -> int:
-    return rng.getrandbits(63) | HIDDEN_TOKEN
 
 
 def _bytes_in(result: Result) -> int:
