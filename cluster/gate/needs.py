@@ -41,12 +41,6 @@ AUDITED: Final[dict[type, tuple[str, ...]]] = {
 }
 """What needs `admin` outside of the control partition, with the fields that name its object."""
 
-FLUSHDB: Final = "redis.flushdb"
-"""Its name in the audit."""
-FLUSH_RIGHT: Final = ADMIN
-"""What FLUSHDB needs in its database. It is one command among those of a `RedisWrite`, so the RESP
-door and `cluster/routing/confinement.py` look for it."""
-
 OF_NODE: Final[frozenset[type]] = frozenset(
     (wire.Ping, wire.PartitionTableRequest, wire.ClusterStatusRequest, wire.CancelWait)
 )

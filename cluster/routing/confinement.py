@@ -1,5 +1,5 @@
 """Keeps a caller within its rights where the type and the namespace of a request do not tell
-enough: sessions, the status document, and FLUSHDB among the commands of `redis.write`."""
+enough: sessions, and the status document."""
 
 from __future__ import annotations
 
@@ -9,15 +9,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate import refusals
-from cluster.gate.counts import RESP
-from cluster.gate.needs import FLUSH_RIGHT, FLUSHDB
 from cluster.levels import ACCESS
-from cluster.primitives.redis.operations import has_flush
 from cluster.state.sessions import HIDDEN_ID
 from flo.wire.access_messages import READ, WRITE
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest, OpenSession, SessionOpened
-from flo.wire.redis_messages import RedisWrite
-from flo.wire.status import Ran, Refusal
+from flo.wire.status import Ran
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -38,21 +34,14 @@ class Confinement:
         self._level = level
 
     def admit(self, ask: Ask, caller: Caller, done: DoneCallback) -> DoneCallback | None:
-        """The callback for the request's answer; None if it is answered already."""
-        body, grant = ask.body, caller.grant
-        if grant.everywhere < WRITE:
-            answer = self._answer_about_session(ask, caller)
-            if answer is not None:
-                done(answer)
-                return None
-            if type(body) is ClusterStatusRequest and grant.everywhere < READ:
-                return partial(_tell_status, done)
-        if type(body) is RedisWrite and ask.asker.door != RESP and has_flush(body.commands):
-            refusal = caller.refuse_right(FLUSH_RIGHT, body.namespace, "flushdb")
-            if refusal is None:
-                return partial(_flushed, caller, body.namespace, done)
-            done(refusal)
+        """For a caller that may not write everywhere. Returns the callback for the request's
+        answer; None if it is answered already."""
+        answer = self._answer_about_session(ask, caller)
+        if answer is not None:
+            done(answer)
             return None
+        if type(ask.body) is ClusterStatusRequest and caller.grant.everywhere < READ:
+            return partial(_tell_status, done)
         return done
 
     def _answer_about_session(self, ask: Ask, caller: Caller) -> Answer | None:
@@ -65,12 +54,6 @@ class Confinement:
             # It was counted, so it may be another's. The client opens a new one.
             return refusals.session_unknown(Ran.NO)
         return None
-
-
-def _flushed(caller: Caller, namespace: bytes, done: DoneCallback, answer: Answer) -> None:
-    if not isinstance(answer, Refusal) or answer.ran != Ran.NO:
-        caller.audit(FLUSHDB, namespace)
-    done(answer)
 
 
 def _tell_status(done: DoneCallback, answer: Answer) -> None:

@@ -30,7 +30,7 @@ from cluster.routing.transaction_calls import TransactionCalls
 from cluster.routing.worker_calls import WorkerCalls
 from cluster.routing.workflow_calls import WorkflowCalls
 from flo.wire import messages as wire
-from flo.wire.access_messages import Auth
+from flo.wire.access_messages import WRITE, Auth
 from flo.wire.export import pack_place, unpack_place
 from flo.wire.export_messages import (
     KNOWS_ENGINE,
@@ -164,12 +164,8 @@ class Router:
         self, relay: Relay
     ) -> "dict[type, Callable[[Ask, DoneCallback], Blocked | None]]":
         """For the requests that are not one call of one partition."""
-        dispatcher, partition_count, cursors = (
-            self._dispatcher,
-            self._partition_count,
-            self._cursors,
-        )
-        limits, admission, rng = self._limits, self.admission, self._rng
+        dispatcher, partition_count = self._dispatcher, self._partition_count
+        cursors, limits, admission, rng = self._cursors, self._limits, self.admission, self._rng
         listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count, admission.gathered)
         keys = KeyCalls(dispatcher, partition_count, limits)
@@ -221,7 +217,7 @@ class Router:
             tally = self._new_tally(door, request)
         if request in AUDITED and self._keys is not None:
             done = self._keys.audit.watching(ask, done)
-        if ask.caller is not None:
+        if ask.caller is not None and ask.caller.grant.everywhere < WRITE:
             confined = self._confinement.admit(ask, ask.caller, done)
             if confined is None:
                 return None

@@ -10,12 +10,9 @@ import redis.asyncio
 
 from cluster.doors.resp.door import KEYLESS_BYTES_MAX, KEYLESS_COMMANDS_MAX
 from cluster.doors.resp.table import GROUPS
-from cluster.state.packing import pack
 from flo.wire.access_messages import AuditRead
-from flo.wire.redis_messages import TAG, TAGGED, RedisWrite
-from flo.wire.routing import slot_of
 from tests.access.kit import PATIENCE_S, running
-from tests.access.wires import is_denied, resp, wire
+from tests.access.wires import resp
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -31,7 +28,7 @@ ANY_KEY = {
     *(f"client|{each}" for each in ("no-evict", "no-touch", "reply")),
 }
 """Every other command that the node answers must be refused to a key of one namespace."""
-ABOVE_WRITE = {"flushdb", "flushall", "client|kill"}
+ABOVE_WRITE = {"flushall", "client|kill"}
 SCOPES = {right: (right, "redis3") for right in ("read", "write", "admin")} | {"all": ("admin",)}
 
 
@@ -88,7 +85,7 @@ async def test_each_command_needs_its_right(nodes, key, database):
     expected = {
         "read": {row.name for row in ROWS if row.is_write} | ABOVE_WRITE | {"watch"},
         "write": ABOVE_WRITE,
-        "admin": ABOVE_WRITE - {"flushdb"},
+        "admin": ABOVE_WRITE,
         "all": set(),
     }[key]
     if database != 3:
@@ -122,7 +119,7 @@ async def test_each_command_of_a_pipeline_has_the_key_before_it(nodes):
 
 async def test_a_transaction_with_a_refused_command_does_nothing(nodes):
     async with connect(nodes, "write", 3) as send:
-        replies = await send("SET t 1", "MULTI", "SET t 2", "FLUSHDB", "EXEC", "GET t")
+        replies = await send("SET t 1", "MULTI", "SET t 2", "FLUSHALL", "EXEC", "GET t")
         assert replies == [OK, OK, QUEUED, "NOPERM", "EXECABORT", b"1"]
         replies = await send("WATCH t", f"AUTH {nodes.keys['read']}", "MULTI", "GET t", "EXEC")
         assert replies[-1] == "NOPERM"
@@ -143,21 +140,11 @@ async def test_other_databases_and_clients_stay_hidden(nodes):
         assert (b"db3:" in keyspace, b"db4:" in keyspace, b"db=3" in clients) == (True, True, True)
 
 
-async def test_flushes_are_audited_once_however_they_come(nodes):
+async def test_a_flush_of_all_databases_is_audited(nodes):
     key = await nodes.create_key("cleaner", "admin")
-    flush = RedisWrite(b"redis3", slot_of(b"redis3", TAG, 2), TAGGED, pack([[b"FlushDb"]]))
-    harmless = flush._replace(commands=pack([[b"set", b"flushdb", b"flushdb"]]))
-    async with wire(nodes.endpoint(), nodes.keys["write"]) as writer:
-        assert (await writer.do(harmless)).replies == (b"+OK\r\n",)
-        assert is_denied(await writer.ask(flush))
-    async with connect(nodes, key, 3) as send, wire(nodes.endpoint(), key) as admin:
-        assert await send("EXISTS flushdb", "FLUSHDB now", "FLUSHDB") == [1, "ERR", OK]
-        await send("MULTI", "FLUSHDB", "DISCARD", "MULTI", "FLUSHDB", "EXEC", "FLUSHALL")
-        await admin.do(harmless)
-        await admin.do(flush)
-    one = ("redis.flushdb", "redis3")
-    expected = [(*one, "resp"), (*one, "resp"), ("redis.flushall", "", "resp"), (*one, "flo")]
-    await until_audited(nodes, "cleaner", expected)
+    async with connect(nodes, key, 3) as send:
+        assert await send("FLUSHDB", "FLUSHALL now", "FLUSHALL") == [OK, "ERR", OK]
+    await until_audited(nodes, "cleaner", [("redis.flushall", "", "resp")])
 
 
 async def test_a_client_without_a_key_can_make_the_node_hold_little(nodes):

@@ -80,7 +80,6 @@ class Transaction:
     """From the first WATCH or MULTI to its end."""
 
     __slots__ = (
-        "flushes",
         "is_open",
         "is_refused",
         "is_spoiled",
@@ -100,8 +99,6 @@ class Transaction:
         """A WATCH has failed, so nobody knows whether its keys change."""
         self.is_open = False
         self.queued: list[tuple[Command, Words]] = []
-        self.flushes = False
-        """Whether FLUSHDB is among them."""
         self.words = 0
         self.nbytes = 0
         self.is_refused = False

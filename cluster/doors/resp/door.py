@@ -16,7 +16,7 @@ from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
 from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
 from cluster.doors.resp.rights import refusal_of
-from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE, flush_db
+from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
 from cluster.doors.resp.table import find, why_not
 from cluster.gate.counts import RESP
@@ -53,7 +53,7 @@ _ERROR: Final = 45
 """A minus, the first byte of an error."""
 _WRONG: Final = malformed("the command is wrong, or does not fit its keys")
 _AT_NODE: Final = -1
-_IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch, "flushdb": flush_db}
+_IN_STEPS: Final[dict[str, Serve]] = {**PAGED, "watch": transactions.watch}
 _new_tuple: Final = tuple.__new__
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.gate.needs import FLUSH_RIGHT
 from flo.wire.access_messages import ADMIN, READ, WRITE
 
 if TYPE_CHECKING:
@@ -19,8 +18,6 @@ if TYPE_CHECKING:
 WITHOUT_KEY: Final = frozenset(("auth", "hello", "quit", "reset"))
 _EVERYWHERE: Final = frozenset(("flushall", "client|kill"))
 """These need `admin` in all namespaces."""
-_IN_DATABASE: Final = {"flushdb": FLUSH_RIGHT, "watch": WRITE}
-"""Other than their flags say. After WATCH, a transaction is a command of the log."""
 
 
 def refusal_of(client: Client, row: Command) -> Refusal | None:
@@ -29,7 +26,8 @@ def refusal_of(client: Client, row: Command) -> Refusal | None:
     if row.run is not None:
         if caller.grant.is_unlimited:
             return None
-        right = _IN_DATABASE.get(name, WRITE if row.is_write else READ)
+        # After WATCH, a transaction is a command of the log.
+        right = WRITE if row.is_write or name == "watch" else READ
         return caller.refuse_right(right, client.space.namespace, name)
     if name in WITHOUT_KEY:
         return None

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.cursors import Place
 from cluster.doors.resp.steps import RefusedError, request, values_of
-from cluster.gate.needs import FLUSHDB
 from cluster.primitives.redis.database import ELEMENTS_MAX, check_reply
 from cluster.primitives.redis.listing import PAGE_ROWS_MAX, ScanOptions, check_flush, to_cursor
 from cluster.primitives.redis.replies import (
@@ -135,26 +134,15 @@ def _random(client: Client, words: Words) -> Steps[bytes]:
 def flush_all(client: Client, words: Words) -> Steps[bytes]:
     check_flush(words)
     spaces = [space for space in client.server.databases if space.is_tagged]
-    yield from _flush(client, spaces, "redis.flushall", b"")
-    return OK
-
-
-def flush_db(client: Client, words: Words) -> Steps[bytes]:
-    check_flush(words)
-    yield from _flush(client, [client.space], FLUSHDB, client.space.namespace)
-    return OK
-
-
-def _flush(client: Client, spaces: list[Space], action: str, namespace: bytes) -> Steps[None]:
-    """Audits what has run, or may have."""
-    asks = [request(each, each.partitions[0], (b"flushdb",), writes=True) for each in spaces]
+    asks = [request(each, each.partition, (b"flushdb",), writes=True) for each in spaces]
     try:
         yield from values_of(asks)
     except RefusedError as failure:
         if cast(Refusal, failure.args[0]).ran != Ran.NO:
-            client.caller.audit(action, namespace)
+            client.caller.audit("redis.flushall")
         raise
-    client.caller.audit(action, namespace)
+    client.caller.audit("redis.flushall")
+    return OK
 
 
 PAGED: Final[dict[str, Serve]] = {"scan": _scan, "keys": _keys}

@@ -10,11 +10,10 @@ from cluster.doors.resp.reader import bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
 from cluster.gate.ask import Ask
-from cluster.gate.needs import FLUSHDB
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
 from cluster.state.packing import pack
 from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, RedisRead, RedisWrite
-from flo.wire.status import Ran, Reason, Refusal
+from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client
@@ -88,7 +87,6 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
         return refuse(client, f"CROSSSLOT '{row.name}' needs all partitions: send it outside MULTI")
     if not _is_too_large(client, transaction):
         transaction.queued.append((row, words))
-        transaction.flushes = transaction.flushes or row.name == "flushdb"
         transaction.words += len(words)
         transaction.nbytes += bytes_in(words)
     return b"+QUEUED\r\n"
@@ -134,8 +132,6 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
     replies: tuple[bytes, ...] = ()
     outcomes = yield from run_all(_requests(client, transaction))
     for outcome in outcomes:
-        if transaction.flushes and (not isinstance(outcome, Refusal) or outcome.ran != Ran.NO):
-            client.caller.audit(FLUSHDB, client.space.namespace)
         if not isinstance(outcome, Refusal):
             replies = outcome.replies
         elif outcome.reason == Reason.CAS_MISMATCH:

@@ -179,13 +179,6 @@ def _decode(packed: bytes) -> tuple[Words, ...] | None:
     return commands
 
 
-def has_flush(packed: bytes) -> bool:
-    """Whether FLUSHDB is among the commands of a request."""
-    if b"flushdb" not in packed.lower():
-        return False
-    return any(words[0].lower() == b"flushdb" for words in _decode(packed) or ())
-
-
 def _is_here(db: Database, commands: tuple[Words, ...], context: Context) -> bool:
     here, count = context.posts.partition, context.posts.partition_count
     if db.is_tagged:
