@@ -135,6 +135,8 @@ class Vitals(NamedTuple):
     """Why its files are not in force."""
     lacks_keys: bool = False
     """Whether another node has newer API keys, so that this one serves no data."""
+    learns_keys: bool = False
+    """Whether its replica of the control partition is under repair, and does not vote yet."""
     control_stopped: bool = False
     """Whether its replica of the control partition has stopped."""
 

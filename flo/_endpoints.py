@@ -54,6 +54,12 @@ def asks_for_tls(text: str) -> bool:
 
 
 def _without_scheme(text: str) -> str:
+    if "@" in text:
+        # It is not shown, as it may hold a key.
+        raise InvalidEndpointError(
+            "an endpoint has no user or password: write host:port, and give an API key with key="
+            " or FLO_KEY"
+        )
     scheme, separator, rest = text.partition("://")
     if not separator:
         return text

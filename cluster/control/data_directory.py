@@ -207,11 +207,12 @@ class DataDirectory:
         """Adds an empty replica to a repair that is under way; synced when this returns.
 
         A repair that has ended would have met the partition, had it existed before. Only a node
-        without other replicas cannot tell.
+        without other replicas cannot tell. Of two nodes, the other has every committed entry, and
+        could never be elected without this one's vote.
         """
         has_replicas = any(self.node_id in each for each in self.founding.replicas)
         is_unsure = bool(self.repairing) or (self.generation > 0 and not has_replicas)
-        if is_unsure and partition not in self.repairing:
+        if is_unsure and len(self.founding.zones) > 2 and partition not in self.repairing:
             self._write(_REPAIR_FILE, {"partitions": sorted(self.repairing | {partition})})
             self.repairing |= {partition}
 

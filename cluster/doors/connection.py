@@ -8,7 +8,7 @@ import sys
 import termios
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
-from cluster.gate.callers import origin_of
+from cluster.gate.callers import UNKNOWN, origin_of
 from flo._keepalive import keep_alive
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ def enter(gate: Gate, transport: asyncio.Transport, on_withdrawn: Callable[[], N
     """The caller of a new connection, whose protocol is not known yet."""
     peer, own = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
     is_encrypted = transport.get_extra_info("ssl_object") is not None
-    return gate.enter("unknown", origin_of(peer, own, is_encrypted=is_encrypted), on_withdrawn)
+    return gate.enter(UNKNOWN, origin_of(peer, own, is_encrypted=is_encrypted), on_withdrawn)
 
 
 def tune(transport: asyncio.Transport, stall_s: float) -> None:

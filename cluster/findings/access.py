@@ -56,6 +56,18 @@ def keys_behind(known: Known) -> list[Trouble]:
     return found
 
 
+def learns_keys(known: Known) -> list[Trouble]:
+    return [
+        Trouble(
+            f"node {each.node} is being repaired, and does not vote on changes of API keys yet",
+            "keep the other nodes running until it has caught up",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.learns_keys
+    ]
+
+
 def ending(known: Known) -> list[Trouble]:
     return [
         Trouble(

@@ -8,6 +8,7 @@ from cluster.findings.access import (
     ending,
     keys_behind,
     keys_in_clear,
+    learns_keys,
     open_to_network,
     unusable,
 )
@@ -33,6 +34,12 @@ def find(known: Known) -> list[Finding]:
 
 def _each(look: Callable[[Partition], Iterable[Trouble]]) -> Callable[[Known], list[Trouble]]:
     return lambda known: by_partition(known, look)
+
+
+def _repairs(known: Known) -> list[Trouble]:
+    found = by_partition(known, learning)
+    named = {node for each in found for node in each.nodes}
+    return found + [each for each in learns_keys(known) if each.nodes[0] not in named]
 
 
 TABLE: tuple[Row, ...] = (
@@ -91,7 +98,7 @@ TABLE: tuple[Row, ...] = (
         "replica_learning",
         "warning",
         "a replica is copied after a lost disk",
-        _each(learning),
+        _repairs,
         "keep the other nodes running until it has caught up",
     ),
     Row(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate import refusals
 from cluster.gate.grants import ANYBODY, NOBODY, OWN, Grant
@@ -17,6 +17,10 @@ if TYPE_CHECKING:
 
     from cluster.gate.gate import Gate
     from flo.wire.status import Refusal
+
+
+UNKNOWN: Final = "unknown"
+"""The door of a connection before its first byte."""
 
 
 class Origin:
@@ -108,6 +112,8 @@ class Caller:
 
     def withdraw(self) -> None:
         """Ends it, unless it may have locked itself out: then it gets that answer first."""
+        if self.door == UNKNOWN:
+            return  # It has sent nothing, and its protocol may yet give it rights.
         end = self.stop_waiting if self.changes else self.on_withdrawn
         if end is not None:
             end()
@@ -128,6 +134,11 @@ class Caller:
                 if grant.rights.get(request.namespace, grant.everywhere) >= right:
                     return None
         return self._refuse_slowly(body)
+
+    def refuse_anew(self, body: object) -> Refusal | None:
+        """For a request that goes on in steps, perhaps after its connection has ended."""
+        self.grant = self.gate.grant_of(self)
+        return self.refuse(body)
 
     def refuse_right(self, right: int, namespace: bytes | None, what: str) -> Refusal | None:
         """The same for something that is no request, such as a route. None stands for all

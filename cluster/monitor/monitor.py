@@ -4,6 +4,7 @@ import asyncio
 import re
 from typing import TYPE_CHECKING, Final
 
+from cluster.control.topology import CONTROL
 from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
 from cluster.monitor import readings
@@ -116,7 +117,8 @@ class Monitor:
         """Why the node is not ready, a sentence each."""
         if self.is_stopping or self._is_closed():
             return [_STOPPING]
-        if self._parts.router.admission.gate.is_behind:
+        is_learning = CONTROL in self._sources.data.directory.repairing
+        if is_learning or self._parts.router.admission.gate.is_behind:
             return ["this node is catching up with the cluster's API keys"]
         now = self._clock.monotonic()
         if now >= self._issues_until:

@@ -1,7 +1,7 @@
 """Keeps the keys at this node's gate equal to those of the control partition, and tells the other
 nodes how far it is:
 
-    [ACCESS, version in force, version confirmed, [[digest, last use], ...]]
+    [ACCESS, version in force, version confirmed, [[digest, last use], ...], [linked node, ...]]
 
 A node *confirms* a version when it is in force and on disk, and all calls that were under way
 before have ended. The message is the first on every link, and nothing is forwarded over the link
@@ -37,7 +37,7 @@ logger = logging.getLogger("flo.node")
 ACCESS: Final = 49
 _ALONE_S: Final = 2.0
 """How long a closed node waits after its start to hear of newer keys. Then it goes by its own."""
-_LAG_S: Final = 3.0
+LAG_S: Final = 3.0
 """How long a node with a standing link may lack a version that its peer has."""
 _TELL_EVERY_S: Final = 2.0
 _STORE_AGAIN_S: Final = 5.0
@@ -96,6 +96,7 @@ class Access:
         self._draining: list[Call] = []
         self._linked: dict[NodeId, int | None] = {}
         """What each connected peer has confirmed; None before its first message."""
+        self._links_of: dict[NodeId, list[object]] = {}
         self._needed = 0
         """Below this version the node serves no data."""
         self._was_outdated = False
@@ -130,13 +131,15 @@ class Access:
 
     def disconnected(self, node_id: NodeId) -> None:
         self._linked.pop(node_id, None)
+        self._links_of.pop(node_id, None)
 
     def hear(self, node_id: NodeId, message: list[object]) -> None:
         """Takes the message of a peer. Raises MalformedMessageError."""
         match message:
-            case [_, int(version), int(confirmed), list(uses), *_]:
+            case [_, int(version), int(confirmed), list(uses), list(linked), *_]:
                 self._heard_version(version, is_first=self._linked.get(node_id) is None)
                 self._linked[node_id] = confirmed
+                self._links_of[node_id] = linked
                 self._heard_uses(uses)
             case _:
                 raise MalformedMessageError("a message about keys of an unknown form")
@@ -146,6 +149,9 @@ class Access:
         found = [each for each in self._peers if (self._linked.get(each) or 0) < version]
         return found, any(each in self._linked for each in found)
 
+    def is_linked_elsewhere(self, node_id: NodeId) -> bool:
+        return any(node_id in each for each in self._links_of.values())
+
     def _heard_version(self, version: int, *, is_first: bool) -> None:
         self._alone_until = 0.0
         self._follow()
@@ -153,7 +159,7 @@ class Access:
             if is_first:
                 self._needed = max(self._needed, version)
             elif self._lag is None:
-                self._lag = version, self._clock.monotonic() + _LAG_S
+                self._lag = version, self._clock.monotonic() + LAG_S
         self._judge()
 
     def _heard_uses(self, uses: list[object]) -> None:
@@ -164,7 +170,8 @@ class Access:
 
     def _tell(self, nodes: Iterable[NodeId], digests: Iterable[bytes]) -> None:
         uses = [[each, self.used_ms[each]] for each in digests if each in self.used_ms]
-        message: list[object] = [ACCESS, self.gate.table.version, self.confirmed, uses]
+        version = self.gate.table.version
+        message: list[object] = [ACCESS, version, self.confirmed, uses, list(self._linked)]
         network = self._devices.network
         for node in tuple(nodes):
             network.send(node, message)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from cluster.control import keys
 from cluster.gate import refusals
 from cluster.gate.grants import ANYBODY, ApiKey
+from cluster.routing.access import LAG_S
 from cluster.routing.audit import Audit, log_record
 from cluster.routing.control_calls import control_relay, read_page, read_row
 from cluster.routing.scripts import Performance, refusing
@@ -53,6 +54,8 @@ class _Change:
         self.head = keys.Head()
         """As it left the keys."""
         self.until = 0.0
+        self.heard_at = 0.0
+        """When the last connected node confirmed it."""
 
 
 class AccessCalls:
@@ -74,7 +77,7 @@ class AccessCalls:
         self.audit = Audit(self._relay, access.gate, node_id, dispatcher.timeout_s)
         self._queued: deque[tuple[Performance, _Change]] = deque()
         """A node makes one change at a time, since each expects the version of the one before."""
-        self._is_changing = False
+        self._is_changing = self._is_beginning = False
         self._committed: list[_Change] = []
 
     def handlers(self) -> dict[type, Callable[[Ask, DoneCallback], None]]:
@@ -89,13 +92,17 @@ class AccessCalls:
     def tick(self, now: float) -> None:
         """Answers the changes that all connected nodes have confirmed."""
         self.audit.tick(now)
-        self._begin_next()
         committed, self._committed = self._committed, []
         for change in committed:
             version = change.head.version
             late, is_expected = self._access.unconfirmed(version)
             if self._access.confirmed < version:
                 late, is_expected = sorted([*late, self._node_id]), True
+            if is_expected or not change.heard_at:
+                change.heard_at = now
+            if not is_expected and now < change.heard_at + LAG_S + _MARGIN_S:
+                # A node that only others reach serves on for so long after they have told it.
+                is_expected = any(map(self._access.is_linked_elsewhere, late))
             if is_expected and now < change.until:
                 self._committed.append(change)
             else:
@@ -149,8 +156,8 @@ class AccessCalls:
         self._begin_next()
 
     def _objection(self, asked: Ask) -> Refusal | None:
-        body, caller = asked.body, asked.caller
-        if caller is not None and caller.grant is ANYBODY and not caller.origin.is_local:
+        body = asked.body
+        if _is_stranger(asked):
             return refusals.FIRST_KEY_ELSEWHERE
         if len(self._queued) >= _QUEUED_MAX:
             return refusals.TOO_MANY_CALLS
@@ -163,19 +170,20 @@ class AccessCalls:
         return _REQUIRED_BY_SETTING if opens and self._access.gate.is_required else None
 
     def _begin_next(self) -> None:
-        while self._queued and not self._is_changing:
+        """A loop, as refusals that come at once would otherwise nest."""
+        while self._queued and not self._is_changing and not self._is_beginning:
             performance, change = self._queued.popleft()
-            self._is_changing = True
+            self._is_changing = self._is_beginning = True
             performance.begin(self._commit(change))
+            self._is_beginning = False
 
     def _decided(self, change: _Change, answer: Answer) -> None:
         if isinstance(answer, Refusal):
-            self._is_changing = False  # The next tick goes on: refusals may come without end.
             self._answer(change, answer)
         else:
             self._committed.append(change)
-            self._is_changing = False
-            self._begin_next()
+        self._is_changing = False
+        self._begin_next()
 
     def _answer(self, change: _Change, answer: Answer) -> None:
         if change.asked.caller is not None:
@@ -187,6 +195,8 @@ class AccessCalls:
         while True:
             head, version = yield from _read_head()
             decision = yield from self._decide(change.asked, head)
+            if _is_stranger(change.asked):
+                return refusals.FIRST_KEY_ELSEWHERE
             if not decision.writes:
                 # An earlier try has done it, perhaps after the head was read.
                 change.head, _ = yield from _read_head()
@@ -273,6 +283,12 @@ def _conflict(message: str) -> Refusal:
 _ON_OFF: Final = {True: "on", False: "off"}
 _NO_KEY_YET: Final = _conflict("there is no key yet: make one with `flo key create`")
 _REQUIRED_BY_SETTING: Final = _conflict('this node has access = "required": change that first')
+
+
+def _is_stranger(asked: Ask) -> bool:
+    """Whether it comes from another machine, and has rights only because the cluster is open."""
+    caller = asked.caller
+    return caller is not None and caller.grant is ANYBODY and not caller.origin.is_local
 
 
 def _mistake_in(body: wire.KeyCreate) -> Refusal | None:

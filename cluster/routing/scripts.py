@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from cluster.gate.refusals import WRONG_KEY
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import CallContext
 from flo.wire.status import Refusal
@@ -89,9 +88,10 @@ class Performance:
         self._is_running = True
         while self._answers:
             body = self._advance(self._answers.pop())
-            caller = self.asked.caller
-            if body is not None and caller is not None and not caller.has_rights:
-                self._answers.append(WRONG_KEY)
+            caller = self.asked.caller if body is not None else None
+            refusal = None if caller is None else caller.refuse_anew(self.asked.body)
+            if refusal is not None:
+                self._answers.append(refusal)
             elif body is not None:
                 blocked = self.relay.send(body, self._context(), self._hear)
                 self._blocked = None if self._answers else blocked

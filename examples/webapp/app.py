@@ -29,6 +29,7 @@ def node_config(environment: Mapping[str, str]) -> cluster.NodeConfig:
         listen=environment.get("FLO_LISTEN", "127.0.0.1:9000"),
         members=environment.get("FLO_CLUSTER", ""),
         secret=Path(secret_file).read_bytes().strip() if secret_file else None,
+        access=environment.get("FLO_ACCESS", "optional"),
     )
 
 

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping
 
+from flo._keys import looks_like_key
 from flo.cli.config import Configuration
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_setting import Kind, Setting, Value
@@ -30,6 +31,8 @@ def to_toml(chosen: Configuration, effective: Mapping[str, Value | None]) -> str
 def _line(setting: Setting, value: Value | None, source: str) -> str:
     if value is None:
         return f"# {setting.name} is not set: {setting.unset}"
+    if isinstance(value, str) and looks_like_key(value):
+        return f"# {setting.name} has an API key in the place of its value: see {source}"
     if setting.kind is Kind.LIST and "," in str(value):
         texts = [f"    {_text(setting, each.strip())}," for each in str(value).split(",")]
         return "\n".join([f"{setting.name} = [  # {source}", *texts, "]"])

@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 KEY_FLAG, KEY_FILE_FLAG, SECRET_FLAG = "--key", "--key-file", "--secret-file"
 SECRET_ENVIRONMENT = "FLO_SECRET_FILE"
 _FILE_BYTES_MAX = 4096
+_UTF_16 = (b"\xff\xfe", b"\xfe\xff")
+"""Its byte order marks; Windows PowerShell redirects output in this encoding."""
 _STAYS_HERE = (
     "the cluster's secret is not sent to another machine without TLS, and {host} is not this one:"
     " run the command on a node's machine with its address, or give --tls or an API key"
@@ -87,7 +89,8 @@ def credentials_of(
     if not named and environment.get(KEY_ENVIRONMENT):
         return Credentials(_checked(environment[KEY_ENVIRONMENT], KEY_ENVIRONMENT), tls)
     if key_file is not None:
-        text = _read(str(key_file), source).decode(errors="replace")
+        content = _read(str(key_file), source)
+        text = content.decode("utf-16" if content.startswith(_UTF_16) else "utf-8-sig", "replace")
         return Credentials(_checked(text, f"{source}: {key_file}"), tls)
     if not environment.get(SECRET_ENVIRONMENT):
         return Credentials(None, tls)
@@ -101,7 +104,7 @@ def credentials_of(
 
 def key_of_secret_file(path: str, source: str) -> str:
     """The key with all rights. Raises ConfigurationError, which names the `source` of the path."""
-    secret = _read(path, source)
+    secret = _read(path, source).strip()
     if len(secret) < SECRET_LENGTH_MIN:
         raise ConfigurationError(
             f"{path} is no cluster's secret: it has fewer than {SECRET_LENGTH_MIN} bytes [{source}]"
@@ -145,11 +148,11 @@ def _checked(key: str, source: str) -> str | None:
 def _read(path: str, source: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            content = file.read(_FILE_BYTES_MAX + 1).strip()
+            content = file.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
         # A key in the place of its file must not get into a log.
         shown = "the file" if looks_like_key(path) else path
         raise ConfigurationError(f"cannot read {shown}: {error.strerror} [{source}]") from None
-    if len(content) > _FILE_BYTES_MAX:
+    if len(content.strip()) > _FILE_BYTES_MAX:
         raise ConfigurationError(f"{path} is longer than {_FILE_BYTES_MAX} bytes [{source}]")
     return content

@@ -67,6 +67,7 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
 
     def advise(error: FloError) -> None:
         is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
+        is_silence = is_silence and "certificate is not trusted" not in str(error)
         if is_silence and not answered and settings.output_format == "text":
             click.echo(_NO_ANSWER.format(host=escaped(settings.host)), err=True)
 

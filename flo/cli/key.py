@@ -78,7 +78,11 @@ def create(
             if error.outcome == "unknown" and settings.output_format == "text":
                 _say(f"if `flo key list` shows {name}, nobody has that key: remove it, and repeat")
             raise
-        output.print_result(asdict(made), made.key, settings.output_format)
+        try:
+            output.print_result(asdict(made), made.key, settings.output_format)
+        except OSError:
+            _say(f"the key {name} exists, but nobody has it: remove it, and repeat")
+            raise
         if settings.output_format == "text":
             _advise(made, before, manages=allow == "admin" and namespace is None)
         return EXIT_OK

@@ -93,6 +93,23 @@ async def test_from_the_first_key_to_its_removal(tmp_path):
         assert (await flo("key require")).output == "every client needs a key\n"
 
 
+async def test_key_files_are_read_as_people_save_them_and_a_misplaced_key_is_not_shown(tmp_path):
+    async with running(tmp_path) as nodes:
+        flo, key = commands_at(nodes.endpoint()), await nodes.create_key("web")
+        for encoding in ("utf-8-sig", "utf-16"):
+            (tmp_path / "key").write_bytes(f"{key}\r\n".encode(encoding))
+            await flo("kv set a 1 --key-file key")
+    in_url = await commands_at(f"flo://:{key}@{nodes.endpoint()}")("kv get a", 2)
+    printed = CliRunner().invoke(main, ["node", "--print-config"], env={"FLO_KEY_FILE": key})
+    assert ("FLO_KEY" in in_url.output, "has an API key" in printed.output) == (True, True)
+    assert key not in in_url.output + printed.output
+
+
+def test_flo_up_refuses_the_variables_of_tls():
+    ran = CliRunner().invoke(main, ["up"], env={"FLO_TLS_CERTIFICATE": "tls.crt"})
+    assert (ran.exit_code, "unset FLO_TLS_CERTIFICATE" in ran.output) == (3, True)
+
+
 async def test_with_the_secret_one_node_tells_of_the_others(tmp_path):
     async with running(tmp_path, 2, access="required") as nodes:
         flo = commands_at(nodes.endpoint())

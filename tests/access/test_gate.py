@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from cluster import ConfigError, NodeConfig
 from cluster.access_config import trusted_networks_of
 from cluster.gate import refusals
-from cluster.gate.callers import Origin, origin_of
+from cluster.gate.callers import UNKNOWN, Origin, origin_of
 from cluster.gate.gate import WRONG_KEYS_MAX, Gate
 from cluster.gate.grants import ApiKey, KeyTable, table_of_json
 from flo._keys import digest_of, root_key
@@ -142,6 +142,14 @@ def test_trusted_networks_add_up_and_hold_for_flos_protocol_alone():
     with_key = gate.enter("flo", FAR)
     with_key.present(b"a")
     assert highest(with_key, b"shop") == 0
+
+
+def test_a_connection_that_has_sent_nothing_outlasts_the_first_key():
+    gate, ended = Gate(networks=trusted_networks_of("10.0.0.0/8 write")), []
+    caller = gate.enter(UNKNOWN, FAR, lambda: ended.append(1))
+    gate.set_table(KeyTable(1, True))
+    caller.speaks("flo")
+    assert (highest(caller, b"n"), ended) == (WRITE, [])
 
 
 def test_wrong_keys_are_slowed_down_and_right_ones_served(caplog):

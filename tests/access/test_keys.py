@@ -13,9 +13,12 @@ from cluster.routing import access_calls
 from flo import FloClient, UnauthorizedError
 from flo._keys import digest_of, new_key
 from flo.wire import access_messages as wire
+from flo.wire.messages import CallContext
 from flo.wire.status import Reason
 from tests.access.kit import PATIENCE_S, ROOT_KEY, running, until
 from tests.builds import interpreted_only
+
+PATIENT = CallContext(deadline_ms=PATIENCE_S * 1000)
 
 
 def client_of(nodes, key, node=1, **more):
@@ -104,6 +107,33 @@ async def test_a_removal_waits_for_the_calls_that_were_let_in_before(tmp_path):
             partition.takes_part = True
         await removal
         assert held
+
+
+@pytest.mark.parametrize("keeps_open", [False, True])
+async def test_queued_changes_of_a_caller_that_has_left_end_with_its_key(tmp_path, keeps_open):
+    async with running(tmp_path, 3) as nodes:
+        key = await nodes.create_key("leaver", "admin", keeps_open=keeps_open)
+        caller, answers = nodes.gate(2).enter("flo", Origin("10.0.0.1")), []
+        caller.present(key.encode())
+        for number in range(500):
+            body = creation(b"k%d" % number, keeps_open=True)
+            nodes.nodes[2]._core.router.run(Ask(body, PATIENT, Asker(), caller), answers.append)
+        caller.leave()
+        await nodes.remove_key("leaver")
+        newest = (await nodes.ask(wire.AuditRead(limit=1))).records[0]
+        await until(lambda: len(answers) == 500)
+        assert (await nodes.ask(wire.AuditRead(limit=1))).records[0] == newest
+
+
+async def test_one_of_two_nodes_is_repaired_and_keys_can_change_again(tmp_path):
+    async with running(tmp_path, 2, partition_count=1, replication=1) as nodes:
+        await nodes.create_key("web")
+        await nodes.stop(2)
+        shutil.rmtree(tmp_path / "node-2")
+        await nodes.start(2, repair=True)
+        await until(lambda: names(nodes, 2) == ["web"])
+        await nodes.remove_key("web")
+        await until(lambda: not names(nodes, 2))
 
 
 async def test_whoever_closes_the_cluster_or_removes_their_own_key_gets_the_answer(tmp_path):

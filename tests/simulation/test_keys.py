@@ -1,10 +1,17 @@
 """Random plans on a cluster whose API keys come and go."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
+from cluster.control.topology import CONTROL
+from cluster.gate.ask import Ask, Asker
+from cluster.gate.callers import Origin
 from cluster.routing.access import Access
+from flo._keys import digest_of
+from flo.wire.access_messages import WRITE, KeyCreate, KeyRemove, KeysChanged
+from flo.wire.messages import CallContext, KvPut
 from tests.builds import interpreted_only
 from tests.simulation.key_run import KeyRun
 from tests.simulation.node import SimData
@@ -62,3 +69,26 @@ def test_each_protection_is_missed(ablation, monkeypatch):
 
     with pytest.raises(AssertionError, match=r"removed keys|Key\(name"):
         run_seeds()
+
+
+def test_a_removal_waits_until_a_node_that_only_others_reach_has_stopped_serving():
+    simulation = KeyRun(replace(plan_of(0, 3), steps=0, events=()))
+    world, answers = simulation.world, []
+    simulation.crowd.drains()
+
+    def change(body):
+        answers.clear()
+        leader.ask(Ask(body, CallContext(deadline_ms=10_000), Asker()), answers.append)
+        simulation._until(lambda: bool(answers), "no answer")
+        return answers[0]
+
+    for pair in world.pairs:
+        world.connect(*pair)
+    leader = world.nodes[1]
+    assert change(KeyCreate(b"k", digest_of(b"k"), WRITE)) == KeysChanged(True)
+    leader = next(each for each in world.nodes.values() if each.partitions[CONTROL].group.is_leader)
+    far = world.nodes[2 if leader.node_id == 3 else 3]
+    world.disconnect(leader.node_id, far.node_id)
+    assert change(KeyRemove(b"k")) == KeysChanged(True, (far.node_id,))
+    caller = far.router.admission.gate.enter("flo", Origin("10.0.0.1"))
+    assert caller.present(b"k") or caller.refuse(KvPut(b"n", b"k", b"v"))

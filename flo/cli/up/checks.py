@@ -81,6 +81,15 @@ def secret_file(data_dir: Path) -> Path:
     return path
 
 
+def check_plain() -> None:
+    """The nodes inherit the environment, and `flo up` watches them without TLS. Raises UpError."""
+    if os.environ.get("FLO_TLS_CERTIFICATE"):
+        raise UpError(
+            "`flo up` runs its nodes without TLS: unset FLO_TLS_CERTIFICATE and FLO_TLS_KEY, or"
+            " start them with `flo node`"
+        )
+
+
 def check_ports(base_port: int, nodes: int) -> None:
     """Raises UpError for the first port in use."""
     if problem := taken_port(base_port, nodes):

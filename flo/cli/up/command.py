@@ -65,6 +65,7 @@ def up_command(
     Example: flo up --nodes 3 --data-dir /tmp/flo
     """
     try:
+        checks.check_plain()
         with checks.own(data_dir):
             size = checks.size_of(data_dir, nodes, partitions)
             secret = checks.secret_file(data_dir).absolute()

@@ -162,6 +162,7 @@ CASES = [
         "node 3 listens on [::]:9000, and trusts ::/0",
     ),
     (_nodes(vitals=Vitals(lacks_keys=True)), "keys_behind", "node 3 has missed a change of API"),
+    (_nodes(vitals=Vitals(learns_keys=True)), "replica_learning", "node 3 is being repaired"),
     (_nodes(vitals=Vitals(keys_in_clear=True)), "keys_in_clear", "node 3 requires keys and has no"),
     (
         _nodes(vitals=Vitals(certificate_ends_ms=86_400_000, certificate_left_s=14 * 86_400)),
