@@ -37,9 +37,10 @@ def disk_mb(data_dir: Path) -> dict[str, float]:
 
 
 def snapshots_in(data_dir: Path) -> set[Path]:
-    """Identified by partition and name, which has the entry, the term and a digest."""
+    """Those of the data partitions, by partition and name, which has the entry, the term and a
+    digest."""
     folder = data_dir / _FOLDERS["snapshots"]
-    return {path.relative_to(folder) for path in folder.glob("*/*.snapshot")}
+    return {path.relative_to(folder) for path in folder.glob("????/*.snapshot")}
 
 
 def distrust_states(data_dir: Path) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from bench.local_cluster import LocalCluster
+from cluster.testing import EmbeddedCluster
 from tests.led_cluster import led_cluster
 
 
@@ -13,4 +14,12 @@ from tests.led_cluster import led_cluster
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     """Three nodes, eight partitions, all defaults."""
     with led_cluster(tmp_path) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def flo_cluster() -> Iterator[EmbeddedCluster]:
+    """The plugin's would last for the session, and meet the disk faults that other modules inject
+    into this process."""
+    with EmbeddedCluster() as running:
         yield running

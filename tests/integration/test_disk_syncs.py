@@ -116,7 +116,7 @@ async def test_state_that_a_stop_could_not_sync_is_rebuilt(disks: FaultyDisks) -
         (disks.faults(3) / "eio").write_text("data.mdb")
         disks.stop(3)
         assert "is rebuilt at the next start" in disks.log_of(3)
-        assert len(disks.failed(3)) == 2, "once for each partition"
+        assert len(disks.failed(3)) == 3, "once for each partition, with the control partition"
         (disks.faults(3) / "eio").unlink()
         disks.start(3)
         assert "emptied, to be rebuilt" in disks.log_of(3)

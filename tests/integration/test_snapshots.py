@@ -57,7 +57,8 @@ async def test_endless_writes_keep_log_and_disk_bounded_and_a_start_short(tmp_pa
 
         async def one_for_each_partition() -> bool:
             folders = [nodes.data_dir(node) / "snapshots" for node in nodes.running]
-            return all(len(list(folder.rglob("*.snapshot"))) == 2 for folder in folders)
+            kept = [sorted(each.parent.name for each in at.rglob("*.snapshot")) for at in folders]
+            return kept == [["0000", "0001", "65535"]] * len(folders)
 
         await eventually("old snapshots are removed", one_for_each_partition)
         await all_level(nodes)

@@ -153,7 +153,7 @@ def imported(leader):
             [result] = copy.run((IMPORT_RUNS, *NO_SESSION, 1, 0, rows[at : at + 500]))
             assert REFUSED not in result[1]
     before, after = (
-        [(run.id, run.steps, run.messages, run.nbytes) for run in each.look(audit)]
+        sorted((it.id, it.namespace, it.steps, it.messages, it.nbytes) for it in each.look(audit))
         for each in (leader, copy)
     )
     assert before == after

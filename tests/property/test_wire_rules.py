@@ -47,6 +47,7 @@ from flo.wire.run_rules import Rules
 from flo.wire.worker_messages import WorkerProcess
 from tests.builds import interpreted_only
 from tests.property import test_wire_round_trip, wire_queues, wire_runs, wire_streams
+from tests.unit.wire.vectors_access import EXAMPLES as OF_ACCESS
 from tests.unit.wire.vectors_runs import NEW_STEP, NOTE, PUT, RULES, RUN, RUNS, SETTINGS, START
 
 VALUE_MAX = 250
@@ -169,6 +170,8 @@ def outcome(check, body):
 def good(request):
     if OP_OF_REQUEST[request].name in RUNS:
         return RUNS[OP_OF_REQUEST[request].name][0]
+    if OP_OF_REQUEST[request].name in OF_ACCESS:
+        return OF_ACCESS[OP_OF_REQUEST[request].name][0]
     hints = get_type_hints(request)
     needed = [field for field in request._fields if field not in request._field_defaults]
     return request(*(VALUES[hints[field]][0] for field in needed))

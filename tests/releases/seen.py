@@ -38,8 +38,10 @@ async def seen(
         for space in ("one", "two"):
             found[f"{space} export"] = [each async for each in client.export(space)]
         keys = map(plain, (await client.keys.list()).keys)
-        found["keys"] = [{name: key[name] for name in key if "used" not in name} for key in keys]
-        found["audit"] = [plain(each) for each in (await client.keys.audit()).records]
+        found["control keys"] = [
+            {name: key[name] for name in key if "used" not in name} for key in keys
+        ]
+        found["control audit"] = [plain(each) for each in (await client.keys.audit()).records]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)

@@ -100,7 +100,7 @@ def lasting(found):
             lasts[place] = [row for row in value if "expires_at_ms" not in row]
         elif kind == "run":
             lasts[place] = lasting_of_run(value)
-        elif kind in ("key", "stream", "function") and not place.endswith(PASSING):
+        elif kind in ("key", "stream", "function", "keys", "audit") and not place.endswith(PASSING):
             lasts[place] = value
     return {place: value for place, value in lasts.items() if value is not None}
 

@@ -120,7 +120,11 @@ def test_sessions_are_opened_at_every_node(node: int) -> None:
     cluster = SmallCluster(owners=(2,))
     first, second = (cluster.run(OpenSession(0), node=node) for _ in range(2))
     assert isinstance(first, SessionOpened)
-    assert second == SessionOpened(first.session + 1)
+    assert isinstance(second, SessionOpened)
+    assert second != first
+    for opened in (first, second):
+        context = CallContext(opened.session, 1, 1)
+        assert isinstance(cluster.run(KvPut(NS, b"k", b"v"), context=context, node=node), Stored)
 
 
 @pytest.mark.parametrize("node", [1, 2])
