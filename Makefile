@@ -13,6 +13,7 @@ CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
 DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli/test_workflows.py \
+	$(addprefix tests/access/test_,$(addsuffix .py,keys peer_tls resp tls_port)) \
 	$(addprefix tests/unit/,client node peers raft state storage wire) \
 	$(addprefix tests/unit/test_,$(addsuffix .py,founding levels placement repair)) \
 	$(addprefix tests/client_port/test_,$(addsuffix .py,http reader websocket)) \

@@ -82,6 +82,7 @@ FIELDS = {
     "exact": False,
     "is_required": True,
     "kind": 0,
+    "routing_key": b"x",
 }
 OF_OPERATION = {
     "stream.group_settle": {"items": (SettledRecord(StreamId(1, 1), 1, 0),)},
