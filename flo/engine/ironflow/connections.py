@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from http import HTTPStatus
-from typing import Any
+from typing import Any, cast
 
 from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
@@ -26,6 +26,36 @@ _HTTP_2_BYTES_MAX = 1_024
 
 _logger = logging.getLogger("flo.engine.http")
 _logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
+
+
+class WholeAnswer:
+    """The transport of one answer, which writes a head together with its body.
+
+    uvicorn writes them apart. If the engine dies in between, the Python SDK takes the missing body
+    for an empty one, and returns None in place of an error.
+    """
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._head = b""
+        self._is_first = True
+
+    def write(self, data: bytes) -> None:
+        is_first, self._is_first = self._is_first, False
+        if is_first:
+            self._head = data
+            asyncio.get_running_loop().call_soon(self.write, b"")  # No body may follow.
+            return
+        data, self._head = self._head + data, b""
+        if data and not self._transport.is_closing():
+            self._transport.write(data)
+
+    def is_closing(self) -> bool:
+        return self._transport.is_closing()
+
+    def close(self) -> None:
+        self.write(b"")
+        self._transport.close()
 
 
 class HttpConnection(HttpToolsProtocol):
@@ -89,6 +119,8 @@ class HttpConnection(HttpToolsProtocol):
         else:
             self._earlier.clear()
         super().on_headers_complete()
+        if getattr(self.cycle, "transport", None) is self.transport:  # A WebSocket has no cycle.
+            self.cycle.transport = cast(asyncio.Transport, WholeAnswer(self.transport))
         self._part, self._looks = "body", 0
 
     def on_body(self, body: bytes) -> None:
