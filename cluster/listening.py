@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import logging
 import socket
@@ -12,7 +13,6 @@ from cluster.addresses import Address, is_every_interface
 from cluster.forks import forget, keep_from_children
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import Callable
 
 logger = logging.getLogger("flo.node")
@@ -38,8 +38,22 @@ async def listen(
     return server
 
 
-def stop_listening(server: asyncio.Server) -> None:
-    """Closes the sockets; connections stay open."""
+async def stop_listening(server: asyncio.Server) -> None:
+    """Closes the sockets. Connections stay open, and each has reached its protocol by then."""
+    for descriptor in _descriptors(server):
+        asyncio.get_running_loop().remove_reader(descriptor)
+    try:
+        # asyncio leaks a connection that it has accepted if its server closes before the next
+        # iteration. The protocol hears of it in the one after that, and of its loss in the third.
+        for _ in range(3):
+            await asyncio.sleep(0)
+    except asyncio.CancelledError:
+        _close(server)
+        raise
+    _close(server)
+
+
+def _close(server: asyncio.Server) -> None:
     for descriptor in _descriptors(server):
         forget(descriptor)
     server.close()

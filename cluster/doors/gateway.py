@@ -115,7 +115,7 @@ class Gateway:
         """
         self._stopping = True
         for server in self._servers:
-            stop_listening(server)
+            await stop_listening(server)
         if self.handshakes is not None:
             self.handshakes.close()
         for connection in list(self._connections):

@@ -117,7 +117,7 @@ class PeerNetwork:
         if self._tick_timer is not None:
             self._tick_timer.cancel()
         if self._server is not None:
-            stop_listening(self._server)
+            await stop_listening(self._server)
         if self._dialing is not None:
             self._dialing.cancel()
             await asyncio.wait((self._dialing,))
