@@ -113,9 +113,11 @@ def modules():
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
     interpreted = settings["tool"]["flo"]["interpreted"]
     found = {str(path) for folder in ("cluster", "flo/wire") for path in Path(folder).rglob("*.py")}
-    if unknown := interpreted.keys() - found:
+    names = tuple(interpreted)  # Of modules, and of folders.
+    if unknown := {name for name in names if not any(path.startswith(name) for path in found)}:
         sys.exit(f"pyproject.toml names modules that do not exist: {', '.join(sorted(unknown))}")
-    return sorted(path for path in found - interpreted.keys() if not path.endswith("__init__.py"))
+    compiled = (path for path in found if not path.startswith(names))
+    return sorted(path for path in compiled if not path.endswith("__init__.py"))
 
 
 def extensions():

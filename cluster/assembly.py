@@ -11,12 +11,14 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
+from cluster.backup.service import Backups
 from cluster.clock import Pauses
 from cluster.control.keyring import Keyring
 from cluster.control.repairs import Repairs
 from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
+from cluster.devices import Flusher
 from cluster.gate.admission import Admission
 from cluster.levels import ACCESS, LEVELS
 from cluster.partition.alarm import Alarm
@@ -96,7 +98,6 @@ class Assembly:
         self._transfer_config = transfer_config
         self._clock = devices.clock
         self._repairs = Repairs(data.directory, devices.clock, devices.rng)
-        self._flush_scheduled = False
         self._transaction_budget = Budget()
         self._commands_room = Room(config.limits.calls_bytes_max)
         self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
@@ -109,6 +110,7 @@ class Assembly:
         self.access: Access | None = None
         self._assemble(levels)
         self._route(self._serve(), keyring or Keyring())
+        self.backups = Backups(topology, data, devices, self)
 
     def _assemble(self, levels: Sequence[Level]) -> None:
         """Creates the partitions and their background work."""
@@ -159,7 +161,7 @@ class Assembly:
         self.forwarding = Forwarding(
             devices.network,
             self.groups,
-            flush_soon=self._flush_soon,
+            flush_soon=Flusher(devices).flush_soon,
             request_turn=self.request_turn,
         )
         self.dispatcher = Dispatcher(
@@ -365,6 +367,7 @@ class Assembly:
                 self.turns.request(partition)
         self.dispatcher.tick()
         self.postman.tick()
+        self.backups.tick()
         self.leadership.tick(disk_is_stuck=self.turns.disk_is_stuck)
         self.clocks.tick()
         try:
@@ -387,12 +390,3 @@ class Assembly:
         # Without a reachable leader, an election is due soon.
         in_sight = leader == self._config.node_id or self._devices.network.connected(leader)
         return in_sight and partition.is_idle
-
-    def _flush_soon(self) -> None:
-        if not self._flush_scheduled:
-            self._flush_scheduled = True
-            self._devices.call_soon(self._flush)
-
-    def _flush(self) -> None:
-        self._flush_scheduled = False
-        self._devices.network.flush()

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
-_INITIALIZED = "initialized"
+INITIALIZED = "initialized"
 _MAP_BYTES_MAX = 1 << 40
 _MAPS_BYTES = 1 << 45
 """Address space for the states of all partitions: a process has 128 TiB, and may run several nodes.
@@ -115,7 +115,7 @@ class NodeData:
 
     def mark_initialized(self) -> None:
         """Records that the log exists: if it is missing later, data was lost. Raises StartError."""
-        path = self.directory.path / _INITIALIZED
+        path = self.directory.path / INITIALIZED
         if path.exists():
             return  # Its name is durable, as opening the directory has synced it.
         try:
@@ -193,7 +193,7 @@ class NodeData:
     def _open_wal(self, config: "NodeConfig") -> Wal:
         data_dir = config.data_dir
         folder = data_dir / "wal"
-        if (data_dir / _INITIALIZED).exists() and not _has_segments(folder):
+        if (data_dir / INITIALIZED).exists() and not _has_segments(folder):
             raise StartError(
                 f"the log is missing: {folder} is gone or empty, but {data_dir} has been in use."
                 " Without its log this node would forget what it voted for and acknowledged."
@@ -227,9 +227,8 @@ class NodeData:
         self.replicas[number] = self._open_store(number, source)
 
     def _open_snapshots(self, number: int) -> DiskSnapshots:
-        folder = self._path / "snapshots" / f"{number:04d}"
         return DiskSnapshots(
-            folder,
+            snapshot_folder(self._path, number),
             lambda descriptor: self._stores[number].copy_to(descriptor),
             note_level=self.note_level,
         )
@@ -337,6 +336,10 @@ class NodeData:
                 return Replica(store, machine, unstored_bytes_max=self._unstored_bytes_max)
         except CorruptState as error:
             raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error
+
+
+def snapshot_folder(data_dir: Path, number: int) -> Path:
+    return data_dir / "snapshots" / f"{number:04d}"
 
 
 def _open_directory(config: "NodeConfig") -> DataDirectory:

@@ -46,6 +46,23 @@ class Devices(NamedTuple):
     """Without it, timers run only with ticks."""
 
 
+class Flusher:
+    """Writes queued messages before the event loop polls again, once for many."""
+
+    def __init__(self, devices: Devices) -> None:
+        self._devices = devices
+        self._is_scheduled = False
+
+    def flush_soon(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._devices.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._is_scheduled = False
+        self._devices.network.flush()
+
+
 class Data(Protocol):
     """The stored data of a node; see `cluster.data.NodeData`."""
 

@@ -119,6 +119,7 @@ class NodeCore:
         for partition in self._parts.groups.values():
             partition.transfer.close()
         self._parts.compaction.stop()
+        self._parts.backups.stop()
         for executor in self._executors:
             await self._loop.run_in_executor(None, executor.shutdown)
         self._data.close()

@@ -20,7 +20,7 @@ from cluster.partition.stamps import Stamps
 from cluster.partition.too_new import TooNew
 from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
 from cluster.partition.waiting import Waiting
-from cluster.partition.waiting_commands import WaitingCommands
+from cluster.partition.waiting_commands import WaitingCommands, tell_refused
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import LogFullError, NodeId, NotLeaderError
@@ -59,6 +59,8 @@ class Partition:
     log_full = False
     log_too_long = False
     """Set by `LogGuard`: the write-ahead log has no space, or exceeds its limit."""
+    is_held = False
+    """Set for a moment by a cut (`cluster/backup/holds.py`): commands stay queued."""
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
     _apply_due = True
@@ -222,7 +224,7 @@ class Partition:
         try:
             self._notice_leadership()
             self._reads.ask()
-            if self._commands.are_queued or self._reads.need_entry or self._time_due:
+            if self._needs_entry():
                 self._propose()
             self.group.advance()
             self.transfer.advance()
@@ -254,8 +256,7 @@ class Partition:
         except BROKEN as error:
             self._break(error)
             return False
-        needs_entry = self._commands.are_queued or self._reads.need_entry or self._time_due
-        return more or more_reads or needs_entry or self.group.reads_can_start
+        return more or more_reads or self._needs_entry() or self.group.reads_can_start
 
     @property
     def disk_full(self) -> bool:
@@ -280,6 +281,10 @@ class Partition:
 
     # --- proposing ---
 
+    def _needs_entry(self) -> bool:
+        is_wanted = self._commands.are_queued or self._reads.need_entry or self._time_due
+        return is_wanted and not self.is_held
+
     def _propose(self) -> None:
         commands, reads = self._commands, self._reads
         if len(self.waiting):
@@ -292,15 +297,9 @@ class Partition:
                     raise LogFullError
                 stamp_ms = self.stamps.now_ms()
                 position = self.group.propose(encode_entry(stamp_ms, batch.commands))
-            except NotLeaderError as error:
+            except (NotLeaderError, LogFullError) as error:
                 commands.refused(batch)
-                for waiter in batch.waiters + reads.take_needing_entry():
-                    waiter.on_not_leader(error.leader)
-                return
-            except LogFullError:
-                commands.refused(batch)
-                for waiter in batch.waiters + reads.take_needing_entry():
-                    waiter.on_result((Reason.WRITES_STOPPED,))
+                tell_refused(batch.waiters + reads.take_needing_entry(), error)
                 return
             except (ValueError, OverflowError):
                 # A bug, such as an entry too long for the log: nothing was appended.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from contextlib import ExitStack
 from hashlib import blake2b
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.state.errors import StoreFull, UnknownCommand
 from cluster.state.overlay import Overlay
@@ -13,7 +13,7 @@ from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
     from types import TracebackType
 
@@ -28,10 +28,30 @@ logger = logging.getLogger("flo.partition")
 
 UNSTORED_BYTES_MAX = 4 << 20
 """Limit of applied changes kept in memory; storing that many takes some tens of milliseconds."""
+_STEP_BYTES: Final = 128 << 10
+_ROW_COST_BYTES: Final = 512
 
 
 def _always() -> bool:
     return True
+
+
+def digest_steps(txn: ReadTransaction) -> Iterator[str]:
+    """Yields "" after each short step, and at last the digest of the state."""
+    digest = blake2b(digest_size=32)
+    room = _STEP_BYTES
+    for table in Table:
+        # So a release that lacks the table has the same digest.
+        if table in LATER_TABLES and not any(txn.scan(table, b"")):
+            continue
+        digest.update(b"table %d\n" % table)
+        for key, value in txn.scan(table, b""):
+            digest.update(b"%d %d\n%b%b" % (len(key), len(value), key, value))
+            room -= _ROW_COST_BYTES + len(value)
+            if room < 0:
+                room = _STEP_BYTES
+                yield ""
+    yield digest.hexdigest()
 
 
 class _Viewing:
@@ -80,6 +100,10 @@ class Replica:
         """The last entry whose changes are in the store."""
         self._reading = ExitStack()
         self._changes = Overlay(self._begin_read())
+        self.frozen: ReadTransaction | None = None
+        """See `freeze_at`."""
+        self._freeze_at = 0
+        self._freezing = ExitStack()
 
     @property
     def applied_index(self) -> int:
@@ -158,11 +182,24 @@ class Replica:
         with self._store.read():
             for entry in entries:
                 results.append(machine.apply(self._changes, entry.index, self._payload(entry)))
-                if not has_time() or self._is_much_unstored():
+                if entry.index == self._freeze_at or not has_time() or self._is_much_unstored():
                     break
             machine.finish(self._changes)
+        if machine.applied_index == self._freeze_at:
+            self._freezing.enter_context(self._store.read())
+            self.frozen = self._changes.copy()
         self._usable = True
         return results
+
+    def freeze_at(self, index: int) -> None:
+        """Once this entry is applied, `frozen` has the state after it, until `thaw`. The store
+        reuses no pages meanwhile."""
+        self.thaw()
+        self._freeze_at = index
+
+    def thaw(self) -> None:
+        self._freeze_at, self.frozen = 0, None
+        self._freezing.close()
 
     def store(self) -> None:
         """Writes the applied changes to the store, in one transaction.
@@ -200,6 +237,7 @@ class Replica:
     def abandon(self) -> None:
         """Closes the replica without writing anything more."""
         self._usable = False
+        self.thaw()
         self._reading.close()
 
     def view(self) -> _Viewing:
@@ -209,18 +247,8 @@ class Replica:
 
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""
-        digest = blake2b(digest_size=32)
         with self._store.read():
-            for table in Table:
-                # So a release that lacks the table has the same digest.
-                if table in LATER_TABLES and not any(self._changes.scan(table, b"")):
-                    continue
-                digest.update(b"table %d\n" % table)
-                for key, value in self._changes.scan(table, b""):
-                    digest.update(b"%d %d\n" % (len(key), len(value)))
-                    digest.update(key)
-                    digest.update(value)
-        return digest.hexdigest()
+            return "".join(digest_steps(self._changes))
 
     def _payload(self, entry: Entry) -> bytes:
         """The encoded commands of an entry. An entry that raises the level has none; it is applied

@@ -7,6 +7,8 @@ from cluster.partition.load import Load
 from cluster.partition.pace import Pace
 from cluster.primitives.table import announced_by, work_of
 from cluster.raft.pending import PendingTable
+from cluster.raft.types import NotLeaderError
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.clock import Clock
@@ -19,6 +21,15 @@ if TYPE_CHECKING:
 
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
+
+
+def tell_refused(waiters: "list[Waiter]", error: Exception) -> None:
+    """Tells waiters why nothing was appended: this node does not lead, or its log is full."""
+    for waiter in waiters:
+        if isinstance(error, NotLeaderError):
+            waiter.on_not_leader(error.leader)
+        else:
+            waiter.on_result((Reason.WRITES_STOPPED,))
 
 
 class Batch:

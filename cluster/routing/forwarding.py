@@ -33,6 +33,7 @@ _RESULT, _NOT_LEADER, _UNKNOWN, _ARGUMENTS = 0, 1, 2, 3
 
 
 _WaitHere: TypeAlias = "Callable[[LocalPartition, Asked, WaitingWaiter], LeaderWait]"
+_NodeCall: TypeAlias = "Callable[[tuple[object, ...], Callable[[Result], None]], None]"
 
 
 class MessageSender(Protocol):
@@ -75,6 +76,8 @@ class Forwarding:
         """Blocking calls of other nodes at this node's replicas, by their id on the link."""
         self.wait_here: _WaitHere
         """Creates a blocking call for another node; set by the dispatcher."""
+        self.node_calls: dict[int, _NodeCall] = {}
+        """By code, what this node runs itself for another one; see `cluster.backup.node_calls`."""
         self._losses: Counter[NodeId] = Counter()
         """How often the link to each node was lost."""
 
@@ -169,6 +172,8 @@ class Forwarding:
                 return
             partition.submit(command, bytes_of(args), waiter)
             self._request_turn(partition_id)
+        elif code in self.node_calls:
+            self.node_calls[code](args, waiter.on_result)
         elif not is_read(code, args):
             waiter.on_result((Reason.UNKNOWN_OP,))
         elif not self.has_room(node):

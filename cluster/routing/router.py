@@ -204,6 +204,10 @@ class Router:
             KvWatch: keys.watch,
         }
 
+    def serve(self, request: type, handler: "Callable[[Ask, DoneCallback], None]") -> None:
+        """Adds the handler of a type of request."""
+        self._others[request] = handler
+
     def run(self, ask: "Ask", done: "DoneCallback") -> Blocked | None:
         """Runs the request and calls `done` with its answer.
 

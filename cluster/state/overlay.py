@@ -57,6 +57,13 @@ class Overlay(WriteTransaction):
         unchanged one, or None at the end. They let scans skip deleted rows, which a queue has at
         its front."""
 
+    def copy(self) -> Overlay:
+        """The same content, which later changes of this one do not reach."""
+        copy = Overlay(self._below)
+        copy._changes = [each.copy() for each in self._changes]
+        copy._new = [each.copy() for each in self._new]
+        return copy
+
     def get(self, table: Table, key: bytes) -> bytes | None:
         new = self._new[table]
         if new and key in new:

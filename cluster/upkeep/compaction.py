@@ -135,6 +135,8 @@ class Compaction:
         self._damaged: dict[int, str] = {}
         """Why partitions stopped that were rebuilt since the start, or are being rebuilt."""
         self._received: list[tuple[int, Incoming]] = []
+        self._wanted: dict[int, int] = {}
+        """By partition, an entry that a backup wants the snapshot to have."""
 
     def tick(self) -> None:
         """Starts the next job, if none is running."""
@@ -159,6 +161,13 @@ class Compaction:
         """Queues a snapshot that was received completely from the leader of a partition."""
         self._received.append((partition, incoming))
 
+    def want_snapshot(self, partition: int, index: int) -> bool:
+        """Asks for a snapshot with this applied entry; false if a job has just failed there."""
+        may_work = self._may_work_on(partition)
+        if may_work:
+            self._wanted[partition] = index
+        return may_work
+
     def _go_on(self) -> None:
         installable = self._installable()
         if installable is not None:
@@ -169,6 +178,8 @@ class Compaction:
             self._next_look = self._clock.monotonic() + _LOOK_EVERY_S
             if not self._take_missing():
                 self._bound_log()
+            if not self._busy:
+                self._take_wanted()
 
     # --- the log ---
 
@@ -183,6 +194,14 @@ class Compaction:
                 self._take(number, partition)
                 return True
         return False
+
+    def _take_wanted(self) -> None:
+        while self._wanted and not self._busy:
+            number, index = self._wanted.popitem()
+            partition = self._partitions[number]
+            latest = partition.snapshots.latest
+            if (latest is None or latest.last_index < index) and self._may_work_on(number):
+                self._take(number, partition)
 
     def _bound_log(self) -> None:
         wal = self._wal

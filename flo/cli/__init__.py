@@ -55,6 +55,12 @@ def _audit() -> click.Command:
     return audit_command
 
 
+def _backup() -> click.Command:
+    from flo.cli.backup.commands import backup_group
+
+    return backup_group
+
+
 def _cluster() -> click.Command:
     from flo.cli.cluster import cluster_group
 
@@ -121,6 +127,12 @@ def _queue() -> click.Command:
     return queue_group
 
 
+def _restore() -> click.Command:
+    from flo.cli.backup.restore import restore_command
+
+    return restore_command
+
+
 def _run() -> click.Command:
     from flo.cli.run import run_group
 
@@ -167,6 +179,7 @@ def _workflow() -> click.Command:
 main.loaders = {
     "action": _action,
     "audit": _audit,
+    "backup": _backup,
     "cluster": _cluster,
     "completion": _completion,
     "doctor": _doctor,
@@ -178,6 +191,7 @@ main.loaders = {
     "namespace": _namespace,
     "node": _node,
     "queue": _queue,
+    "restore": _restore,
     "run": _run,
     "schedule": _schedule,
     "secret": _secret,

@@ -7,17 +7,16 @@ msgpack arrays of all fields.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from flo.wire import access_messages as access
 from flo.wire.codec import Codec
 from flo.wire.limits import NAMESPACE_BYTES_MAX, U32_MAX, check_length
 from flo.wire.messages import Done
 from flo.wire.op import NODE, Op, Traits, messages, row
+from flo.wire.packed import node_row
 from flo.wire.payload import EMPTY_PAYLOAD, Payload
-from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Record, Shape, pack, unpack
-
-_REQUEST_BYTES_MAX: Final = 4096
+from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Record, Shape
 
 
 def _decode_auth(payload: Payload, _value_bytes_max: int) -> access.Auth:
@@ -36,31 +35,6 @@ def _encode_done(_done: Done) -> bytes:
 
 def _decode_done(_data: bytes, _request: access.Auth) -> Done:
     return Done()
-
-
-class _Packed:
-    """Encodes and decodes one operation."""
-
-    def __init__(self, request: Record, answer: Answer) -> None:
-        self._request = request
-        self._answer = answer
-
-    def decode_request(self, payload: Payload, _value_bytes_max: int) -> object:
-        check_length("request", payload.value, _REQUEST_BYTES_MAX)
-        return self._request.read(unpack(payload.value), "the request")
-
-    def encode_request(self, body: tuple[Any, ...]) -> Payload:
-        return EMPTY_PAYLOAD._replace(value=pack(body))
-
-    def decode_result(self, data: bytes, _request: object) -> object:
-        return self._answer.read(unpack(data), "the answer")
-
-
-def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
-    packed = _Packed(request, answer)
-    codec: Any = Codec(packed.decode_request, packed.encode_request, pack, packed.decode_result)
-    kinds: Any = (request.kind, answer.kind)
-    return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
 
 
 _AUTH: Codec[access.Auth, Done] = Codec(_decode_auth, _encode_auth, _encode_done, _decode_done)
@@ -84,9 +58,9 @@ _READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
 
 ROWS: Final[tuple[Op, ...]] = (
     row(0x003, "auth", NODE, messages(access.Auth, Done, _AUTH, _AUTH)),
-    _row(0xF090, "key.create", _WRITE, _CREATE, _CHANGED),
-    _row(0xF091, "key.remove", _WRITE, Record(access.KeyRemove, _NAME), _CHANGED),
-    _row(0xF092, "key.require", _WRITE, Record(access.KeyRequire, Bool()), _CHANGED),
-    _row(0xF093, "key.list", _READ, _LIST, _KEYS),
-    _row(0xF094, "audit.read", _READ, _AUDIT, _RECORDS),
+    node_row(0xF090, "key.create", _WRITE, _CREATE, _CHANGED),
+    node_row(0xF091, "key.remove", _WRITE, Record(access.KeyRemove, _NAME), _CHANGED),
+    node_row(0xF092, "key.require", _WRITE, Record(access.KeyRequire, Bool()), _CHANGED),
+    node_row(0xF093, "key.list", _READ, _LIST, _KEYS),
+    node_row(0xF094, "audit.read", _READ, _AUDIT, _RECORDS),
 )

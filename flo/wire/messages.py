@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeAlias
 
 from flo.wire.access_messages import AccessBody, AccessResult
 from flo.wire.action_messages import ActionAnswer, ActionBody
+from flo.wire.backup_messages import BackupBody, BackupResult
 from flo.wire.engine_messages import EngineBody, EngineResult
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
 from flo.wire.group_messages import GroupBody, GroupResult
@@ -323,6 +324,7 @@ Body: TypeAlias = (
     | SecretSeal
     | SecretOpen
     | AccessBody
+    | BackupBody
     | PartitionTableRequest
     | OpenSession
     | CancelWait
@@ -360,6 +362,7 @@ Result: TypeAlias = (
     | WorkflowAnswer
     | SecretBytes
     | AccessResult
+    | BackupResult
     | PartitionTable
     | SessionOpened
     | ClusterStatus

@@ -10,6 +10,7 @@ from __future__ import annotations
 from flo.wire import (
     access_ops,
     action_ops,
+    backup_ops,
     export,
     kv_history,
     kv_json,
@@ -157,6 +158,7 @@ _ROWS = (
     *workflow_ops.ROWS,
     *redis_ops.ROWS,
     *access_ops.ROWS,
+    *backup_ops.ROWS,
     row(
         0xF000,
         "cluster.partition_table",

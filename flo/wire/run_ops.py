@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from flo.wire import kv_v1, queue, stream
 from flo.wire import run_shapes as shapes
-from flo.wire.codec import Codec
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.limits import check_length, check_namespace
 from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
-from flo.wire.op import NODE, TXN_END, Op, Traits, messages, row
+from flo.wire.op import NODE, TXN_END, Op, Traits
+from flo.wire.packed import Packed
 from flo.wire.payload import Payload, join_payload, split_payload
 from flo.wire.queue_messages import QueueEnqueue
 from flo.wire.run_terms import REPORT_BYTES_MAX
@@ -51,22 +51,21 @@ SECRET_SEAL: Final = 0xF080
 SECRET_OPEN: Final = 0xF081
 
 
-class _Packed:
-    """Encodes and decodes one operation."""
+class _InNamespace(Packed):
+    """Encodes and decodes one operation whose first field is its namespace."""
 
     def __init__(self, request: Record, answer: Answer) -> None:
-        self._request = request
-        self._answer = answer
+        super().__init__(request, answer)
         self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
 
     def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
         check_length("request", payload.value, REPORT_BYTES_MAX)
         fields = (payload.namespace, *items_of(unpack(payload.value), "the request"))
-        body: Any = self._request.read(fields, "the request")
+        body: Any = self.request.read(fields, "the request")
         for at in self._nested:
             if body[at]:
                 posts = tuple([_decode_post(each, value_bytes_max) for each in body[at]])
-                body = body._replace(**{self._request.names[at]: posts})
+                body = body._replace(**{self.request.names[at]: posts})
         return body
 
     def encode_request(self, body: tuple[Any, ...]) -> Payload:
@@ -76,15 +75,9 @@ class _Packed:
                 fields[at] = [encode_post(each) for each in fields[at]]
         return Payload(fields[0], b"", pack(fields[1:]))
 
-    def decode_result(self, data: bytes, _request: object) -> object:
-        return self._answer.read(unpack(data), "the answer")
-
 
 def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
-    packed = _Packed(request, answer)
-    codec: Any = Codec(packed.decode_request, packed.encode_request, pack, packed.decode_result)
-    kinds: Any = (request.kind, answer.kind)
-    return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
+    return _InNamespace(request, answer).row(code, name, traits)
 
 
 _RUN_READ, _RUN_WRITE = Traits("read", "run", True), Traits("write", "run", False)

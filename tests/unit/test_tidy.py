@@ -104,7 +104,8 @@ def test_a_name_holds_errors_of_one_type() -> None:
 def test_no_coroutine_awaits_while_it_handles_an_error() -> None:
     """Compiled, all tasks share the error being handled: others would see it, or raise it again."""
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    interpreted = {ROOT / path for path in settings["tool"]["flo"]["interpreted"]}
+    named = [ROOT / path for path in settings["tool"]["flo"]["interpreted"]]
+    interpreted = {path for each in named for path in (each, *each.rglob("*.py"))}
     waits = (ast.Await, ast.AsyncFor, ast.AsyncWith, ast.Yield, ast.YieldFrom)
     found: list[str] = []
     for path in set(sources("cluster", "flo/wire")) - interpreted:

@@ -1,0 +1,109 @@
+"""Lets a backup read the snapshots and the committed log of this node's replicas."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.backup.node_calls import refused
+from cluster.storage.wal_errors import WalDamaged
+from flo.wire.backup_messages import RECORD_HEAD
+from flo.wire.crc import crc32
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from typing import Any
+
+    from cluster.backup.node_calls import Serve, Tell
+    from cluster.clock import Clock
+    from cluster.partition.partition import Partition
+    from cluster.primitives.view import Result
+    from cluster.storage.snapshots import Source
+    from cluster.storage.wal import Wal
+    from cluster.upkeep.compaction import Compaction
+    from flo.wire.backup_messages import AtNode, LogRead, SnapshotRead, SnapshotTake
+
+_PIECE_BYTES: Final = 256 << 10
+_ENTRIES_MAX: Final = 512
+_OPEN_MAX: Final = 4
+_OPEN_S: Final = 30.0
+"""A snapshot stays readable for so long after its last read, even if a newer one replaces it."""
+
+
+class Copies:
+    """Call `tick` often."""
+
+    def __init__(
+        self, groups: Mapping[int, Partition], wal: Wal, compaction: Compaction, clock: Clock
+    ) -> None:
+        self._groups = groups
+        self._wal = wal
+        self._compaction = compaction
+        self._clock = clock
+        self._open: dict[tuple[int, bytes], tuple[Source, float]] = {}
+        """By partition and digest, with the time of the last read; the oldest first."""
+
+    def serving(self, read: Callable[[Partition, Any], Result]) -> Serve:
+        """Serves one of the methods below, if the replica may be read."""
+
+        def serve(asked: AtNode, tell: Tell) -> None:
+            partition = self._groups.get(asked.partition)
+            where = f"partition {asked.partition} on node {asked.node}"
+            if partition is None or partition.broken or not partition.takes_part:
+                result = refused(Reason.SHARD_BUSY, f"{where} has no replica that works")
+            else:
+                try:
+                    result = read(partition, asked)
+                except (OSError, WalDamaged) as error:
+                    result = refused(Reason.WRITES_STOPPED, f"{where}: {error}")
+            tell(result)
+
+        return serve
+
+    def take(self, partition: Partition, asked: SnapshotTake) -> Result:
+        latest, applied = partition.snapshots.latest, partition.replica.applied_index
+        is_wanted = (0 if latest is None else latest.last_index) < asked.least <= applied
+        if is_wanted and not self._compaction.want_snapshot(asked.partition, asked.least):
+            raise OSError("its snapshot cannot be written; the node's log tells why")
+        return (0, applied) if latest is None else (0, applied, *latest)
+
+    def snapshot(self, partition: Partition, asked: SnapshotRead) -> Result:
+        key, latest = (asked.partition, asked.digest), partition.snapshots.latest
+        if key in self._open:
+            source = self._open.pop(key)[0]
+        elif latest is not None and latest.digest == asked.digest:
+            source = partition.snapshots.open()
+        else:
+            return refused(Reason.NOT_FOUND, f"node {asked.node} has replaced this snapshot")
+        self._open[key] = source, self._clock.monotonic()
+        size = source.info.size
+        data = source.read(asked.offset, _PIECE_BYTES) if asked.offset < size else b""
+        if asked.offset + len(data) >= size:
+            self._close(key)
+        elif len(self._open) > _OPEN_MAX:
+            self._close(next(iter(self._open)))
+        return 0, data
+
+    def log(self, partition: Partition, asked: LogRead) -> Result:
+        log, first = self._wal.group(asked.partition), asked.first
+        if first < log.first_index:
+            return refused(Reason.NOT_FOUND, f"node {asked.node} has compacted entry {first}")
+        committed = min(partition.group.commit_index, log.last_index)
+        end = min(asked.last, committed, first + _ENTRIES_MAX) + 1
+        records: list[bytes] = []
+        for _, term, data in log.entries(first, max(first, end), _PIECE_BYTES):
+            records += (RECORD_HEAD.pack(term, len(data), crc32(data)), data)
+        return 0, b"".join(records)
+
+    def tick(self) -> None:
+        if self._open:
+            oldest = next(iter(self._open))
+            if self._clock.monotonic() > self._open[oldest][1] + _OPEN_S:
+                self._close(oldest)
+
+    def stop(self) -> None:
+        for key in list(self._open):
+            self._close(key)
+
+    def _close(self, key: tuple[int, bytes]) -> None:
+        self._open.pop(key)[0].close()

@@ -1,0 +1,116 @@
+"""Computes the digest of a state as it was at a cut, in short steps between other work."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from cluster.backup.node_calls import refused
+from cluster.partition.replica import digest_steps
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from cluster.backup.node_calls import Tell
+    from cluster.devices import Devices
+    from cluster.partition.partition import Partition
+    from flo.wire.backup_messages import CutDigest
+
+logger = logging.getLogger("flo.backup")
+
+_WORK_S, _PAUSE_S = 0.001, 0.004
+_UNASKED_S: Final = 30.0
+"""The work ends when nobody has asked for any digest for so long."""
+_GROWTH_BYTES: Final = 256 << 20
+"""A store reuses no pages while an old state is read. The work ends when the states have grown by
+so much, and by a quarter."""
+
+
+class _Work:
+    def __init__(self, partition: Partition, entry: int) -> None:
+        self.partition = partition
+        self.entry = entry
+        self.steps: Iterator[str] | None = None
+
+
+class Digests:
+    """One for each partition at a time. Call `tick` often."""
+
+    def __init__(self, devices: Devices, state_bytes: Callable[[], int]) -> None:
+        self._clock = devices.clock
+        self._call_later = devices.call_later
+        self._state_bytes = state_bytes
+        self._works: dict[int, _Work] = {}
+        self._found: dict[int, tuple[int, str]] = {}
+        self._asked_at = 0.0
+        self._bytes_max = 0
+        self._is_scheduled = False
+
+    def begin(self, partition: Partition, entry: int) -> None:
+        """For an entry that is not applied yet."""
+        if not self._works:
+            present = self._state_bytes()
+            self._bytes_max = present + max(_GROWTH_BYTES, present // 4)
+        self._asked_at = self._clock.monotonic()
+        self._end(partition.partition_id)
+        self._works[partition.partition_id] = _Work(partition, entry)
+        partition.replica.freeze_at(entry)
+
+    def tell(self, asked: CutDigest, tell: Tell) -> None:
+        self._asked_at = self._clock.monotonic()
+        work, found = self._works.get(asked.partition), self._found.get(asked.partition)
+        if found is not None and found[0] == asked.entry:
+            tell((0, found[1].encode()))
+        elif work is not None and work.entry == asked.entry:
+            tell((0, b""))
+        else:
+            tell(refused(Reason.NOT_FOUND, f"node {asked.node} has given up this digest"))
+
+    def tick(self) -> None:
+        if not self._works:
+            return
+        is_unasked = self._clock.monotonic() > self._asked_at + _UNASKED_S
+        if is_unasked or self._state_bytes() > self._bytes_max:
+            self.stop()
+        elif not self._is_scheduled:
+            self._go_on()
+
+    def stop(self) -> None:
+        for number in list(self._works):
+            self._end(number)
+
+    def _go_on(self) -> None:
+        self._is_scheduled = False
+        until = self._clock.monotonic() + _WORK_S
+        for number, work in list(self._works.items()):
+            if work.partition.broken or self._advance(work, until):
+                self._end(number)
+            if self._clock.monotonic() >= until:
+                break
+        if self._works and self._call_later is not None:
+            self._is_scheduled = True
+            self._call_later(_PAUSE_S, self._go_on)
+
+    def _advance(self, work: _Work, until: float) -> bool:
+        """True when the work is over."""
+        frozen, number = work.partition.replica.frozen, work.partition.partition_id
+        if frozen is None:
+            return False
+        steps = work.steps = work.steps or digest_steps(frozen)
+        try:
+            while not (digest := next(steps)):
+                if self._clock.monotonic() >= until:
+                    return False
+        except Exception as error:
+            # If the state is damaged, the replica finds that by itself.
+            logger.warning("partition %d: no digest for a backup: %s", number, error)
+        else:
+            self._found[number] = work.entry, digest
+        return True
+
+    def _end(self, number: int) -> None:
+        work = self._works.pop(number, None)
+        if work is not None:
+            work.steps = None
+            work.partition.replica.thaw()

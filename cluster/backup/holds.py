@@ -1,0 +1,181 @@
+"""A leader's part in a cut: it holds its partitions, and appends the cut's entry to each."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from cluster.backup.node_calls import refused
+from cluster.raft.types import LogFullError
+from cluster.state.commands import encode_entry
+from cluster.storage.records import COMMANDS_KIND
+from flo.wire.backup_messages import Mark
+from flo.wire.crc import crc32
+from flo.wire.shapes import Bool, Int, Many, Record
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from cluster.backup.digests import Digests
+    from cluster.backup.node_calls import Tell
+    from cluster.devices import Devices
+    from cluster.partition.partition import Partition
+    from cluster.primitives.view import Result
+
+LEADS: Final = 0x1F0A0
+HOLD: Final = 0x1F0A1
+APPEND: Final = 0x1F0A2
+RELEASE: Final = 0x1F0A3
+
+HOLD_S: Final = 0.15
+"""With the commit that follows, a write waits less than 200 ms."""
+_REST_FACTOR: Final = 2
+"""After a hold, writes have so many times its duration before the next one."""
+
+
+class Order(NamedTuple):
+    """The arguments of all four calls."""
+
+    token: int
+    partitions: tuple[int, ...]
+    with_digests: bool
+
+
+ORDER: Final = Record(Order, Int(1, 2**64 - 1), Many(Int(0, 2**16 - 1), 2**16, least=1), Bool())
+
+
+class _Appended(NamedTuple):
+    partitions: list[Partition]
+    marks: list[Mark]
+    tell: Tell
+
+
+class Holds:
+    """A node holds for one cut at a time. Call `tick` often."""
+
+    def __init__(
+        self,
+        groups: Mapping[int, Partition],
+        devices: Devices,
+        request_turn: Callable[[int], None],
+        digests: Digests,
+    ) -> None:
+        self._groups = groups
+        self._clock = devices.clock
+        self._call_later = devices.call_later
+        self._request_turn = request_turn
+        self._digests = digests
+        self._token = 0
+        self._held: dict[Partition, int] = {}
+        """With the term in which this node led each when the hold began."""
+        self._since = 0.0
+        self._rests_until = 0.0
+        self._appended: list[_Appended] = []
+
+    def leads(self, _order: Order, tell: Tell) -> None:
+        """Tells the partitions that this node leads."""
+        led = [at for at, each in self._groups.items() if each.group.is_leader and not each.broken]
+        tell((0, tuple(led)))
+
+    def hold(self, order: Order, tell: Tell) -> None:
+        now = self._clock.monotonic()
+        if self._held or now < self._rests_until:
+            tell(refused(Reason.SHARD_BUSY, "another cut is being made"))
+            return
+        for number in order.partitions:
+            refusal = _objection(number, self._groups.get(number))
+            if refusal is not None:
+                tell(refusal)
+                return
+        self._token, self._since = order.token, now
+        for number in order.partitions:
+            partition = self._groups[number]
+            partition.is_held = True
+            self._held[partition] = partition.group.term
+        if self._call_later is not None:
+            self._call_later(HOLD_S, lambda: self._release(order.token))
+        tell((0,))
+
+    def append(self, order: Order, tell: Tell) -> None:
+        """Tells the marks when their entries are committed."""
+        refusal = self._lapse(order)
+        if refusal is None:
+            try:
+                marks = [self._append_to(each, order) for each in self._held]
+                self._appended.append(_Appended(list(self._held), marks, tell))
+            except LogFullError:
+                refusal = refused(Reason.WRITES_STOPPED, "the log of a leader has no space")
+        self._release(order.token)
+        if refusal is not None:
+            tell(refusal)
+
+    def release(self, order: Order, tell: Tell) -> None:
+        self._release(order.token)
+        tell((0,))
+
+    def tick(self) -> None:
+        if self._held and self._clock.monotonic() >= self._since + HOLD_S:
+            self._release(self._token)
+        if self._appended:
+            appended, self._appended = self._appended, []
+            for each in appended:
+                result = _outcome(each)
+                if result is None:
+                    self._appended.append(each)
+                else:
+                    each.tell(result)
+
+    def _lapse(self, order: Order) -> Result | None:
+        """The refusal if any entry may have been appended since the hold began."""
+        if self._token != order.token:
+            return refused(Reason.SHARD_BUSY, f"a leader's hold of {HOLD_S:g} s has run out")
+        for partition, term in self._held.items():
+            if partition.group.term != term:
+                return _deposed(partition.partition_id)
+            refusal = _objection(partition.partition_id, partition)
+            if refusal is not None:
+                return refusal
+        return None
+
+    def _append_to(self, partition: Partition, order: Order) -> Mark:
+        stamp_ms = partition.stamps.now_ms()
+        payload = encode_entry(stamp_ms, ())
+        position = partition.group.propose(payload)
+        partition.stamps.follow(stamp_ms)
+        if order.with_digests:
+            self._digests.begin(partition, position.index)
+        crc = crc32(bytes((COMMANDS_KIND,)) + payload)
+        node = partition.group.config.node_id
+        return Mark(partition.partition_id, node, position.index, position.term, crc, stamp_ms)
+
+    def _release(self, token: int) -> None:
+        if token != self._token:
+            return
+        now = self._clock.monotonic()
+        self._rests_until = now + _REST_FACTOR * min(now - self._since, HOLD_S)
+        held, self._held, self._token = self._held, {}, 0
+        for partition in held:
+            partition.is_held = False
+            self._request_turn(partition.partition_id)
+
+
+def _deposed(number: int) -> Result:
+    return refused(Reason.LEADER_UNKNOWN, f"the leader of partition {number} has changed")
+
+
+def _objection(number: int, partition: Partition | None) -> Result | None:
+    if partition is None or partition.broken or not partition.group.accepts_proposals:
+        return _deposed(number)
+    if partition.disk_full:
+        return refused(Reason.WRITES_STOPPED, f"the disk of partition {number}'s leader is full")
+    return None
+
+
+def _outcome(appended: _Appended) -> Result | None:
+    """None while an entry may still be committed. A leader never replaces its own entries."""
+    for partition, mark in zip(appended.partitions, appended.marks, strict=True):
+        if partition.broken or partition.group.leads_term != mark.term:
+            return _deposed(mark.partition)
+        if partition.group.commit_index < mark.entry:
+            return None
+    return 0, tuple([tuple(each) for each in appended.marks])

@@ -1,0 +1,136 @@
+"""What a node does for backups: it answers the requests of `flo.wire.backup_messages`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+
+from cluster.backup import holds
+from cluster.backup.copies import Copies
+from cluster.backup.cuts import Cut
+from cluster.backup.digests import Digests
+from cluster.backup.last_cut import LastCut, commit_of, read_last_cut
+from cluster.backup.node_calls import NodeCalls
+from cluster.control.topology import CONTROL
+from cluster.gate.refusals import out_of_range
+from cluster.routing.calls import answering
+from cluster.routing.control_calls import control_relay
+from cluster.routing.relay import translating, without_session
+from flo.wire import backup_messages as wire
+from flo.wire import backup_ops as shapes
+from flo.wire.messages import Done
+from flo.wire.registry import OP_OF_REQUEST
+
+if TYPE_CHECKING:
+    from cluster.control.topology import Topology
+    from cluster.devices import Data, Devices
+    from cluster.gate.ask import Ask
+    from cluster.partition.partition import Partition
+    from cluster.primitives.operation import DoneCallback
+    from cluster.routing.dispatch import Dispatcher
+    from cluster.routing.forwarding import Forwarding
+    from cluster.routing.router import Router
+    from cluster.upkeep.compaction import Compaction
+
+_ANSWER_S: Final = 3.0
+
+
+class Parts(Protocol):
+    """The parts of a node that backups use; `groups` are all its replicas."""
+
+    groups: dict[int, Partition]
+    compaction: Compaction
+    dispatcher: Dispatcher
+    forwarding: Forwarding
+    router: Router
+
+    def request_turn(self, partition: int) -> None: ...
+
+
+class Backups:
+    """Serves from its creation on. Call `tick` often, and `stop` before the node's data closes."""
+
+    def __init__(self, topology: Topology, data: Data, devices: Devices, parts: Parts) -> None:
+        self._topology = topology
+        self._groups = groups = parts.groups
+        self._dispatcher = parts.dispatcher
+        self._rng = devices.rng
+        self._control = control_relay(parts.dispatcher)
+        self._calls = calls = NodeCalls(topology.node_id, parts.forwarding, devices.clock)
+        self._digests = Digests(devices, data.state_bytes)
+        self._holds = holds.Holds(groups, devices, parts.request_turn, self._digests)
+        self._copies = copies = Copies(groups, data.wal, parts.compaction, devices.clock)
+        calls.serve(holds.LEADS, holds.ORDER, self._holds.leads)
+        calls.serve(holds.HOLD, holds.ORDER, self._holds.hold)
+        calls.serve(holds.APPEND, holds.ORDER, self._holds.append)
+        calls.serve(holds.RELEASE, holds.ORDER, self._holds.release)
+        for shape, serve in (
+            (shapes.CUT_DIGEST, self._digests.tell),
+            (shapes.SNAPSHOT_TAKE, copies.serving(copies.take)),
+            (shapes.SNAPSHOT_READ, copies.serving(copies.snapshot)),
+            (shapes.LOG_READ, copies.serving(copies.log)),
+        ):
+            calls.serve(OP_OF_REQUEST[cast("Any", shape.kind)].code, shape, serve)
+            parts.router.serve(shape.kind, self._at_node)
+        parts.router.serve(wire.BackupPlan, self._plan)
+        parts.router.serve(wire.CutMake, self._cut)
+        parts.router.serve(wire.BackupNote, self._note)
+
+    @property
+    def last_cut(self) -> LastCut:
+        """As this node's replica of the control partition knows it."""
+        control = self._groups.get(CONTROL)
+        read = partial(read_last_cut, self._topology.cluster_id)
+        return (None if control is None else control.look(read)) or LastCut()
+
+    def tick(self) -> None:
+        self._holds.tick()
+        self._calls.tick()
+        self._digests.tick()
+        self._copies.tick()
+
+    def stop(self) -> None:
+        self._digests.stop()
+        self._copies.stop()
+
+    def _holders(self) -> list[wire.Holders]:
+        return [
+            wire.Holders(number, self._dispatcher.leader_of(number), nodes)
+            for number, nodes in self._topology.groups.items()
+            if number != CONTROL or CONTROL in self._groups
+        ]
+
+    def _plan(self, _asked: Ask, done: DoneCallback) -> None:
+        topology, last = self._topology, self.last_cut
+        nodes = [
+            wire.Reachable(node, address.encode())
+            for node, address in topology.client_addresses.items()
+            if self._calls.reaches(node)
+        ]
+        identity = (topology.cluster_id.encode(), topology.partition_count)
+        done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last))
+
+    def _cut(self, asked: Ask, done: DoneCallback) -> None:
+        replicas = {each.partition: each.nodes for each in self._holders()}
+        with_digests = cast(wire.CutMake, asked.body).with_digests
+        token = self._rng.getrandbits(64) | 1
+        Cut(self._calls, replicas, token, done, with_digests=with_digests).begin()
+
+    def _at_node(self, asked: Ask, done: DoneCallback) -> None:
+        body: Any = asked.body
+        if body.node not in self._topology.groups.get(body.partition, ()):
+            done(out_of_range(f"node {body.node} has no replica of partition {body.partition}"))
+            return
+        op = OP_OF_REQUEST[type(body)]
+        kind: Any = op.result
+        answered = answering(lambda result: kind(*result[1:]), done)
+        self._calls.ask((body.node, body.partition), op.code, tuple(body), _ANSWER_S, answered)
+
+    def _note(self, asked: Ask, done: DoneCallback) -> None:
+        if CONTROL not in self._groups:
+            # Creating it would end the time in which the former release can be started again.
+            done(Done())
+            return
+        commit = commit_of(self._topology.cluster_id, LastCut(*cast(wire.BackupNote, asked.body)))
+        noted = translating(lambda _: Done(), done)
+        self._control.send(commit, without_session(asked.context), noted)

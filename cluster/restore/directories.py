@@ -1,0 +1,120 @@
+"""Writes the data directories of a new cluster that begins with given states."""
+
+import os
+import secrets
+import shutil
+from collections.abc import Mapping
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from cluster.control.data_directory import DataDirectory
+from cluster.control.founding import FoundingParameters
+from cluster.control.key_file import store_keys
+from cluster.control.keys import TableReader
+from cluster.control.topology import CONTROL
+from cluster.data import INITIALIZED, snapshot_folder
+from cluster.levels import ACCESS
+from cluster.primitives.transfer.commands import VERSIONS_APART
+from cluster.restore.states import States
+from cluster.state.machine import skip_numbers
+from cluster.storage.files import DiskStorage, sync_path
+from cluster.storage.records import HardState
+from cluster.storage.snapshots import DiskSnapshots, SnapshotInfo
+from cluster.storage.wal import Wal
+from cluster.storage.wal_config import WalConfig
+from flo._backup.files import Advance, make_folder, quiet
+
+_TERM = 1
+"""The new cluster shares no log with the former one, so its terms begin anew."""
+
+
+def write_directories(
+    states: States,
+    parameters: FoundingParameters,
+    paths: Mapping[int, Path],
+    advance: Advance = quiet,
+) -> str:
+    """Writes a directory for each node id, synced; returns the id of the cluster.
+
+    Raises OSError, StoreFull, SyncFailed, DataDirectoryError and PlacementError.
+    """
+    cluster_id = secrets.token_hex(16)
+    level = max(each.level for each in states.replicas.values())
+    if CONTROL in states.replicas:
+        level = max(level, ACCESS)
+    with ExitStack() as stack:
+        directories = []
+        for node, path in paths.items():
+            make_folder(path)
+            directories.append(stack.enter_context(closing(DataDirectory(path, node, parameters))))
+        bases: dict[int, dict[int, SnapshotInfo]] = {node: {} for node in paths}
+        for number in sorted(states.replicas):
+            nodes = tuple(paths) if number == CONTROL else directories[0].founding.replicas[number]
+            info = _write_snapshots(states, number, [paths[node] for node in nodes])
+            for node in nodes:
+                bases[node][number] = info
+            advance(info.size)
+        for directory in directories:
+            directory.adopt_cluster_id(cluster_id)
+            directory.note_level(level)
+            # Nodes that know each other take over no other cluster's id, and refuse former nodes.
+            for peer in directories:
+                if peer is not directory:
+                    directory.remember_peer(peer.node_id, peer.incarnation)
+                    directory.record_met(peer.node_id)
+            _write_keys(states, directory.path)
+            _write_log(directory.path, bases[directory.node_id])
+    return cluster_id
+
+
+def _write_snapshots(states: States, number: int, paths: list[Path]) -> SnapshotInfo:
+    states.replicas[number].store()
+    states.replicas[number].abandon()
+    store = states.stores[number]
+    with store.write() as txn:
+        # What clients remember from after the cut must name nothing else: versions, and tasks.
+        skip_numbers(txn, VERSIONS_APART)
+    states.load(number)
+    snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)
+    info = snapshots.take().publish(_TERM)
+    first = snapshots.path_of(info)
+    for path in paths[1:]:
+        other = snapshot_folder(path, number) / first.name
+        make_folder(other.parent)
+        _duplicate(first, other)
+    return info
+
+
+def _duplicate(source: Path, target: Path) -> None:
+    """A snapshot is never changed, so two directories may share its file."""
+    try:
+        os.link(source, target)
+    except OSError:
+        shutil.copyfile(source, target)
+        sync_path(target)
+    sync_path(target.parent)
+
+
+def _write_keys(states: States, path: Path) -> None:
+    """Without this file, a node would serve everybody until it has met the others."""
+    if CONTROL in states.replicas:
+        with states.replicas[CONTROL].view() as (txn, _):
+            table = TableReader().read(0, txn)
+        if table is not None:
+            store_keys(path, table)
+
+
+def _write_log(path: Path, bases: Mapping[int, SnapshotInfo]) -> None:
+    config = WalConfig(groups_max=max(WalConfig().groups_max, len(bases) + 1))
+    with closing(DiskStorage(str(path / "wal"))) as storage:
+        with closing(Wal.open(storage, config, where=str(path / "wal"))) as wal:
+            for number, info in bases.items():
+                wal.group(number).set_hard_state(HardState(_TERM, 0, 0))
+                wal.group(number).reset(info.last_index, info.last_term)
+            ticket = wal.seal()
+            if ticket is not None:
+                wal.write_and_sync(ticket)
+                wal.complete(ticket)
+    (path / INITIALIZED).touch(0o600)
+    sync_path(path / INITIALIZED)
+    sync_path(path)

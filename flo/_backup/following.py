@@ -1,0 +1,159 @@
+"""Makes a cut at each interval, and begins a new set when the present one has grown too long."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import NoReturn
+
+from flo._backup.files import DamagedError
+from flo._backup.logs import GapError
+from flo._backup.manifests import Cut, read_manifest
+from flo._backup.recorder import Base, Recorder
+from flo._backup.sets import chain_to
+from flo._backup.source import Source
+from flo._backup.target import Target
+from flo.exceptions import BadRequestError, FloError, UnauthorizedError
+
+LOG_BYTES_LEAST = 64 << 20
+"""A set ends when its log is larger than this and than its snapshots, so that a restore takes as
+long as the data is large, not as its history is long."""
+CUTS_MAX = 100_000
+_SETS_KEPT = 4
+"""A set spans at most this share of what is kept, as only whole sets are deleted."""
+_DIGESTS_S, _DIGESTS_FACTOR = 600.0, 100
+"""Cuts with digests are so far apart, and take at most a hundredth of the time."""
+_PRUNE_S = 60.0
+_AGAIN_S = 1.0
+
+
+class _Set:
+    """The set that grows."""
+
+    def __init__(self, first: Cut) -> None:
+        self.last = first
+        self.begun_ms = first.at_ms
+        self.cuts = 1
+        snapshot_bytes = sum(each.snapshot.size for each in first.parts if each.snapshot)
+        self.room_bytes = max(LOG_BYTES_LEAST, snapshot_bytes)
+
+    def add(self, cut: Cut) -> None:
+        self.last = cut
+        self.cuts += 1
+        self.room_bytes -= cut.log_bytes
+
+    def is_full(self, keep_ms: int) -> bool:
+        is_old = _SETS_KEPT * (self.last.at_ms - self.begun_ms) > keep_ms
+        return is_old or self.room_bytes < 0 or self.cuts >= CUTS_MAX
+
+
+class Follower:
+    """`on_cut` hears of each stored cut, `warn` of each trouble that is tried again."""
+
+    def __init__(
+        self,
+        source: Source,
+        target: Target,
+        recorder: Recorder,
+        *,
+        every_ms: int,
+        keep_ms: int,
+        on_cut: Callable[[Cut], None],
+        warn: Callable[[str], None],
+    ) -> None:
+        self._source = source
+        self._target = target
+        self._recorder = recorder
+        self._every_ms = every_ms
+        self._keep_ms = keep_ms
+        self._on_cut = on_cut
+        self._warn = warn
+        self._set = self._resume()
+        self._renewal: asyncio.Task[Base] | None = None
+        """Copies the snapshots of the next set, while the present one gets further cuts."""
+        self._digests_at = 0.0
+        self._prune_at = 0.0
+
+    async def run(self) -> NoReturn:
+        """Raises what waiting does not cure: BackupError, OSError, and a refusal of the key or of
+        the request."""
+        try:
+            while True:
+                begun, pause_s = time.monotonic(), self._every_ms / 1000
+                try:
+                    await self.step()
+                except (UnauthorizedError, BadRequestError):
+                    raise
+                except FloError as error:
+                    self._warn(f"{error}; trying again")
+                    begun, pause_s = time.monotonic(), min(pause_s, _AGAIN_S)
+                await asyncio.sleep(max(0.0, begun + pause_s - time.monotonic()))
+        finally:
+            await self.stop()
+
+    async def step(self) -> None:
+        """Stores one cut."""
+        cut = await self._next_cut()
+        self._on_cut(cut)
+        if not cut.previous or time.monotonic() >= self._prune_at:
+            self._prune_at = time.monotonic() + _PRUNE_S
+            self._target.remove_before(cut.at_ms - self._keep_ms)
+        await self._source.note(cut.at_ms, self._every_ms)
+
+    async def stop(self) -> None:
+        renewal, self._renewal = self._renewal, None
+        if renewal is not None:
+            renewal.cancel()
+            await asyncio.gather(renewal, return_exceptions=True)
+
+    async def _next_cut(self) -> Cut:
+        present = self._set
+        if present is not None:
+            try:
+                return await self._renew() or await self._extend(present)
+            except GapError as gap:
+                self._warn(f"{gap}: a new set of snapshots begins")
+                self._set = None
+                await self.stop()
+        return self._begin_set(await self._recorder.create())
+
+    async def _renew(self) -> Cut | None:
+        """The first cut of the next set, if its snapshots are there."""
+        renewal = self._renewal
+        if renewal is None or not renewal.done():
+            return None
+        self._renewal = None
+        try:
+            return self._begin_set(await self._recorder.cut(renewal.result(), with_digests=True))
+        except (FloError, GapError) as error:
+            self._warn(f"the next set has to wait: {error}")
+            return None
+
+    async def _extend(self, present: _Set) -> Cut:
+        begun = time.monotonic()
+        with_digests = begun >= self._digests_at
+        present.add(await self._recorder.cut(present.last, with_digests=with_digests))
+        if with_digests:
+            took_s = time.monotonic() - begun
+            self._digests_at = begun + max(_DIGESTS_S, _DIGESTS_FACTOR * took_s)
+        if self._renewal is None and present.is_full(self._keep_ms):
+            self._renewal = asyncio.create_task(self._recorder.begin())
+        return present.last
+
+    def _begin_set(self, first: Cut) -> Cut:
+        self._set = _Set(first)
+        self._digests_at = max(self._digests_at, time.monotonic() + _DIGESTS_S)
+        return first
+
+    def _resume(self) -> _Set | None:
+        newest = self._target.newest()
+        if newest is None:
+            return None
+        try:
+            first, *later = chain_to(newest)
+            found = _Set(read_manifest(first))
+            for path in later:
+                found.add(read_manifest(path))
+        except DamagedError as error:
+            self._warn(f"{error}: a new set of snapshots begins")
+            return None
+        return found

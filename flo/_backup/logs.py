@@ -1,0 +1,78 @@
+"""Copies the log of a partition up to a cut."""
+
+import asyncio
+import time
+from collections.abc import Iterator
+
+from flo._backup.files import Advance, NewFile
+from flo._backup.manifests import Part
+from flo._backup.source import Source
+from flo.exceptions import FloError, NotFoundError, UnavailableError
+from flo.wire.backup_messages import RECORD_HEAD, LogRead, Mark
+from flo.wire.crc import crc32
+
+_BEHIND_S = 1.0
+"""How long a replica may take to learn that the cut is committed."""
+_POLL_S = 0.02
+
+
+class GapError(Exception):
+    """The cluster's log does not continue what the backup has: it needs new snapshots."""
+
+
+async def copy_log(
+    source: Source, after: int | Part, mark: Mark, file: NewFile, advance: Advance
+) -> None:
+    """Appends the entries after a snapshot's last one, or after an earlier cut. Raises GapError,
+    FloError and OSError."""
+    # The last entry of the earlier cut is read again: a cluster that was founded anew with the
+    # same settings has the same id, and another log.
+    known = after if isinstance(after, Part) else None
+    index = after.entry if isinstance(after, Part) else after + 1
+    if index > mark.entry - (known is not None):
+        raise GapError(f"the log of partition {mark.partition} is shorter than before")
+    while index <= mark.entry:
+        records = await _read(source, LogRead(0, mark.partition, index, mark.entry))
+        for term, crc, record in _split(records):
+            if known is not None and index == known.entry:
+                if (term, crc) != (known.term, known.crc):
+                    raise GapError(f"partition {mark.partition} has another log than before")
+            else:
+                file.write(record)
+            if index == mark.entry and (term, crc) != (mark.term, mark.crc):
+                raise GapError(f"the log of partition {mark.partition} lacks the cut")
+            index += 1
+        advance(len(records))
+
+
+async def _read(source: Source, request: LogRead) -> bytes:
+    """At least one entry, from the first replica that has it."""
+    failure: Exception = UnavailableError(
+        f"no replica of partition {request.partition} has the cut"
+    )
+    for node in source.replicas(request.partition):
+        until = time.monotonic() + _BEHIND_S
+        try:
+            while time.monotonic() < until:
+                records: bytes = (await source.ask(request._replace(node=node))).records
+                if records:
+                    return records
+                await asyncio.sleep(_POLL_S)
+            source.avoid(node)
+        except NotFoundError:
+            failure = GapError(f"the log of partition {request.partition} has been compacted")
+        except FloError as error:
+            failure = failure if isinstance(failure, GapError) else error
+    raise failure
+
+
+def _split(records: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """Term, checksum and bytes of each record."""
+    at = 0
+    while at < len(records):
+        term, length, crc = RECORD_HEAD.unpack_from(records, at)
+        record = records[at : at + RECORD_HEAD.size + length]
+        if crc32(record[RECORD_HEAD.size :]) != crc:
+            raise UnavailableError("an entry of the log was damaged on its way")
+        yield term, crc, record
+        at += len(record)

@@ -1,0 +1,129 @@
+"""Reads the directory of a backup.
+
+It has a folder for each *set*: snapshots of all partitions, and a chain of cuts, each with the log
+since the one before. A set needs no other.
+"""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import BinaryIO
+
+from flo._backup.files import BackupError, DamagedError, check_size, unreadable
+from flo._backup.manifests import MANIFEST_NAME, SET_NAME, Cut, Part, read_manifest, time_of
+from flo._display import moment
+from flo.wire.backup_messages import RECORD_HEAD
+from flo.wire.crc import crc32
+
+_ENTRY_BYTES_MAX = 1 << 30
+
+
+def names_in(folder: Path) -> list[str]:
+    """Sorted. Raises BackupError."""
+    try:
+        return sorted(os.listdir(folder))
+    except OSError as error:
+        raise BackupError(f"cannot read the directory {folder}: {error.strerror}") from error
+
+
+def sets_in(directory: Path) -> list[Path]:
+    """Oldest first, unfinished ones too. The directory may itself be a set."""
+    names = names_in(directory)
+    if any(map(MANIFEST_NAME.match, names)):
+        return [directory]
+    return [directory / name for name in names if SET_NAME.match(name)]
+
+
+def manifests_of(folder: Path) -> list[Path]:
+    """Those of one set, oldest first."""
+    return [folder / name for name in names_in(folder) if MANIFEST_NAME.match(name)]
+
+
+def finished_sets(directory: Path) -> list[list[Path]]:
+    """The manifests of each set that has any, by the time of the first. Raises BackupError."""
+    found = [each for folder in sets_in(directory) if (each := manifests_of(folder))]
+    if not found:
+        raise BackupError(
+            f"{directory} has no complete backup: name the directory that `flo backup create` or"
+            " `flo backup follow` has written"
+        )
+    return sorted(found, key=lambda each: each[0].name)
+
+
+def check_one_cluster(sets: list[list[Path]]) -> None:
+    """Raises DamagedError for a set of another cluster than the oldest. Damaged ones are left to
+    whoever needs them."""
+    first: Cut | None = None
+    for manifests in sets:
+        try:
+            cut = read_manifest(manifests[0])
+        except DamagedError:
+            continue
+        first = first or cut
+        if cut.cluster_id != first.cluster_id:
+            raise DamagedError(
+                cut.path,
+                f"is of cluster {cut.cluster_id}, but {first.path} of {first.cluster_id}: keep"
+                " each cluster's backups in a directory of their own",
+            )
+
+
+def choose(directory: Path, at_ms: int | None = None) -> Path:
+    """The manifest of the last cut that is not after `at_ms`. Raises BackupError."""
+    sets = finished_sets(directory)
+    check_one_cluster(sets)
+    paths = sorted((path for each in sets for path in each), key=lambda path: path.name)
+    for path in reversed(paths):
+        if at_ms is None or time_of(path) <= at_ms:
+            return path
+    raise BackupError(
+        f"{directory} has no cut before {moment(at_ms or 0)}: its first is of"
+        f" {moment(time_of(paths[0]))}"
+    )
+
+
+def chain_to(manifest: Path) -> list[Path]:
+    """The manifests from the first of the set to this one. Their files exist, with the right
+    sizes. Raises DamagedError."""
+    chain: list[Path] = []
+    cut = read_manifest(manifest)
+    while True:
+        chain.append(cut.path)
+        for path, size in cut.files:
+            check_size(path, size)
+        if not cut.previous:
+            return chain[::-1]
+        before = read_manifest(manifest.with_name(cut.previous))
+        check_follows(cut, before)
+        cut = before
+
+
+def check_follows(cut: Cut, before: Cut) -> None:
+    """Raises DamagedError."""
+    is_alike = cut.cluster_id == before.cluster_id and len(cut.parts) == len(before.parts)
+    if not (is_alike and before.at_ms < cut.at_ms and cut.previous == before.path.name):
+        raise DamagedError(cut.path, f"does not continue {before.path.name}: it is foreign here")
+
+
+def entries_of(cut: Cut) -> Iterator[tuple[Part, int, bytes]]:
+    """Part, term and data of each entry that a cut adds. Raises DamagedError."""
+    path = cut.path.with_name(cut.log)
+    try:
+        with path.open("rb") as file:
+            for part in cut.parts:
+                end = file.tell() + part.log_bytes
+                while file.tell() < end:
+                    yield part, *_read_entry(file, path, end)
+    except OSError as error:
+        raise unreadable(path, error) from error
+
+
+def _read_entry(file: BinaryIO, path: Path, end: int) -> tuple[int, bytes]:
+    at, head = file.tell(), file.read(RECORD_HEAD.size)
+    if len(head) == RECORD_HEAD.size:
+        term, length, crc = RECORD_HEAD.unpack(head)
+        if 0 < length <= min(end - file.tell(), _ENTRY_BYTES_MAX):
+            data = file.read(length)
+            if crc32(data) == crc:
+                return term, data
+    raise DamagedError(path, f"is damaged: the entry at byte {at:,} does not match its checksum")

@@ -1,0 +1,114 @@
+"""Copies a snapshot of each partition into the folder of a set."""
+
+import asyncio
+from pathlib import Path
+
+from flo._backup.files import UNFINISHED, Advance, DamagedError, NewFile, verify
+from flo._backup.manifests import Snapshot
+from flo._backup.source import Source
+from flo.exceptions import FloError, UnavailableError
+from flo.wire.backup_messages import NewestSnapshot, SnapshotRead, SnapshotTake
+
+_SUFFIX = ".snapshot"
+_POLL_FIRST_S, _POLL_S = 0.02, 0.2
+
+
+async def copy_snapshots(source: Source, folder: Path, advance: Advance) -> dict[int, Snapshot]:
+    """Goes on with what an interrupted run has left, where a node still has that snapshot. Raises
+    FloError and OSError."""
+    found = {
+        each.partition: await _copy(source, each.partition, folder, advance)
+        for each in source.plan.partitions
+    }
+    _remove_others(folder, {each.file for each in found.values()})
+    return found
+
+
+async def _copy(source: Source, partition: int, folder: Path, advance: Advance) -> Snapshot:
+    failure: FloError = UnavailableError(f"no replica of partition {partition} can be reached")
+    begun = await _find_begun(source, partition, folder)
+    for node, offered in [*begun, *((node, None) for node in source.replicas(partition))]:
+        try:
+            newest = offered or await _take(source, node, partition)
+            request = SnapshotRead(node, partition, newest.digest, 0)
+            return await _download(source, request, newest, folder, advance)
+        except FloError as error:
+            failure = error
+    raise failure
+
+
+async def _find_begun(
+    source: Source, partition: int, folder: Path
+) -> list[tuple[int, NewestSnapshot]]:
+    names = {name.removesuffix(UNFINISHED) for name in _names_of(folder, partition)}
+    for node in source.replicas(partition) if names else ():
+        try:
+            newest: NewestSnapshot = await source.ask(SnapshotTake(node, partition))
+        except FloError:
+            continue
+        if _name(partition, newest) in names:
+            return [(node, newest)]
+    return []
+
+
+async def _take(source: Source, node: int, partition: int) -> NewestSnapshot:
+    """A snapshot that has all that the replica has applied by now."""
+    newest: NewestSnapshot = await source.ask(SnapshotTake(node, partition))
+    least, pause_s = newest.applied, 0.0
+    while newest.entry < least <= newest.applied:
+        await asyncio.sleep(pause_s)
+        newest = await source.ask(SnapshotTake(node, partition, least))
+        pause_s = min(max(1.5 * pause_s, _POLL_FIRST_S), _POLL_S)
+    if not newest.entry:
+        raise UnavailableError(f"node {node} has nothing of partition {partition} yet")
+    return newest
+
+
+async def _download(
+    source: Source, request: SnapshotRead, newest: NewestSnapshot, folder: Path, advance: Advance
+) -> Snapshot:
+    node, partition = request[:2]
+    path = folder / _name(partition, newest)
+    if not await asyncio.to_thread(_is_there, path, newest.size):
+        unfinished = path.with_name(path.name + UNFINISHED)
+        with NewFile(unfinished, resume=True) as file:
+            while file.size < newest.size:
+                data = (await source.ask(request._replace(offset=file.size))).data
+                if not data:
+                    break
+                file.write(data)
+                advance(len(data))
+            if file.digest != newest.digest:
+                unfinished.unlink()
+                raise UnavailableError(
+                    f"the snapshot of partition {partition} from node {node} does not match its"
+                    " digest"
+                )
+            await asyncio.to_thread(file.publish, _stem(partition, newest), _SUFFIX)
+    return Snapshot(path.name, newest.entry, newest.size)
+
+
+def _is_there(path: Path, size: int) -> bool:
+    try:
+        verify(path, size)
+    except DamagedError:
+        return False
+    return True
+
+
+def _stem(partition: int, newest: NewestSnapshot) -> str:
+    return f"{partition:04d}-{newest.entry}"
+
+
+def _name(partition: int, newest: NewestSnapshot) -> str:
+    return f"{_stem(partition, newest)}-{newest.digest.hex()}{_SUFFIX}"
+
+
+def _names_of(folder: Path, partition: int) -> list[str]:
+    return [each.name for each in folder.glob(f"{partition:04d}-*")]
+
+
+def _remove_others(folder: Path, names: set[str]) -> None:
+    for path in folder.iterdir():
+        if path.name not in names and path.suffix in (_SUFFIX, UNFINISHED, ".log"):
+            path.unlink()

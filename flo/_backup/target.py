@@ -1,0 +1,94 @@
+"""The directory that a backup is written to: its lock, new sets, and the removal of old ones."""
+
+import fcntl
+import os
+import shutil
+from pathlib import Path
+
+from flo._backup.files import BackupError, DamagedError, make_folder, sync_folder
+from flo._backup.manifests import SET_NAME, read_manifest, stamp_of, time_of
+from flo._backup.sets import manifests_of, names_in, sets_in
+from flo._display import now_ms
+
+
+class Target:
+    """Locked against other writers until the end of its block. Raises BackupError and OSError."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        make_folder(path)
+        self._lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            self._take()
+        except BaseException:
+            os.close(self._lock)
+            raise
+
+    def __enter__(self) -> "Target":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self._lock)
+
+    def check_cluster(self, cluster_id: str) -> None:
+        """Raises DamagedError if it has a backup of another cluster."""
+        for manifests in reversed(self._finished()):
+            try:
+                cut = read_manifest(manifests[0])
+            except DamagedError:
+                continue
+            if cut.cluster_id == cluster_id:
+                return
+            raise DamagedError(
+                cut.path,
+                f"is a backup of cluster {cut.cluster_id}, this one is {cluster_id}: choose"
+                " another directory",
+            )
+
+    def newest(self) -> Path | None:
+        """The manifest of the last cut."""
+        return max((each[-1] for each in self._finished()), key=lambda at: at.name, default=None)
+
+    def begin_set(self) -> Path:
+        """A folder without a manifest: that of an interrupted run, or a new one."""
+        folders = sets_in(self.path)
+        unfinished = [each for each in folders if not manifests_of(each)]
+        is_last = bool(unfinished) and unfinished[-1] == folders[-1]
+        for each in unfinished[: -1 if is_last else None]:
+            shutil.rmtree(each)
+        if is_last:
+            return unfinished[-1]
+        after_ms = time_of(folders[-1]) + 1 if folders else 0
+        folder = self.path / stamp_of(max(now_ms(), after_ms))
+        make_folder(folder)
+        return folder
+
+    def remove_before(self, at_ms: int) -> int:
+        """Deletes the sets that no restore to this time or later needs; returns their number."""
+        sets = self._finished()
+        begun = [each for each in sets if time_of(each[0]) <= at_ms]
+        old = [each for each in begun[:-1] if each[-1].name < begun[-1][0].name]
+        for manifests in old:
+            # In this order, what an interruption leaves is a shorter set, or an unfinished one.
+            for path in reversed(manifests):
+                path.unlink()
+            sync_folder(manifests[0].parent)
+            shutil.rmtree(manifests[0].parent)
+        return len(old)
+
+    def _finished(self) -> list[list[Path]]:
+        return [each for folder in sets_in(self.path) if (each := manifests_of(folder))]
+
+    def _take(self) -> None:
+        try:
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise BackupError(
+                f"another `flo backup` is writing to {self.path}: stop it, or choose another"
+                " directory"
+            ) from None
+        names = [each for each in names_in(self.path) if each[0] != "." and each != "lost+found"]
+        if names and not any(map(SET_NAME.match, names)):
+            raise BackupError(
+                f"{self.path} is no directory of backups, it has {names[0]}: choose an empty one"
+            )

@@ -1,0 +1,1 @@
+"""`flo backup` and `flo restore`."""

@@ -1,0 +1,212 @@
+"""`flo backup`: the commands that talk to a cluster."""
+
+import asyncio
+import signal
+from contextlib import suppress
+from pathlib import Path
+
+import click
+
+from flo._backup.following import Follower
+from flo._backup.manifests import Cut
+from flo._backup.recorder import Recorder
+from flo._backup.source import Source
+from flo._backup.target import Target
+from flo._display import escaped, moment
+from flo.cli import output
+from flo.cli.backup.reading import check, list_sets
+from flo.cli.backup.shared import DIRECTORY, Meter, failures, size, warn
+from flo.cli.connecting import with_client
+from flo.cli.groups import Group
+from flo.cli.output import EXIT_OK
+from flo.cli.parameters import duration_option
+from flo.cli.settings import Settings, global_options, pass_settings
+from flo.client import FloClient
+from flo.exceptions import FloError
+from flo.wire.backup_messages import EVERY_MS_MAX
+
+_KEEP_MS_MAX = 100 * 366 * 86_400_000
+_SECOND_MS = 1000
+
+
+@click.group("backup", cls=Group, commands=[check, list_sets])
+def backup_group() -> None:
+    """Back a running cluster up to a directory, and check backups.
+
+    A backup shows all partitions at one moment, its cut. flo restore makes a new cluster of it.
+    With API keys, it needs the right admin in all namespaces. docs/backup.md is the manual.
+
+    \b
+    Example: flo backup create backups
+    """
+
+
+@backup_group.command("create")
+@click.argument("directory", metavar="DIR", type=DIRECTORY)
+@duration_option(
+    "--keep",
+    "Seconds after which older backups in DIR are deleted. [never]",
+    metavar="S",
+    least=_SECOND_MS,
+    most=_KEEP_MS_MAX,
+)
+@duration_option(
+    "--expect-every",
+    "Seconds between backups; flo doctor tells when one is an hour late.",
+    metavar="S",
+    least=_SECOND_MS,
+    most=EVERY_MS_MAX,
+)
+@global_options
+@pass_settings
+def create(settings: Settings, directory: Path, keep: int | None, expect_every: int | None) -> None:
+    """Add a complete backup to DIR.
+
+    The cluster stays in use; writes wait at most 200 ms, once. After an interruption, the same
+    command goes on with what it has copied.
+
+    \b
+    JSON: {"manifest", "at_ms", "bytes", "deleted_sets"}
+
+    \b
+    Example: flo backup create backups --keep 30d --expect-every 1d
+    """
+
+    async def work(client: FloClient) -> int:
+        source = await _source_of(client)
+        with failures(settings, directory), Target(directory) as target:
+            with Meter("copied") as meter:
+                cut = await Recorder(source, target, meter.advance).create()
+            deleted = 0 if keep is None else target.remove_before(cut.at_ms - keep)
+        try:
+            await source.note(cut.at_ms, expect_every)
+        except FloError as error:
+            warn(f"the backup is complete, but the cluster's metrics do not show it: {error}")
+        document = _document(cut)
+        text = f"backed up the cut of {moment(cut.at_ms)} to {cut.path.parent}, {size(_bytes(cut))}"
+        text += f"; deleted {deleted} older" * bool(deleted)
+        output.print_result(
+            {**document, "deleted_sets": deleted}, escaped(text), settings.output_format
+        )
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@backup_group.command("follow")
+@click.argument("directory", metavar="DIR", type=DIRECTORY)
+@duration_option(
+    "--every",
+    "Seconds between cuts. [10]",
+    metavar="S",
+    least=_SECOND_MS,
+    most=EVERY_MS_MAX,
+    default=10,
+)
+@duration_option(
+    "--keep",
+    "Seconds for which cuts are kept. [30d]",
+    metavar="S",
+    least=_SECOND_MS,
+    most=_KEEP_MS_MAX,
+    default=30 * 86_400,
+)
+@global_options
+@pass_settings
+def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
+    """Add the cluster's log to DIR as it grows, with a cut at each interval.
+
+    It runs until Ctrl-C or SIGTERM, waits for nodes that are away, and goes on where it stopped.
+    flo restore --at goes back to any of its cuts.
+
+    \b
+    JSON: {"manifest", "at_ms", "bytes"} for each cut
+
+    \b
+    Example: flo backup follow backups --every 10s --keep 30d
+    """
+
+    async def work(client: FloClient) -> int:
+        source = await _source_of(client)
+        with failures(settings, directory), Target(directory) as target, Meter("copied") as meter:
+            teller = _Teller(settings, meter)
+            follower = Follower(
+                source,
+                target,
+                Recorder(source, target, meter.advance),
+                every_ms=every,
+                keep_ms=keep,
+                on_cut=teller.stored,
+                warn=teller.warn,
+            )
+            running = asyncio.create_task(follower.run())
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, running.cancel)
+            asyncio.get_running_loop().add_signal_handler(signal.SIGINT, running.cancel)
+            with suppress(asyncio.CancelledError):
+                await running
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@backup_group.command("forget")
+@global_options
+@pass_settings
+def forget(settings: Settings) -> None:
+    """Tell the cluster to expect no further backup, which ends the finding backup_late.
+
+    No file is deleted.
+
+    \b
+    JSON: {"was_every_ms"}
+
+    \b
+    Example: flo backup forget
+    """
+
+    async def work(client: FloClient) -> int:
+        source = await _source_of(client)
+        await source.note(source.plan.at_ms, 0)
+        document = {"was_every_ms": source.plan.every_ms or None}
+        output.print_result(document, "no backup is expected", settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+async def _source_of(client: FloClient) -> Source:
+    """Raises FloError before anything is written, if the key or the release does not suffice."""
+    source = Source(client._open_caller())
+    await source.refresh()
+    return source
+
+
+def _bytes(cut: Cut) -> int:
+    return sum(nbytes for _, nbytes in cut.files)
+
+
+def _document(cut: Cut) -> dict[str, object]:
+    return {"manifest": str(cut.path), "at_ms": cut.at_ms, "bytes": _bytes(cut)}
+
+
+class _Teller:
+    """Prints each cut, and each trouble once until the next cut."""
+
+    def __init__(self, settings: Settings, meter: Meter) -> None:
+        self._format = settings.output_format
+        self._meter = meter
+        self._told: set[str] = set()
+
+    def stored(self, cut: Cut) -> None:
+        self._told.clear()
+        self._meter.restart()
+        kind = "log" if cut.previous else f"snapshots in {cut.path.parent}"
+        text = f"cut of {moment(cut.at_ms).partition(' (')[0]}: {size(_bytes(cut))} of {kind}"
+        output.print_result(_document(cut), escaped(text), self._format)
+        output.flush()
+
+    def warn(self, message: str) -> None:
+        if message not in self._told and len(self._told) < 10:
+            self._told.add(message)
+            self._meter.clear()
+            warn(message)

@@ -1,0 +1,127 @@
+"""What the commands of backups share: `--at`, progress in bytes, and the words for failures."""
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import datetime, time, timedelta
+from pathlib import Path
+from typing import NoReturn, TypeVar
+
+import click
+
+from flo._backup.files import BackupError, DamagedError
+from flo._display import escaped
+from flo._durations import amount_of
+from flo.cli import output
+from flo.cli.progress import Progress
+from flo.cli.settings import Settings
+
+_C = TypeVar("_C", bound=Callable[..., object])
+_MIB = 1 << 20
+_DAYS_BACK = {"": 0, "today": 0, "yesterday": 1}
+_OF_DAY = re.compile(r"(today|yesterday|) *(\d\d?):(\d\d(?::\d\d)?)")
+_YEARS = range(1971, 9000)
+
+DIRECTORY = click.Path(path_type=Path, file_okay=False)
+
+
+def parse_time(text: str, now: datetime) -> int:
+    """Unix milliseconds. A time without a zone is local, like `now`. Raises ValueError."""
+    text = text.strip()
+    of_day = _OF_DAY.fullmatch(text.lower())
+    if of_day is not None:
+        day = now.date() - timedelta(days=_DAYS_BACK[of_day[1]])
+        found = datetime.combine(day, time.fromisoformat(f"{of_day[2]:0>2}:{of_day[3]}"))
+    elif text.endswith("ago"):
+        length = text.removesuffix("ago").strip()
+        ms = amount_of(length) if length[-1:].isalpha() else None
+        if ms is None or not 0 <= ms < now.timestamp() * 1000:
+            raise ValueError(text)
+        return round(now.timestamp() * 1000 - ms)
+    else:
+        found = datetime.fromisoformat(text)
+    if found.year not in _YEARS:
+        raise ValueError(text)
+    return round(found.timestamp() * 1000)
+
+
+def _read_time(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
+    try:
+        return None if value is None else parse_time(value, datetime.now().astimezone())
+    except ValueError:
+        raise click.BadParameter(
+            f"{value!r} is no time: give one as '2026-03-01 14:05', 2026-03-01T13:05:00Z,"
+            " 'yesterday 14:05' or '2h ago'"
+        ) from None
+
+
+def at_option(command: _C) -> _C:
+    return click.option(
+        "--at",
+        metavar="TIME",
+        callback=_read_time,
+        help="The last cut up to this time, as '2026-03-01 14:05', 'yesterday 14:05' or '2h ago';"
+        " local unless it has a zone. [the newest]",
+    )(command)
+
+
+def size(nbytes: int) -> str:
+    return f"{nbytes / _MIB:,.1f} MiB" if nbytes >= _MIB else f"{-(-nbytes // 1024)} KiB"
+
+
+class Meter:
+    """Shows the bytes that are done until its block ends; `advance` counts them."""
+
+    def __init__(self, what: str, total: int = 0) -> None:
+        self._what = what
+        self._progress = Progress(what, things="MiB")
+        self._of = f" of {total // _MIB:,}" * (total >= _MIB)
+        self.nbytes = 0
+
+    def __enter__(self) -> "Meter":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.clear()
+
+    def advance(self, count: int) -> None:
+        self.nbytes += count
+        self._progress.add(self.nbytes // _MIB - self._progress.count, self._of)
+
+    def restart(self) -> None:
+        self.clear()
+        self._progress, self.nbytes = Progress(self._what, things="MiB"), 0
+
+    def clear(self) -> None:
+        self._progress.clear()
+
+
+def warn(message: str) -> None:
+    click.echo(escaped(f"flo: {message}"), err=True)
+
+
+def fail(settings: Settings, code: str, message: str, exit_code: int) -> NoReturn:
+    if settings.output_format == "json":
+        output.print_error_fields(code, message)
+    else:
+        warn(message)
+    raise SystemExit(exit_code)
+
+
+@contextmanager
+def failures(settings: Settings, written: Path, *, advice: str = "") -> Iterator[None]:
+    """Turns errors into one line and an exit code. `written` is where the block writes; `advice`
+    follows the name of a damaged file."""
+    try:
+        yield
+    except DamagedError as error:
+        fail(settings, "BACKUP_DAMAGED", f"{error}{advice and f'. {advice}'}", output.EXIT_NO)
+    except BackupError as error:
+        fail(settings, "BACKUP_REFUSED", str(error), output.EXIT_NO)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        message = f"cannot write {error.filename or written}: {error.strerror or error}"
+        fail(settings, "WRITE_FAILED", message, output.EXIT_FAILED)
+    except KeyboardInterrupt:
+        raise SystemExit(output.EXIT_INTERRUPTED) from None
