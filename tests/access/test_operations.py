@@ -9,6 +9,7 @@ from flo.wire import engine_messages as engine
 from flo.wire import messages as kv
 from flo.wire import run_messages as run
 from flo.wire.access_messages import Auth
+from flo.wire.backup_messages import DIGEST_BYTES
 from flo.wire.group_messages import SettledRecord
 from flo.wire.outcomes import Retries
 from flo.wire.queue_messages import QueueEnqueue, QueueItem, SettledMessage
@@ -48,7 +49,8 @@ NEEDS = {
     "admin": """stream.delete stream.group_dlq_purge queue.purge queue.dlq_purge queue.delete
         namespace.set""",
     "write everywhere": "engine.take",
-    "admin everywhere": "cluster.import key.create key.remove key.require key.list audit.read",
+    "admin everywhere": """cluster.import key.create key.remove key.require key.list audit.read
+        backup.plan backup.cut backup.digest backup.take backup.snapshot backup.log backup.note""",
 }
 """From the least to the most. A new operation is entered here."""
 NEED_OF = {name: need for need, names in NEEDS.items() for name in names.split()}
@@ -90,6 +92,7 @@ OF_OPERATION = {
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
     "stream.trim": {"max_len": 1},
     "cluster.export": {"namespace": B},
+    "backup.snapshot": {"digest": bytes(DIGEST_BYTES)},
 }
 
 
@@ -147,6 +150,20 @@ async def test_a_read_key_of_all_namespaces_gets_only_reads(nodes):
     async with wire(nodes.endpoint(), await nodes.create_key("reader", "read")) as connection:
         assert await served(connection, above("read")) == []
     assert {op.kind for op in OPS.values() if NEED_OF[op.name] == "read"} == {"read"}
+
+
+async def test_backups_need_admin_in_all_namespaces(nodes):
+    ops = [op for op in OPS.values() if op.name.startswith("backup.")]
+    assert len(ops) == 7
+    # The frames of these requests carry the namespace "default".
+    lesser = [nodes.keys["write"], nodes.keys["admin"]]
+    lesser.append(await nodes.create_key("writer", "write"))
+    lesser.append(await nodes.create_key("of-default", "admin", "default"))
+    for key in lesser:
+        async with wire(nodes.endpoint(), key) as connection:
+            assert await served(connection, ops) == []
+    async with wire(nodes.endpoint(), nodes.keys["admin everywhere"]) as connection:
+        assert len(await served(connection, ops)) == len(ops)
 
 
 async def test_nothing_is_served_without_a_key_or_with_a_withdrawn_one(nodes):

@@ -50,6 +50,7 @@ from flo.wire import (
 from tests.unit.wire import (
     vectors_access,
     vectors_action,
+    vectors_backup,
     vectors_export,
     vectors_group,
     vectors_kv,
@@ -102,7 +103,12 @@ MORE_RESULTS: dict[str, ResultOf] = {
     **vectors_action.RESULTS,
     **vectors_worker.RESULTS,
 }
-EXAMPLES = {**vectors_runs.EXAMPLES, **vectors_workflow.EXAMPLES, **vectors_access.EXAMPLES}
+EXAMPLES = {
+    **vectors_runs.EXAMPLES,
+    **vectors_workflow.EXAMPLES,
+    **vectors_access.EXAMPLES,
+    **vectors_backup.EXAMPLES,
+}
 
 REQUESTS = load("requests.jsonl", {})
 # Of all operations, also of those that are not served yet: their answers wait for them here.
@@ -119,6 +125,7 @@ OWN = [
     *load("own_runs.jsonl", CODES),
     *load("own_workflows.jsonl", CODES),
     *load("own_access.jsonl", CODES),
+    *load("own_backup.jsonl", CODES),
 ]
 OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]

@@ -1,0 +1,22 @@
+"""Strategies for the requests of backups."""
+
+from hypothesis import strategies as st
+
+from flo.wire import backup_messages as backup
+
+_U16 = st.integers(0, 2**16 - 1)
+_U63 = st.integers(0, 2**63 - 1)
+_ENTRY = st.integers(1, 2**63 - 1)
+_DIGEST = st.binary(min_size=backup.DIGEST_BYTES, max_size=backup.DIGEST_BYTES)
+_OWN = {
+    backup.BackupPlan: (),
+    backup.CutMake: (st.booleans(),),
+    backup.CutDigest: (_U16, _U16, _ENTRY),
+    backup.SnapshotTake: (_U16, _U16, _U63),
+    backup.SnapshotRead: (_U16, _U16, _DIGEST, _U63),
+    backup.LogRead: (_U16, _U16, _ENTRY, _ENTRY),
+    backup.BackupNote: (st.integers(0, 2**47), st.integers(0, backup.EVERY_MS_MAX)),
+}
+
+V1_ONLY = st.one_of([st.builds(kind, *fields) for kind, fields in _OWN.items()])
+TRIED_V1 = set(_OWN)
