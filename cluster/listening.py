@@ -40,23 +40,19 @@ async def listen(
 
 async def stop_listening(server: asyncio.Server) -> None:
     """Closes the sockets. Connections stay open, and each has reached its protocol by then."""
+    # asyncio makes the transport of a connection one iteration after accepting it, and leaks the
+    # connection if its server has closed in between. uvloop goes on accepting, without that fault.
     for descriptor in _descriptors(server):
         asyncio.get_running_loop().remove_reader(descriptor)
     try:
-        # asyncio leaks a connection that it has accepted if its server closes before the next
-        # iteration. The protocol hears of it in the one after that, and of its loss in the third.
-        for _ in range(3):
-            await asyncio.sleep(0)
-    except asyncio.CancelledError:
-        _close(server)
-        raise
-    _close(server)
-
-
-def _close(server: asyncio.Server) -> None:
-    for descriptor in _descriptors(server):
-        forget(descriptor)
-    server.close()
+        await asyncio.sleep(0)
+    finally:
+        for descriptor in _descriptors(server):
+            forget(descriptor)
+        server.close()
+    # The protocol hears of the last connection, and then of its loss if it ends it at once.
+    for _ in range(2):
+        await asyncio.sleep(0)
 
 
 def port_of(server: asyncio.Server) -> int:

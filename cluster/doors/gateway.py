@@ -111,7 +111,7 @@ class Gateway:
         """Stops accepting, and closes every connection once its running requests are answered and
         read.
 
-        Connections that take longer than `connection_close_s` are aborted.
+        Connections that take longer than `connection_close_s` are aborted, refused ones too.
         """
         self._stopping = True
         for server in self._servers:
@@ -120,13 +120,16 @@ class Gateway:
             self.handshakes.close()
         for connection in list(self._connections):
             connection.close()
-        if self._connections:
-            try:
-                async with asyncio.timeout(self.limits.connection_close_s):
+        try:
+            async with asyncio.timeout(self.limits.connection_close_s):
+                while self._connections or self._lingering:
+                    self._all_gone.clear()
                     await self._all_gone.wait()
-            except TimeoutError:
-                for connection in list(self._connections):
-                    connection.abort()
+        except TimeoutError:
+            for connection in [*self._connections, *self._lingering]:
+                connection.abort()
+        # What was aborted closes in the next iteration; `wait_closed` awaits that from Python 3.12.
+        await asyncio.sleep(0)
         for server in self._servers:
             await server.wait_closed()
 

@@ -116,10 +116,11 @@ class PeerNetwork:
         self._stopping = True
         if self._tick_timer is not None:
             self._tick_timer.cancel()
+        if self._dialing is not None:
+            self._dialing.cancel()
         if self._server is not None:
             await stop_listening(self._server)
         if self._dialing is not None:
-            self._dialing.cancel()
             await asyncio.wait((self._dialing,))
         for link in tuple(self._open):
             link.drop("this node is stopping")
