@@ -4,7 +4,7 @@ Objects of one key, queue or stream are sent in order, in batches; partitions wo
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterable, Iterable, Mapping
 from hashlib import blake2b
 from typing import TypeAlias, cast
 
@@ -52,23 +52,34 @@ _Name: TypeAlias = tuple[int, bytes, bytes]
 
 
 async def import_objects(
-    caller: Caller, objects: Iterable[Mapping[str, object]], source: str, *, overwrite: bool
+    caller: Caller,
+    objects: Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]],
+    source: str,
+    *,
+    overwrite: bool,
 ) -> ImportResult:
     """Writes the objects in their order. Raises FloError."""
     work = _Import(caller, source, IMPORT_REPLACE * overwrite)
     try:
-        for each in objects:
-            try:
-                rows = to_rows(dict(each))
-            except Malformed as error:
-                raise ValidationError(str(error)) from error
-            await work.add(rows)
+        if isinstance(objects, Iterable):
+            for each in objects:
+                await work.add(_rows_of(each))
+        else:
+            async for each in objects:
+                await work.add(_rows_of(each))
         await work.flush()
         await work.add_followers()
     finally:
         await work.close()
     await work.finish()
     return work.result()
+
+
+def _rows_of(document: Mapping[str, object]) -> list[Row]:
+    try:
+        return to_rows(dict(document))
+    except Malformed as error:
+        raise ValidationError(str(error)) from error
 
 
 class _Import:

@@ -1,19 +1,23 @@
-"""`flo export`: all data of a cluster as JSON lines."""
+"""`flo export`: all data of a cluster, or of a backup, as JSON lines."""
 
+import asyncio
 import os
 import sys
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 import click
 
+from flo._display import moment
 from flo._export_fields import Document
 from flo.cli import export_file, output
+from flo.cli.backup.shared import DIRECTORY, at_option
 from flo.cli.connecting import with_client
 from flo.cli.data import STDIN as STDOUT
+from flo.cli.export_backup import opened_backup
 from flo.cli.export_file import Begun
 from flo.cli.export_lines import Scope, end_line, header_line, to_line
 from flo.cli.output import EXIT_FAILED, EXIT_OK
@@ -24,20 +28,41 @@ from flo.client import FloClient
 _BLOCK_BYTES = 256 << 10
 
 
+class _Origin(NamedTuple):
+    """A cluster, or a cut of its backup."""
+
+    cluster_id: object
+    cut_ms: int | None
+    objects: Callable[[Scope, Document | None], AsyncGenerator[Document, None]]
+    """Those after an object."""
+
+
 @click.command("export")
 @click.argument("file", type=click.Path(path_type=Path), default=STDOUT)
 @click.option("--prefix", default="", metavar="TEXT", help="Only names that begin with this text.")
 @click.option("--resume", is_flag=True, help="Continue an interrupted export.")
 @click.option("--force", is_flag=True, help="Replace the file if it exists.")
+@click.option(
+    "--from", "backup", metavar="DIR", type=DIRECTORY, help="Read a backup instead of a cluster."
+)
+@at_option
 @global_options
 @pass_settings
 def export_command(
-    settings: Settings, file: Path, *, prefix: str, resume: bool, force: bool
+    settings: Settings,
+    file: Path,
+    *,
+    prefix: str,
+    resume: bool,
+    force: bool,
+    backup: Path | None,
+    at: int | None,
 ) -> None:
     """Write all keys, queues, streams, functions and runs to FILE or stdout, as JSON lines.
 
     Exports all namespaces, unless --namespace names one. The cluster may be in use; data that is
-    written meanwhile may or may not be included.
+    written meanwhile may or may not be included. With --from it needs no cluster, and shows one
+    moment; the backup is unpacked in TMPDIR.
 
     \b
     JSON: {"file", "objects", "bytes"}, if FILE is given
@@ -49,26 +74,69 @@ def export_command(
     to_stdout = str(file) == STDOUT
     if resume and (force or to_stdout):
         raise click.UsageError("--resume needs a file, and no --force")
+    if at is not None and backup is None:
+        raise click.UsageError("--at chooses a cut of a backup: name its directory with --from")
     if not (resume or to_stdout):
         export_file.check_new(file, force=force)
+    job = _Job(settings, file, scope, resume=resume, force=force)
+    if backup is not None:
+        raise SystemExit(job.from_backup(backup, at))
+    with_client(settings, job.from_cluster)
 
-    async def work(client: FloClient) -> int:
-        if settings.credentials.key is not None and not resume:
-            await _check_right(client, scope)
-        if to_stdout:
-            await _write(client, sys.stdout.buffer, scope, None)
-            return EXIT_OK
+
+class _Job:
+    """Its methods return the exit code."""
+
+    def __init__(
+        self, settings: Settings, file: Path, scope: Scope, *, resume: bool, force: bool
+    ) -> None:
+        self._settings = settings
+        self._file = file
+        self._scope = scope
+        self._resume = resume
+        self._force = force
+
+    async def from_cluster(self, client: FloClient) -> int:
+        def objects(scope: Scope, after: Document | None) -> AsyncGenerator[Document, None]:
+            return client.export(scope.namespace, prefix=scope.prefix, after=after)
+
+        if self._settings.credentials.key is not None and not self._resume:
+            # A missing right must show before anything is written, or a file is replaced.
+            async with aclosing(objects(self._scope, None)) as found:
+                await anext(found, None)
+        cluster_id = (await client.cluster_status()).get("cluster_id")
+        return await self._export(_Origin(cluster_id, None, objects))
+
+    def from_backup(self, directory: Path, at_ms: int | None) -> int:
+        begun = None
+        if self._resume:
+            target, begun = export_file.reopen(self._file)
+            target.close()
+        if begun is not None and at_ms is None:
+            at_ms = begun.cut_ms  # The backup may have later cuts by now.
+
+        def check(cluster_id: str, cut_ms: int) -> None:
+            if begun is not None:
+                self._check_same(begun, cluster_id, cut_ms)
+
+        with opened_backup(self._settings, directory, at_ms, check) as backup:
+            return asyncio.run(self._export(_Origin(*backup)))
+
+    async def _export(self, origin: _Origin) -> int:
+        file, scope = self._file, self._scope
+        if str(file) == STDOUT:
+            return await _print(origin, scope)
         begun: Begun | None = None
-        if resume:
+        if self._resume:
             target, begun = export_file.reopen(file)
         else:
-            target = export_file.create(file, force=force)
+            target = export_file.create(file, force=self._force)
         is_whole = False
         try:
             with target:
                 if begun is not None:
-                    await _check_same(client, file, begun, scope)
-                count = await _write(client, target, scope, begun)
+                    self._check_same(begun, origin.cluster_id, origin.cut_ms)
+                count = await _write(origin, target, scope, begun)
                 target.flush()
                 os.fsync(target.fileno())
                 size = target.tell()
@@ -86,45 +154,56 @@ def export_command(
         document = {"file": str(file), "objects": count, "bytes": size}
         written = scope if begun is None else begun.scope
         # Shows the scope, so that a partial export is not mistaken for a full backup.
-        of = "" if written == Scope() else f" of {written}"
-        output.print_result(document, f"exported {count:,} objects{of}", settings.output_format)
+        text = f"exported {count:,} objects" + f" of {written}" * (written != Scope())
+        if origin.cut_ms is not None:
+            text += f" from the cut of {moment(origin.cut_ms)}"
+        output.print_result(document, text, self._settings.output_format)
         return EXIT_OK
 
-    with_client(settings, work)
+    def _check_same(self, begun: Begun, cluster_id: object, cut_ms: int | None) -> None:
+        """Raises UsageError if the file belongs to another export."""
+        file, scope = self._file, self._scope
+        # Without options, the file defines the scope.
+        if scope not in (begun.scope, Scope()):
+            raise click.UsageError(f"{file} is an export of {begun.scope}, not of {scope}")
+        if begun.cluster_id != cluster_id:
+            raise click.UsageError(
+                f"{file} is an export of cluster {begun.cluster_id}, this one is {cluster_id}"
+            )
+        if begun.cut_ms is None and cut_ms is not None:
+            raise click.UsageError(f"{file} is an export of a running cluster: leave out --from")
+        if begun.cut_ms is not None and begun.cut_ms != cut_ms:
+            raise click.UsageError(
+                f"{file} is an export of the cut of {moment(begun.cut_ms)}: name a backup that has"
+                " it with --from, and no --at"
+            )
 
 
-async def _check_right(client: FloClient, scope: Scope) -> None:
-    """Raises UnauthorizedError before anything is written, or a file is replaced."""
-    async with aclosing(client.export(scope.namespace, prefix=scope.prefix)) as found:
-        await anext(found, None)
+async def _print(origin: _Origin, scope: Scope) -> int:
+    try:
+        await _write(origin, sys.stdout.buffer, scope, None)
+        sys.stdout.buffer.flush()
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        click.echo(f"flo: cannot write the result: {error.strerror}", err=True)
+        return EXIT_FAILED
+    return EXIT_OK
 
 
-async def _check_same(client: FloClient, file: Path, begun: Begun, scope: Scope) -> None:
-    """Raises UsageError if the file belongs to another export."""
-    # Without options, the file defines the scope.
-    if scope not in (begun.scope, Scope()):
-        raise click.UsageError(f"{file} is an export of {begun.scope}, not of {scope}")
-    cluster_id = (await client.cluster_status()).get("cluster_id")
-    if begun.cluster_id != cluster_id:
-        raise click.UsageError(
-            f"{file} is an export of cluster {begun.cluster_id}, this one is {cluster_id}"
-        )
-
-
-async def _write(client: FloClient, target: BinaryIO, scope: Scope, begun: Begun | None) -> int:
+async def _write(origin: _Origin, target: BinaryIO, scope: Scope, begun: Begun | None) -> int:
     """Writes the missing objects; returns the number of all objects in the file."""
     progress = Progress("exported", 0 if begun is None else begun.objects)
     after: Document | None = None
     if begun is None:
-        cluster_id = (await client.cluster_status()).get("cluster_id")
-        target.write(header_line(cluster_id, scope, time.time_ns() // 1_000_000))
+        at_ms = origin.cut_ms or time.time_ns() // 1_000_000
+        target.write(header_line(origin.cluster_id, scope, at_ms, of_cut=bool(origin.cut_ms)))
     elif begun.is_complete:
         return begun.objects
     else:
         scope, after = begun.scope, begun.after
-    found = client.export(scope.namespace, prefix=scope.prefix, after=after)
     try:
-        async for block, count in _blocks(found):
+        async for block, count in _blocks(origin.objects(scope, after)):
             target.write(block)
             progress.add(count)
     finally:

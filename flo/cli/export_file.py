@@ -21,6 +21,8 @@ class Begun(NamedTuple):
     after: Document | None
     """The last object."""
     is_complete: bool
+    cut_ms: int | None = None
+    """The time of its cut, if it comes from a backup."""
 
 
 def check_new(path: Path, *, force: bool) -> None:
@@ -82,13 +84,14 @@ def _read(file: BinaryIO) -> tuple[Begun | None, int]:
             end, count, last = end + len(line), count + 1, line
     namespace, prefix = header.get("namespace"), header.get("prefix")
     scope = Scope(None if namespace is None else str(namespace), str(prefix or ""))
-    cluster_id = header.get("cluster_id")
+    cluster_id, at_ms = header.get("cluster_id"), header.get("at_ms")
+    cut_ms = at_ms if header.get("from_backup") and isinstance(at_ms, int) else None
     if not count:
-        return Begun(cluster_id, scope, 0, None, False), end
+        return Begun(cluster_id, scope, 0, None, False, cut_ms), end
     try:
         after = parse_line(last)
     except Malformed as error:
         raise Malformed(f"line {count + 1}: {error}. Cut the file before it") from error
     if after.get("type") == END:
-        return Begun(cluster_id, scope, count - 1, None, True), end
-    return Begun(cluster_id, scope, count, after, False), end
+        return Begun(cluster_id, scope, count - 1, None, True, cut_ms), end
+    return Begun(cluster_id, scope, count, after, False, cut_ms), end

@@ -36,7 +36,7 @@ def to_line(document: Document) -> bytes:
     return _encode(document).encode() + b"\n"
 
 
-def header_line(cluster_id: object, scope: Scope, at_ms: int) -> bytes:
+def header_line(cluster_id: object, scope: Scope, at_ms: int, *, of_cut: bool = False) -> bytes:
     """The first line."""
     return to_line(
         {
@@ -46,6 +46,7 @@ def header_line(cluster_id: object, scope: Scope, at_ms: int) -> bytes:
             "release": __version__,
             "at_ms": at_ms,
             **scope._asdict(),
+            **({"from_backup": 1} if of_cut else {}),
         }
     )
 

@@ -1,16 +1,22 @@
-"""`flo import`: imports an exported file, or the keys of a Redis server, into a cluster."""
+"""`flo import`: imports an exported file, a backup, or the keys of a Redis server."""
 
+import asyncio
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
+from datetime import UTC, datetime
 from pathlib import Path
 
 import click
 
 from flo._export_fields import Document, Malformed
+from flo._import import import_objects
 from flo.cli import output
-from flo.cli.connecting import with_client
+from flo.cli.backup.shared import at_option
+from flo.cli.connecting import run_with_client, with_client
 from flo.cli.data import STDIN
+from flo.cli.export_backup import Backup, opened_backup
 from flo.cli.export_lines import Scope
 from flo.cli.import_file import ImportFile, open_file
 from flo.cli.output import EXIT_FAILED, EXIT_NO, EXIT_OK
@@ -21,6 +27,7 @@ from flo.exceptions import FloError, ValidationError
 from flo.export_types import ImportResult
 
 _STEP = 1_000
+_GOES_ON = "flo: not all is imported: the same command goes on"
 
 
 @click.command("import")
@@ -31,6 +38,7 @@ _STEP = 1_000
     "--overwrite", "--replace", is_flag=True, help="Replace existing objects, except runs."
 )
 @click.option("--partial", is_flag=True, help="Accept an incomplete file.")
+@at_option
 @click.option(
     "--db",
     type=click.IntRange(0, 2**31 - 1),
@@ -50,16 +58,18 @@ def import_command(
     prefix: str,
     overwrite: bool,
     partial: bool,
+    at: int | None,
     db: tuple[int, ...],
     match: str | None,
     into: str | None,
 ) -> None:
-    """Import a file of flo export, or stdin, or the keys of a Redis server.
+    """Import a file of flo export, or stdin, or a backup, or the keys of a Redis server.
 
-    A file may be compressed with gzip. All its namespaces are imported, unless --namespace names
-    one. `flo import redis URL` copies strings and sorted sets, and compares them at the end. The
-    URL is redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS; the password may be in
-    REDISCLI_AUTH instead.
+    A file may be compressed with gzip. If FILE is a directory of flo backup, it is unpacked in
+    TMPDIR. All namespaces are imported, unless --namespace names one. `flo import redis URL` copies
+    strings and sorted sets, and compares them at the end. The URL is
+    redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS; the password may be in REDISCLI_AUTH
+    instead.
 
     Existing objects stay as they are, and make the exit code 1. After an interruption, repeat the
     command: nothing is imported twice.
@@ -72,6 +82,9 @@ def import_command(
     \b
     Example: flo import backup.jsonl
     """
+    is_backup = not url and str(file) != STDIN and os.path.isdir(file)
+    if at is not None and not is_backup:
+        raise click.UsageError("--at chooses a cut of a backup: name its directory")
     if str(file) == "redis" and len(url) == 1:
         if partial or "client.namespace" in settings.flags:
             raise click.UsageError("--partial and --namespace are for files: see --db and --into")
@@ -89,14 +102,59 @@ def import_command(
         raise click.UsageError("give one existing file, or: flo import redis redis://HOST:PORT")
     if db or match is not None or into is not None:
         raise click.UsageError("--db, --match and --into are for `flo import redis URL`")
-    _import_file(settings, file, prefix, overwrite=overwrite, partial=partial)
+    scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
+    if not is_backup:
+        _import_file(settings, file, scope, overwrite=overwrite, partial=partial)
+    elif partial:
+        raise click.UsageError("--partial is for files: a damaged backup needs an earlier --at")
+    else:
+        _import_backup(settings, file, scope, at, overwrite=overwrite)
+
+
+def _import_backup(
+    settings: Settings, directory: Path, scope: Scope, at_ms: int | None, *, overwrite: bool
+) -> None:
+    async def nothing(_: FloClient) -> int:
+        return EXIT_OK
+
+    def connect(*_: object) -> None:
+        """A wrong address shall not show only when the backup is unpacked."""
+        if code := asyncio.run(run_with_client(settings, nothing)):
+            raise SystemExit(code)
+
+    async def work(client: FloClient) -> int:
+        progress = Progress("imported")
+        objects, source = _counted(backup, scope, progress), f"{backup.cluster_id} {backup.cut_ms}"
+        goes_on = True
+        try:
+            caller = client._open_caller()
+            result = await import_objects(caller, objects, source, overwrite=overwrite)
+            goes_on = False
+        except FloError as error:
+            goes_on = error.retryable
+            raise
+        finally:
+            progress.clear()
+            if goes_on:
+                # Without the time, a later cut would be another import.
+                at = f"{datetime.fromtimestamp(backup.cut_ms / 1000, UTC):%FT%T.%f}"[:-3]
+                click.echo(f"{_GOES_ON}, with --at {at}Z", err=True)
+        return _print_result(settings, directory, result)
+
+    with opened_backup(settings, directory, at_ms, connect) as backup:
+        with_client(settings, work)
+
+
+async def _counted(backup: Backup, scope: Scope, progress: Progress) -> AsyncIterator[Document]:
+    async with aclosing(backup.objects(scope, None)) as objects:
+        async for each in objects:
+            progress.add(1)
+            yield each
 
 
 def _import_file(
-    settings: Settings, file: Path, prefix: str, *, overwrite: bool, partial: bool
+    settings: Settings, file: Path, scope: Scope, *, overwrite: bool, partial: bool
 ) -> None:
-    scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
-
     async def work(client: FloClient) -> int:
         with open_file(file, partial=partial) as stream:
             progress = Progress("imported")
@@ -119,7 +177,7 @@ def _import_file(
             finally:
                 progress.clear()
                 if goes_on:
-                    click.echo("flo: not all is imported: the same command goes on", err=True)
+                    click.echo(_GOES_ON, err=True)
         return _print_result(settings, file, result)
 
     with_client(settings, work)

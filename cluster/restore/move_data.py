@@ -1,0 +1,173 @@
+"""Moves keys, queues, streams and settings to the partitions that their names have now.
+
+Keys are copied as they are stored, so they keep versions and history, which an import would
+renumber. Whatever has ids of its partition is exported and imported.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from itertools import groupby, islice
+from typing import cast
+
+from cluster.primitives.context import Context
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.bounds import Bounds
+from cluster.primitives.kv.commands import live
+from cluster.primitives.kv.databases import account
+from cluster.primitives.kv.keyspace import Record
+from cluster.primitives.kv.past import digest_of, earlier_of, missing, slot_of
+from cluster.primitives.kv.system import system_namespace
+from cluster.primitives.queue import dedup
+from cluster.primitives.runs.system import call_engine, needs_engine
+from cluster.primitives.transfer.export import Scope, export_rows
+from cluster.primitives.transfer.members import scan_members
+from cluster.restore.moving import Move
+from cluster.state.store import ReadTransaction, Table
+from flo.functions._following import followed_by
+from flo.wire.engine_terms import ENGINE, REGISTRY, home_of, name_key
+from flo.wire.export_messages import SECTIONS, STREAMS, Kind, Place, Row
+from flo.wire.routing import partition_of
+
+_AFTER_OBJECTS = b"\x00\xff"
+_KEPT_GROUPS = b"\x00k"
+_WORKERS = b"{workers}"
+_NO_QUEUE = 0
+_BEFORE_QUEUES: Place = (int(Kind.QUEUE), b"", b"")
+_PAGE_BYTES = 256 << 10
+_ROWS_MAX = 16
+
+
+def move_settings(move: Move, source: int, txn: ReadTransaction) -> None:
+    """What has no name that tells its partition. It must be there before the queues."""
+    bounds = Bounds()
+    bounds.load(txn)
+    for target in move.heirs(source):
+        move.add(target, partial(_set_bounds, bounds.named))
+        if needs_engine(txn):
+            move.add(target, lambda context: call_engine(context.txn))
+    for digest, known in dedup.scan_dedups(txn, _NO_QUEUE, b""):
+        for target in move.heirs(source):
+            move.add(target, partial(_remember_deleted_queue, digest, known))
+
+
+def move_data(move: Move, source: int, txn: ReadTransaction) -> None:
+    _move_keys(move, txn)
+    _move_system_keys(move, source, txn)
+    for (section, namespace, name), rows in groupby(_exported(move, txn), _object_of):
+        home = move.stream_home if section == STREAMS else move.home
+        _move_rows(move, home(namespace, name), rows)
+    for full, record in keyspace.scan(txn, _KEPT_GROUPS, b""):
+        namespace, stream, _ = full[len(_KEPT_GROUPS) :].split(b"\x00", 2)
+        move.add(move.stream_home(namespace, stream), partial(_put, full, record, ()))
+
+
+def _set_bounds(named: dict[bytes, int], context: Context) -> None:
+    """A change that had reached only some partitions counts where it keeps more."""
+    for namespace, nbytes in named.items():
+        if nbytes > context.bounds.named.get(namespace, -1):
+            context.bounds.set(context.txn, namespace, nbytes)
+
+
+def _remember_deleted_queue(digest: bytes, known: dedup.Dedup, context: Context) -> None:
+    key = _NO_QUEUE.to_bytes(8, "big") + digest
+    other = dedup.get_dedup(context.txn, key)
+    if other is not None:
+        dedup.forget(context, key, other)
+    dedup.remember(context, key, max(known, other or known))
+
+
+def _move_keys(move: Move, txn: ReadTransaction) -> None:
+    now_ms = move.old.now_ms
+    for full, record in keyspace.scan(txn, b"", _AFTER_OBJECTS):
+        if live(record, now_ms) is None:
+            continue
+        namespace, _, key = full.partition(b"\x00")
+        target = move.home(namespace, key)
+        if record.head:
+            members = scan_members(txn, full, record, b"")
+            _move_rows(move, target, (row for _, row in members if row))
+            continue
+        earlier = list(_earlier(txn, full, record)) if record.writes > 1 else ()
+        nbytes = len(full) + len(record.value) + sum([len(row) + 128 for _, row in earlier])
+        move.objects += 1 + len(earlier)
+        move.add(target, partial(_put, full, record, earlier), nbytes)
+
+
+def _earlier(txn: ReadTransaction, full: bytes, record: Record) -> Iterator[tuple[bytes, bytes]]:
+    """The rows of a key's history."""
+    digest = digest_of(full)
+    for write in range(record.writes - earlier_of(record.writes, record.kept), record.writes):
+        slot = slot_of(digest, write)
+        row = txn.get(Table.HISTORY, slot)
+        if row is None:
+            raise missing(slot)
+        yield slot, row
+
+
+def _put(
+    full: bytes, record: Record, earlier: Sequence[tuple[bytes, bytes]], context: Context
+) -> None:
+    """Writes a key that is not there."""
+    if record.expires_at_ms:
+        context.expiry.move(context.txn, full, old_ms=0, new_ms=record.expires_at_ms)
+    account(context, full, None, record)
+    keyspace.put(context.txn, full, record)
+    for slot, row in earlier:
+        context.txn.put(Table.HISTORY, slot, row)
+
+
+def _move_system_keys(move: Move, source: int, txn: ReadTransaction) -> None:
+    head = system_namespace(b"")
+    for full, record in keyspace.scan(txn, head, b""):
+        if live(record, move.old.now_ms) is not None:
+            namespace, _, key = full[len(head) :].partition(b"\x00")
+            targets = _places_of(move, source, namespace, key)
+            move.objects += bool(targets)
+            for target in targets:
+                move.add(target, partial(_put_first, full, record), len(record.value))
+
+
+def _places_of(move: Move, source: int, namespace: bytes, key: bytes) -> Sequence[int]:
+    """The new partitions of a system key."""
+    home = home_of(key)
+    if home is None or key.startswith(_WORKERS):
+        return [move.home(system_namespace(namespace), key)]
+    if home.startswith(b'"') and key == name_key(home) and not move.keeps_slots:
+        return []  # It names a run that is dropped.
+    followed = followed_by(key) if namespace == ENGINE and key.startswith(REGISTRY) else None
+    if followed is not None and followed.function:
+        namespace, home = followed.namespace, followed.function
+    if not home:
+        return move.heirs(source)
+    # Nobody reads a copy outside its home, as imports leave them in the registry.
+    is_read = partition_of(namespace, home, move.old.partition_count) == source
+    return [move.home(namespace, home)] * is_read
+
+
+def _put_first(full: bytes, record: Record, context: Context) -> None:
+    """Keys without a home come from several partitions. Their copies are alike: all cursors of
+    events stand at the end."""
+    if keyspace.get(context.txn, full) is None:
+        _put(full, record, (), context)
+
+
+def _exported(move: Move, txn: ReadTransaction) -> Iterator[Row]:
+    """The rows of all queues and streams."""
+    after: Place | None = _BEFORE_QUEUES
+    while after is not None:
+        scope = Scope(None, b"")
+        rows, after = export_rows(txn, move.old.now_ms, scope, after, max_bytes=_PAGE_BYTES)
+        yield from rows
+
+
+def _object_of(row: Row) -> tuple[int, bytes, bytes]:
+    kind, namespace, name = cast("tuple[int, bytes, bytes]", row[:3])
+    return SECTIONS[kind], namespace, name
+
+
+def _move_rows(move: Move, target: int, rows: Iterable[Row]) -> None:
+    """Those of one sorted set, queue or stream."""
+    numbered = enumerate(rows)
+    while batch := list(islice(numbered, _ROWS_MAX)):
+        move.objects += len(batch)
+        move.add_rows(target, batch)

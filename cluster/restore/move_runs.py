@@ -1,0 +1,146 @@
+"""Moves functions to the partitions of their names, and runs to those of their ids."""
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+from cluster.primitives.context import Context
+from cluster.primitives.objects import object_key, read_object, scan_objects
+from cluster.primitives.runs import lanes
+from cluster.primitives.runs.functions import decode_function, function_key
+from cluster.primitives.runs.record import BEFORE, find_run, write_run
+from cluster.restore.moving import Move
+from cluster.restore.offline import Offline
+from cluster.state.store import ReadTransaction, Table
+from flo.wire.engine_terms import SCHEDULE
+from flo.wire.export import unpack_rows
+from flo.wire.export_messages import ExportRead, Kind, Place
+from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART
+from flo.wire.routing import partition_of_slot, slot_of
+from flo.wire.run_ids import derived_id, slot_of_id
+
+_Row = tuple[Any, ...]
+_Name = tuple[bytes, bytes]
+
+_FUNCTIONS = object_key(b"f", b"", b"")[:-1]
+_BEFORE_RUNS: Place = (int(Kind.RUN), b"", b"", 0, b"", LAST_PART)
+
+
+def count_runs(old: Offline) -> int:
+    """Without those that serve schedules, which can be given other ids."""
+    count = 0
+    for number in old.partitions:
+        with old.states.replicas[number].view() as (txn, _):
+            for full, function in scan_objects(txn, _FUNCTIONS, b"", decode_function):
+                namespace = full[len(_FUNCTIONS) :].partition(b"\x00")[0]
+                if not full.startswith(function_key(namespace, SCHEDULE)):
+                    count += sum(function.counts)
+    return count
+
+
+class RunMover:
+    def __init__(self, move: Move) -> None:
+        self.dropped = 0
+        self._move = move
+        self._functions: dict[_Name, _Row] = {}
+        self._defined: dict[_Name, set[int]] = {}
+
+    def move_all(self) -> None:
+        """Where slots change, only the runs of schedules are moved."""
+        move = self._move
+        self._move_functions()
+        for source in move.old.partitions:
+            parts: list[_Row] = []
+            for row in self._rows(source, _BEFORE_RUNS):
+                parts.append(row)
+                if row[0] == Kind.RUN_INPUT:
+                    self._move_run(parts)
+                    parts = []
+            with move.old.states.replicas[source].view() as (txn, _):
+                self._move_lanes(txn)
+
+    def _rows(self, source: int, after: "Place | None") -> Iterator[_Row]:
+        while after is not None:
+            rows, after = self._move.old.page(ExportRead(source, after=after))
+            yield from unpack_rows(rows)
+
+    def _move_functions(self) -> None:
+        move, spread = self._move, set[_Name]()
+        for source in move.old.partitions:
+            for row in self._rows(source, BEFORE_FUNCTIONS):
+                if row[0] != Kind.FUNCTION:
+                    break
+                if row[3]:
+                    spread.add(row[1:3])
+                if not row[3] or row[1:3] not in self._functions:
+                    self._functions[row[1:3]] = row
+        for name in self._functions:
+            move.objects += 1
+            for target in move.new.partitions if name in spread else [move.home(*name)]:
+                self._define(name, target)
+
+    def _define(self, name: _Name, target: int) -> None:
+        defined = self._defined.setdefault(name, set())
+        if target not in defined:
+            defined.add(target)
+            self._move.add_rows(target, [(0, self._functions[name])])
+
+    def _move_run(self, parts: list[_Row]) -> None:
+        move = self._move
+        _, namespace, function, _, run = parts[0][:5]
+        if not move.keeps_slots:
+            former, present = (
+                derived_id(slot_of(namespace, function, count), namespace, function, b"")
+                for count in (move.old.partition_count, move.new.partition_count)
+            )
+            if run != former or not function.startswith(SCHEDULE):
+                self.dropped += 1
+                return
+            run = present
+            parts = [(*part[:4], run, *part[5:]) for part in parts]
+        target = partition_of_slot(slot_of_id(run), move.new.partition_count)
+        # Runs of a spread function that all were in its home may now be in several partitions.
+        self._define((namespace, function), target)
+        move.objects += 1
+        move.add_rows(target, list(enumerate(parts)))
+        if move.keeps_slots and self._is_before_lane(namespace, run):
+            move.add(target, partial(_put_before_lane, namespace, run))
+
+    def _is_before_lane(self, namespace: bytes, run_id: bytes) -> bool:
+        old = self._move.old
+        source = partition_of_slot(slot_of_id(run_id), old.partition_count)
+        with old.states.replicas[source].view() as (txn, _):
+            run = find_run(txn, namespace, run_id)
+        return run is not None and run.gate == BEFORE
+
+    def _move_lanes(self, txn: ReadTransaction) -> None:
+        """An import counts the runs of a lane, but knows nothing of its debounce and throttle."""
+        if next(iter(txn.scan(Table.LANES, b"")), None) is None:
+            return
+        for name in self._functions:
+            function = read_object(txn, function_key(*name), decode_function)
+            for key, _ in txn.scan(Table.LANES, function.number) if function else ():
+                if function is None or not key.startswith(function.number):
+                    break
+                if len(key) == lanes.LANE_BYTES:
+                    change = partial(_set_lane, name, lanes.read_lane(txn, key))
+                    self._move.add(self._move.home(*name), change)
+
+
+def _put_before_lane(namespace: bytes, run_id: bytes, context: Context) -> None:
+    """An imported run that is delayed would skip the throttle."""
+    run = find_run(context.txn, namespace, run_id)
+    if run is not None and run.lane:
+        run.gate = BEFORE
+        write_run(context.txn, run)
+
+
+def _set_lane(name: _Name, old: lanes.Lane, context: Context) -> None:
+    function = context.functions.get(context.txn, function_key(*name))
+    assert function is not None, "each function is defined in its home"
+    lane = lanes.read_lane(context.txn, function.number + old.key[len(function.number) :])
+    lane.next_ms = max(lane.next_ms, old.next_ms)
+    pending = find_run(context.txn, name[0], old.pending[:16]) if old.pending else None
+    if pending is not None and pending.lane == lane.key:
+        lane.pending, lane.first_ms = pending.key, old.first_ms
+    lanes.write_lane(context, lane)

@@ -1,0 +1,96 @@
+"""Collects changes for the partitions of a new cluster, and makes them in batches."""
+
+from collections.abc import Callable
+from functools import partial
+
+from cluster.primitives.context import Context
+from cluster.primitives.sizes import bytes_of
+from cluster.primitives.transfer.commands import restore
+from cluster.primitives.transfer.import_runs import restore_runs
+from cluster.restore.offline import Offline
+from flo._backup.files import BackupError
+from flo._export_documents import describe
+from flo.wire.export_messages import (
+    EXPIRED,
+    IMPORT_FINISH,
+    RUN_KINDS,
+    WRITTEN,
+    Numbered,
+)
+from flo.wire.routing import partition_of, stream_home
+
+_SOURCE = 1
+_BATCH_BYTES = 16 << 20
+_CHANGE_BYTES = 512
+
+
+def is_power_of_two(count: int) -> bool:
+    return not count & (count - 1)
+
+
+class Move:
+    """From `old` to `new`. The changes of one partition keep their order."""
+
+    def __init__(self, old: Offline, new: Offline, on_objects: Callable[[int], None]) -> None:
+        self.old = old
+        self.new = new
+        self.keeps_slots = all(is_power_of_two(each.partition_count) for each in (old, new))
+        """Whether the slot in an id still leads to the partition of the name that it came from."""
+        self.objects = 0
+        self._told = 0
+        self._on_objects = on_objects
+        self._changes: dict[int, list[Callable[[Context], object]]] = {}
+        self._bytes = 0
+
+    def home(self, namespace: bytes, name: bytes) -> int:
+        return partition_of(namespace, name, self.new.partition_count)
+
+    def stream_home(self, namespace: bytes, name: bytes) -> int:
+        return self.home(namespace, stream_home(name))
+
+    def heirs(self, source: int) -> range:
+        """The new partitions that may get names of an old one."""
+        counts = (self.old.partition_count, self.new.partition_count)
+        step = min(counts) if self.keeps_slots else 1
+        return range(source % step, counts[1], step)
+
+    def add(self, target: int, change: Callable[[Context], object], nbytes: int = 0) -> None:
+        self._changes.setdefault(target, []).append(change)
+        self._bytes += _CHANGE_BYTES + nbytes
+        if self._bytes >= _BATCH_BYTES:
+            self.flush()
+
+    def add_rows(self, target: int, rows: list[Numbered]) -> None:
+        """Imports exported rows."""
+        nbytes = sum(_CHANGE_BYTES + bytes_of(row) for _, row in rows)
+        self.add(target, partial(_import, rows), nbytes)
+
+    def flush(self) -> None:
+        while self._changes:
+            target, changes = self._changes.popitem()
+            with self.new.changing(target) as context:
+                for change in changes:
+                    change(context)
+        self._bytes = 0
+        self._on_objects(self.objects - self._told)
+        self._told = self.objects
+
+    def finish(self) -> None:
+        """Ends the import, which joins callers and their children."""
+        self.flush()
+        for target in self.new.partitions:
+            more: object = True
+            while more:
+                with self.new.changing(target) as context:
+                    more = restore(context, (0, 0, 0, 0, _SOURCE, IMPORT_FINISH, ()))[2]
+
+
+def _import(rows: list[Numbered], context: Context) -> None:
+    handler = restore_runs if rows[0][1][0] in RUN_KINDS else restore
+    outcomes = handler(context, (0, 0, 0, 0, _SOURCE, 0, tuple(rows)))[1]
+    assert isinstance(outcomes, bytes)
+    for (_, row), outcome in zip(rows, outcomes, strict=True):
+        if outcome not in (WRITTEN, EXPIRED):
+            raise BackupError(
+                f"{describe(row)} does not fit into its new partition: restore without --partitions"
+            )

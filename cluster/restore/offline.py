@@ -1,0 +1,168 @@
+"""Serves requests from states without nodes, at a time that stands still."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import contextmanager
+from typing import cast
+
+from cluster.primitives.context import Context
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.system import system_namespace
+from cluster.primitives.operation import to_answer
+from cluster.primitives.runs.layouts import DELIVER, DELIVERED
+from cluster.primitives.runs.posts import read_batch, read_targets
+from cluster.primitives.table import READS, REQUESTS, RULES
+from cluster.primitives.transfer.export_queries import EXPORT
+from cluster.primitives.transfer.export_runs import EXPORT_RUNS
+from cluster.primitives.view import Result, View
+from cluster.restore.states import States
+from cluster.state.commands import Command, encode_entry
+from cluster.state.machine import StateMachine
+from cluster.storage.records import COMMANDS_KIND, Entry
+from flo._backup.files import BackupError
+from flo._caller import Caller
+from flo._export import export_objects
+from flo._export_fields import Document
+from flo.functions._events import CURSOR
+from flo.functions._gateway import Gateway
+from flo.wire.export import pack_place, unpack_place
+from flo.wire.export_messages import RUN_KINDS, ExportPage, ExportRead
+from flo.wire.messages import Body
+from flo.wire.status import Refusal
+
+_PAGE_BYTES, _PAGES_BYTES = 256 << 10, 16 << 20
+_ANSWER_BYTES = 4 << 20
+
+
+class Offline:
+    """Stands in for the `Caller` of a client. Raises CorruptState, StoreFull and BackupError."""
+
+    def __init__(self, states: States) -> None:
+        self.states = states
+        self.partition_count = states.partition_count
+        self.partitions = range(states.partition_count)
+        stamps = [states.replicas[number].stamp_ms for number in self.partitions]
+        self.now_ms = max(states.at_ms, *stamps)
+
+    def settle(self) -> None:
+        """Gives everything its effect that is due or under way between partitions.
+
+        Posts and the cursors of events are numbered by partition, so they mean nothing elsewhere.
+        """
+        for number in self.partitions:
+            self.apply(number)
+        self._deliver_all()
+        asyncio.run(self._follow_events())
+        self._deliver_all()
+
+    def export(
+        self, namespace: str | None = None, prefix: str = "", after: Document | None = None
+    ) -> AsyncGenerator[Document, None]:
+        """As `FloClient.export`, after `settle`."""
+        return export_objects(cast(Caller, self), namespace, prefix, after)
+
+    async def call(self, body: Body, *, partition: int, **_: object) -> object:
+        """The answer to a request, which never waits."""
+        if isinstance(body, ExportRead):
+            return self.page(body)
+        operation = REQUESTS[type(body)]
+        args = (*operation.arguments(body), *[_ANSWER_BYTES] * operation.bounded)
+        if operation.is_write:
+            result: Result = self.apply(partition, (operation.code, 0, 0, 0, *cast(Command, args)))
+        else:
+            result = self._read(partition, operation.code, args)
+        answer = to_answer(operation, result)
+        if isinstance(answer, Refusal):
+            raise BackupError(f"partition {partition} cannot follow its events: {answer.message}")
+        return answer
+
+    def page(self, read: ExportRead) -> ExportPage:
+        size = min(_PAGE_BYTES, _PAGES_BYTES // self.partition_count)
+        args = (read.namespace or b"", read.prefix, pack_place(read.after), size)
+        if read.after and read.after[0] in RUN_KINDS:
+            here = (read.partition, self.partition_count)
+            result = self._read(read.partition, EXPORT_RUNS, (*args, *here))
+        else:
+            result = self._read(read.partition, EXPORT, args)
+        rows, last = cast("tuple[bytes, bytes | None]", result[1:])
+        return ExportPage(rows, None if last is None else unpack_place(last))
+
+    @contextmanager
+    def changing(self, number: int) -> Iterator[Context]:
+        """Lets the block change a state as the handler of a command would."""
+        states = self.states
+        states.replicas[number].store()
+        states.replicas[number].abandon()
+        context = Context(number, self.partition_count)
+        machine = StateMachine(RULES, context)
+        with states.stores[number].write() as txn:
+            machine.load(txn)
+            context.begin_entry(txn, machine.applied_index, self.now_ms)
+            yield context
+            machine.finish(txn)
+        states.load(number)
+
+    def _read(self, number: int, code: int, args: tuple[object, ...]) -> Result:
+        replica = self.states.replicas[number]
+        with replica.view() as (txn, stamp_ms):
+            view = View(txn, stamp_ms, None, level=replica.level)
+            return cast(Result, READS[code].run(view, args))
+
+    def apply(self, number: int, *commands: Command) -> Result:
+        """Applies an entry; returns the result of its last command."""
+        replica = self.states.replicas[number]
+        data = bytes([COMMANDS_KIND]) + encode_entry(self.now_ms, commands)
+        entry = Entry(replica.applied_index + 1, 1, data)
+        (results,) = replica.apply([entry], entry.index)
+        replica.take_touched()
+        return results[-1] if results else ()
+
+    def _deliver_all(self) -> None:
+        """Runs timers and posts, and those that they make."""
+        is_quiet = False
+        while not is_quiet:
+            is_quiet = True
+            for source in self.partitions:
+                replica = self.states.replicas[source]
+                while replica.timers_due_ms <= self.now_ms:
+                    self.apply(source)
+                with replica.view() as (txn, _):
+                    targets = read_targets(txn)
+                for target in targets:
+                    self._deliver(source, target)
+                    is_quiet = False
+
+    def _deliver(self, source: int, target: int) -> None:
+        """The target skips posts that it had before the cut. Causes are stored before effects,
+        as an interrupted restore goes on with the stores."""
+        self.states.replicas[source].store()
+        with self.states.replicas[source].view() as (txn, _):
+            numbers, posts = read_batch(txn, target, 0, _PAGE_BYTES)
+        arrived = self.apply(target, (DELIVER, 0, 0, 0, source, numbers, posts))[1]
+        self.states.replicas[target].store()
+        self.apply(source, (DELIVERED, 0, 0, 0, target, cast(int, arrived)))
+
+    async def _follow_events(self) -> None:
+        """Brings all cursors to the ends of their streams, as the engine would."""
+        for number in self.partitions:
+            for namespace in self._following(number):
+                # Its filters are slow to import.
+                from flo.engine.followers_events import EventFollower
+
+                follower = EventFollower(Gateway(lambda: cast(Caller, self), namespace), number)
+                has_more = True
+                while has_more:
+                    has_more = await follower.round()
+                    await asyncio.sleep(0)  # Lets Ctrl-C in.
+
+    def _following(self, number: int) -> list[bytes]:
+        """The namespaces whose events a partition follows."""
+        head, after = system_namespace(b""), b""
+        namespaces: list[bytes] = []
+        with self.states.replicas[number].view() as (txn, _):
+            while found := next(keyspace.scan(txn, head, after), None):
+                space = head + found[0][len(head) :].partition(b"\x00")[0]
+                if keyspace.get(txn, space + b"\x00" + CURSOR) is not None:
+                    namespaces.append(space[len(head) :])
+                after = space + b"\x01"
+        return namespaces
