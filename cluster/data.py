@@ -3,6 +3,7 @@
 founding.json, peers.json    the node's identity, and the peers it knows
 keys.json                    the API keys last in force (`cluster/control/key_file.py`)
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
+restore.part                 `flo restore` has not finished this directory
 initialized                  the write-ahead log has existed: if it is missing, data is lost
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 INITIALIZED = "initialized"
+RESTORING = "restore.part"
 _MAP_BYTES_MAX = 1 << 40
 _MAPS_BYTES = 1 << 45
 """Address space for the states of all partitions: a process has 128 TiB, and may run several nodes.
@@ -343,6 +345,11 @@ def snapshot_folder(data_dir: Path, number: int) -> Path:
 
 
 def _open_directory(config: "NodeConfig") -> DataDirectory:
+    if os.path.lexists(config.data_dir / RESTORING):
+        raise DataDirectoryError(
+            f"{config.data_dir} is not completely restored: let `flo restore` finish, or run the"
+            " same command again"
+        )
     parameters = FoundingParameters(
         members=config.members,
         replication=config.replication,

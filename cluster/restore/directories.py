@@ -3,23 +3,27 @@
 import os
 import secrets
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
 from cluster.control.key_file import store_keys
-from cluster.control.keys import TableReader
+from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
 from cluster.data import INITIALIZED, snapshot_folder
 from cluster.levels import ACCESS
+from cluster.primitives.context import Context
+from cluster.primitives.table import RULES
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.states import States
-from cluster.state.machine import skip_numbers
+from cluster.state.machine import StateMachine, skip_numbers
+from cluster.state.store import WriteTransaction
 from cluster.storage.files import DiskStorage, sync_path
 from cluster.storage.records import HardState
-from cluster.storage.snapshots import DiskSnapshots, SnapshotInfo
+from cluster.storage.sealed_files import write_sealed
+from cluster.storage.snapshots import DiskSnapshots, FileCopy, SnapshotInfo
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from flo._backup.files import Advance, make_folder, quiet
@@ -33,11 +37,17 @@ def write_directories(
     parameters: FoundingParameters,
     paths: Mapping[int, Path],
     advance: Advance = quiet,
+    *,
+    keyring: Sequence[str] = (),
+    spend: bool = False,
 ) -> str:
     """Writes a directory for each node id, synced; returns the id of the cluster.
 
-    Raises OSError, StoreFull, SyncFailed, DataDirectoryError and PlacementError.
+    The states keep their content, unless `spend` lets each be deleted once it is written. `advance`
+    counts up to their `used_bytes`. Raises PlacementError, and what `plain_errors` takes.
     """
+    states.store()
+    api_keys = states.api_keys()
     cluster_id = secrets.token_hex(16)
     level = max(each.level for each in states.replicas.values())
     if CONTROL in states.replicas:
@@ -53,7 +63,10 @@ def write_directories(
             info = _write_snapshots(states, number, [paths[node] for node in nodes])
             for node in nodes:
                 bases[node][number] = info
-            advance(info.size)
+            advance(states.stores[number].used_bytes)
+            if spend:
+                states.drop(number)
+                shutil.rmtree(states.folder_of(number))
         for directory in directories:
             directory.adopt_cluster_id(cluster_id)
             directory.note_level(level)
@@ -62,27 +75,49 @@ def write_directories(
                 if peer is not directory:
                     directory.remember_peer(peer.node_id, peer.incarnation)
                     directory.record_met(peer.node_id)
-            _write_keys(states, directory.path)
+            # Without this file, a node would serve everybody until it has met the others.
+            if api_keys is not None:
+                store_keys(directory.path, api_keys)
+            if keyring:
+                write_sealed(directory.path / KEYRING, {"keys": keyring}, os.fsync, mode=0o600)
             _write_log(directory.path, bases[directory.node_id])
     return cluster_id
 
 
 def _write_snapshots(states: States, number: int, paths: list[Path]) -> SnapshotInfo:
-    states.replicas[number].store()
-    states.replicas[number].abandon()
-    store = states.stores[number]
-    with store.write() as txn:
-        # What clients remember from after the cut must name nothing else: versions, and tasks.
-        skip_numbers(txn, VERSIONS_APART)
-    states.load(number)
+    # A copy is changed, so that the state is still that of the backup after an interruption.
+    folder = paths[0] / "copy"
+    states.open_store(number, folder).discard()
+    with (folder / "data.mdb").open("wb") as file:
+        states.stores[number].copy_to(file.fileno())
+    store = states.open_store(number, folder)
+    try:
+        with store.write() as txn:
+            _set_apart(txn)
+    finally:
+        store.discard()
     snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)
-    info = snapshots.take().publish(_TERM)
+    applied_index = states.replicas[number].applied_index
+    info = FileCopy(snapshots, folder / "data.mdb", applied_index).publish(_TERM)
+    shutil.rmtree(folder)
     first = snapshots.path_of(info)
     for path in paths[1:]:
         other = snapshot_folder(path, number) / first.name
         make_folder(other.parent)
         _duplicate(first, other)
     return info
+
+
+def _set_apart(txn: WriteTransaction) -> None:
+    """What clients remember from after the cut must name nothing else: versions, tasks and
+    sessions."""
+    skip_numbers(txn, VERSIONS_APART)
+    context = Context(0, 1)
+    machine = StateMachine(RULES, context)
+    machine.load(txn)
+    # Ids of sessions count in their lower half.
+    context.sessions.last_session = (1 + secrets.randbits(30)) << 32
+    machine.finish(txn)
 
 
 def _duplicate(source: Path, target: Path) -> None:
@@ -95,26 +130,19 @@ def _duplicate(source: Path, target: Path) -> None:
     sync_path(target.parent)
 
 
-def _write_keys(states: States, path: Path) -> None:
-    """Without this file, a node would serve everybody until it has met the others."""
-    if CONTROL in states.replicas:
-        with states.replicas[CONTROL].view() as (txn, _):
-            table = TableReader().read(0, txn)
-        if table is not None:
-            store_keys(path, table)
-
-
 def _write_log(path: Path, bases: Mapping[int, SnapshotInfo]) -> None:
     config = WalConfig(groups_max=max(WalConfig().groups_max, len(bases) + 1))
-    with closing(DiskStorage(str(path / "wal"))) as storage:
-        with closing(Wal.open(storage, config, where=str(path / "wal"))) as wal:
-            for number, info in bases.items():
-                wal.group(number).set_hard_state(HardState(_TERM, 0, 0))
-                wal.group(number).reset(info.last_index, info.last_term)
-            ticket = wal.seal()
-            if ticket is not None:
-                wal.write_and_sync(ticket)
-                wal.complete(ticket)
+    with (
+        closing(DiskStorage(str(path / "wal"))) as storage,
+        closing(Wal.open(storage, config, where=str(path / "wal"))) as wal,
+    ):
+        for number, info in bases.items():
+            wal.group(number).set_hard_state(HardState(_TERM, 0, 0))
+            wal.group(number).reset(info.last_index, info.last_term)
+        ticket = wal.seal()
+        if ticket is not None:
+            wal.write_and_sync(ticket)
+            wal.complete(ticket)
     (path / INITIALIZED).touch(0o600)
     sync_path(path / INITIALIZED)
     sync_path(path)

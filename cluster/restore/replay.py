@@ -5,14 +5,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cluster.partition.replica import Replica
-from cluster.restore.states import States
+from cluster.restore.states import States, damage_of, plain_errors
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.records import Entry
 from flo._backup.files import Advance, BackupError, DamagedError, quiet, verify
 from flo._backup.manifests import Cut, Part, read_manifest
 from flo._backup.sets import entries_of
+from flo.wire.backup_messages import RECORD_HEAD
 
-_BATCH_BYTES = 256 << 10
+BATCH_BYTES = 256 << 10
+KEEP_EVERY_BYTES = 32 << 20
+"""Of the log; at most so much is applied again after an interruption."""
 
 
 @contextmanager
@@ -22,24 +25,25 @@ def replayed(
     advance: Advance = quiet,
     on_compared: Callable[[Cut], None] = lambda _: None,
 ) -> Iterator[States]:
-    """The states at the last cut of a chain (`flo._backup.sets.chain_to`), kept in `folder`.
+    """The states at the last cut of a chain (`flo._backup.sets.chain_to`), kept in `folder`. That
+    is empty, or has what a call with the same chain has left since the machine was started.
 
     Every file is verified before it is used, and the states at every cut that has digests. Raises
-    BackupError, and OSError or StoreFull for `folder`.
+    BackupError, and OSError for `folder`; errors of the states in the block become these too.
     """
     first = read_manifest(chain[0])
-    with States(folder, first.partition_count) as states:
-        for part in first.parts:
-            _load(states, first, part, advance)
-        compared = None
+    with plain_errors(folder), States(folder, first.partition_count) as states:
+        ends = {part.partition: _load(states, first, part, advance) for part in first.parts}
+        log, compared = _Log(states, ends, advance), None
         for path in chain:
             cut = read_manifest(path)
-            _apply(states, cut, advance)
+            log.apply(cut)
             if any(part.digest for part in cut.parts):
                 _compare(states, first, compared, cut)
                 on_compared(cut)
                 compared = cut
             states.at_ms = cut.at_ms
+        states.store()
         yield states
 
 
@@ -49,41 +53,82 @@ def apply_all(replica: Replica, entries: list[Entry]) -> None:
         entries = entries[len(replica.apply(entries, entries[-1].index)) :]
 
 
-def _load(states: States, cut: Cut, part: Part, advance: Advance) -> None:
+def _load(states: States, cut: Cut, part: Part, advance: Advance) -> int:
+    """Returns the last entry of the snapshot."""
     assert part.snapshot is not None, "the first cut of a set has snapshots"
     path = cut.path.with_name(part.snapshot.file)
-    verify(path, part.snapshot.size, advance)
     with _blaming(path):
+        left = states.resume(part.partition)
+        if left is not None:
+            advance(part.snapshot.size)
+            return part.snapshot.entry
+        verify(path, part.snapshot.size, advance)
         applied = states.add(part.partition, path).applied_index
     if applied != part.snapshot.entry:
         raise DamagedError(path, f"ends with entry {applied}, not {part.snapshot.entry}")
+    return applied
 
 
-def _apply(states: States, cut: Cut, advance: Advance) -> None:
-    path = cut.path.with_name(cut.log)
-    verify(path, cut.log_bytes)
-    batch: list[Entry] = []
-    size = 0
-    with _blaming(path):
+class _Log:
+    """Applies the entries of one cut after the other, but for those that a state has already."""
+
+    def __init__(self, states: States, ends: dict[int, int], advance: Advance) -> None:
+        self._states = states
+        self._ends = ends
+        """The last entry of each partition in the files so far."""
+        self._advance = advance
+        self._unkept = 0
+        self._resumed = {
+            number: replica.applied_index
+            for number, replica in states.replicas.items()
+            if replica.applied_index > ends[number]
+        }
+
+    def apply(self, cut: Cut) -> None:
+        if all(self._resumed.get(part.partition, -1) >= part.entry for part in cut.parts):
+            self._ends |= {part.partition: part.entry for part in cut.parts}
+            self._advance(cut.log_bytes)
+            return
+        path = cut.path.with_name(cut.log)
+        verify(path, cut.log_bytes)
+        with _blaming(path):
+            self._apply_file(cut)
+        for part in cut.parts:
+            if self._ends.get(part.partition) != part.entry:
+                raise DamagedError(path, f"does not end with the cut in partition {part.partition}")
+
+    def _apply_file(self, cut: Cut) -> None:
+        batch: list[Entry] = []
+        size = 0
+        before = None
         for part, term, data in entries_of(cut):
-            replica = states.replicas[part.partition]
-            batch.append(Entry(replica.applied_index + len(batch) + 1, term, data))
-            size += len(data)
-            if size >= _BATCH_BYTES or batch[-1].index >= part.entry:
+            if batch and part is not before:
+                return  # The partition before lacks entries, which the caller tells.
+            replica, before = self._states.replicas[part.partition], part
+            index = self._ends[part.partition] = self._ends[part.partition] + 1
+            if index > replica.applied_index:
+                batch.append(Entry(index, term, data))
+            size += RECORD_HEAD.size + len(data)
+            if size >= BATCH_BYTES or index >= part.entry:
                 apply_all(replica, batch)
-                advance(size)
+                self._unkept += size
+                if self._unkept >= KEEP_EVERY_BYTES:
+                    self._states.store()
+                    self._unkept = 0
+                self._advance(size)
                 batch, size = [], 0
-    for part in cut.parts:
-        if states.replicas[part.partition].applied_index != part.entry:
-            raise DamagedError(path, f"does not end with the cut in partition {part.partition}")
 
 
 def _compare(states: States, first: Cut, compared: Cut | None, cut: Cut) -> None:
     for part, base in zip(cut.parts, first.parts, strict=True):
         assert base.snapshot is not None
+        replica = states.replicas[part.partition]
+        # A state that is further was compared before the interruption.
+        if not part.digest or replica.applied_index > part.entry:
+            continue
         snapshot = first.path.with_name(base.snapshot.file)
         with _blaming(snapshot):
-            is_equal = not part.digest or states.replicas[part.partition].digest() == part.digest
+            is_equal = replica.digest() == part.digest
         if not is_equal:
             begin = snapshot.name if compared is None else f"the cut {compared.path.name}"
             raise DamagedError(
@@ -100,5 +145,4 @@ def _blaming(path: Path) -> Iterator[None]:
     except UnknownCommand as error:
         raise BackupError(f"{path} is damaged, or of a later release: {error}") from error
     except CorruptState as error:
-        what = str(error).partition("; remove this replica")[0]
-        raise DamagedError(path, f"leads to a damaged state: {what}") from error
+        raise DamagedError(path, f"leads to a damaged state: {damage_of(error)}") from error

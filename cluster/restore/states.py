@@ -1,11 +1,26 @@
 """The states of all partitions of a cluster, outside of any node."""
 
+import errno
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import lmdb
+
+from cluster.control.keys import TableReader
 from cluster.control.topology import CONTROL
+from cluster.gate.grants import KeyTable
+from cluster.levels import encode_level, release_of
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
+from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
+from cluster.state.store import WriteTransaction
+from cluster.storage.files import DiskFailed
+from cluster.storage.lmdb_errors import means_full
 from cluster.storage.lmdb_store import LmdbStore
+from cluster.storage.records import LEVEL_KIND, NOOP_KIND, Entry
+from cluster.storage.sealed_files import DataDirectoryError
+from flo._backup.files import BackupError
 
 _MAP_BYTES_MAX, _MAPS_BYTES = 1 << 40, 1 << 44
 _CONTROL_MAP_BYTES = 1 << 35
@@ -13,7 +28,7 @@ _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 
 
 class States:
-    """They are kept in `folder`, whose content is of no use after `close`."""
+    """They are kept in `folder`, and never synced: its content is of no use after a reboot."""
 
     def __init__(self, folder: Path, partition_count: int) -> None:
         self.folder = folder
@@ -30,18 +45,34 @@ class States:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def folder_of(self, number: int) -> Path:
+        return self.folder / f"{number:04d}"
+
     def add(self, number: int, snapshot: Path | None = None) -> Replica:
-        """A copy of a snapshot, or an empty state. Raises OSError, CorruptState, and
-        UnknownCommand for a later level."""
-        count = self.partition_count
-        map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // count)
-        self.stores[number] = LmdbStore(
-            self.folder / f"{number:04d}",
+        """A copy of a snapshot; without one, what the folder has, or an empty state. Raises
+        OSError, CorruptState, and UnknownCommand for a later level."""
+        self.drop(number)
+        self.stores[number] = self.open_store(number, self.folder_of(number), snapshot)
+        return self.load(number)
+
+    def resume(self, number: int) -> Replica | None:
+        """The state that an interrupted process has left, if any."""
+        if (self.folder_of(number) / "boot").exists():  # It is written after the content.
+            with suppress(CorruptState):
+                replica = self.add(number)
+                if replica.applied_index:
+                    return replica
+            self.drop(number)
+        return None
+
+    def open_store(self, number: int, folder: Path, snapshot: Path | None = None) -> LmdbStore:
+        map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // self.partition_count)
+        return LmdbStore(
+            folder,
             map_bytes=_CONTROL_MAP_BYTES if number == CONTROL else map_bytes,
             boot_id="restore",
             source=snapshot,
         )
-        return self.load(number)
 
     def load(self, number: int) -> Replica:
         """Makes the replica anew from what its store has."""
@@ -52,8 +83,72 @@ class States:
         self.replicas[number] = replica
         return replica
 
+    def store(self) -> None:
+        """Makes the stores show everything that was applied. Raises StoreFull."""
+        for replica in self.replicas.values():
+            replica.store()
+
+    def change(self, number: int, change: Callable[[WriteTransaction], None]) -> None:
+        """Writes rows without an entry; the partition has a new replica afterwards."""
+        self.replicas[number].store()
+        self.replicas[number].abandon()
+        with self.stores[number].write() as txn:
+            change(txn)
+        self.load(number)
+
+    def revision_of(self, number: int) -> int:
+        machine = new_machine()
+        with self.replicas[number].view() as (txn, _):
+            machine.load(txn)
+        return machine.revision
+
+    def api_keys(self) -> KeyTable | None:
+        """None if there has never been one."""
+        if CONTROL not in self.replicas:
+            return None
+        with self.replicas[CONTROL].view() as (txn, _):
+            return TableReader().read(0, txn)
+
+    def drop(self, number: int) -> None:
+        """Closes a state, if it is open."""
+        if number in self.replicas:
+            self.replicas.pop(number).abandon()
+        if number in self.stores:
+            self.stores.pop(number).discard()
+
     def close(self) -> None:
-        while self.replicas:
-            self.replicas.popitem()[1].abandon()
-        while self.stores:
-            self.stores.popitem()[1].discard()
+        for number in list(self.stores):
+            self.drop(number)
+
+
+def raise_level(replica: Replica, level: int) -> None:
+    """Gives a state that no leader has raised so far the entries of a new cluster."""
+    entries = [bytes([NOOP_KIND])] * (replica.applied_index == 0)
+    if replica.level < level:
+        is_new = replica.applied_index <= 1
+        entries.append(bytes([LEVEL_KIND]) + encode_level(level, release_of(level), founds=is_new))
+    for data in entries:
+        index = replica.applied_index + 1
+        replica.apply([Entry(index, 1, data)], index)
+
+
+@contextmanager
+def plain_errors(folder: Path) -> Iterator[None]:
+    """Turns the errors of states and data directories in `folder`, whose advice is meant for a
+    node, into OSError and BackupError."""
+    try:
+        yield
+    except (StoreFull, DiskFailed, DataDirectoryError, lmdb.Error) as error:
+        cause = error.__cause__ or error
+        if isinstance(cause, OSError):
+            raise OSError(cause.errno, cause.strerror, cause.filename or str(folder)) from error
+        if isinstance(error, StoreFull) or means_full(cause, folder):
+            raise OSError(errno.ENOSPC, "No space left on device", str(folder)) from error
+        raise OSError(errno.EIO, str(cause), str(folder)) from error
+    except (CorruptState, UnknownCommand) as error:
+        raise BackupError(f"a restored state is unusable: {damage_of(error)}") from error
+
+
+def damage_of(error: Exception) -> str:
+    """The message without its advice for a node."""
+    return str(error).partition("; remove this replica")[0]

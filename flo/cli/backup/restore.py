@@ -1,90 +1,123 @@
 """`flo restore`: the data directories of a new cluster."""
 
-import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from flo._backup.sets import chain_to, choose
-from flo._display import escaped, moment
+from flo._backup.files import Advance
+from flo._backup.manifests import PARTITIONS_MAX
 from flo.cli import output
 from flo.cli.backup.reading import ADVICE
-from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.backup.restore_report import print_report
+from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures, warn
+from flo.cli.progress import Progress
+from flo.cli.settings import SECRET_FLAG, Settings, global_options, pass_settings
 
 if TYPE_CHECKING:
     from cluster.addresses import Member
 
 
 @click.command("restore")
-@click.argument("directory", metavar="DIR", type=DIRECTORY)
+@click.argument("sources", metavar="DIR...", type=DIRECTORY, nargs=-1, required=True)
 @click.option(
-    "--data-dir", required=True, metavar="NEW", type=DIRECTORY, help="An empty directory."
+    "--data-dir",
+    required=True,
+    metavar="NEW",
+    type=DIRECTORY,
+    help="An empty or new directory. With --cluster, it gets a directory node-N for each node.",
 )
 @at_option
-@click.option("--cluster", metavar="NODES", help="Its nodes, as for flo node. [one node]")
-@click.option("--replication", metavar="N", type=click.IntRange(1), help="[3, or all]")
+@click.option(
+    "--partitions",
+    metavar="N",
+    type=click.IntRange(1, PARTITIONS_MAX),
+    help="Number of partitions of the new cluster. [as before]",
+)
+@click.option(
+    "--drop-runs",
+    is_flag=True,
+    help="With --partitions: leave out the runs of functions, if they cannot be moved.",
+)
+@click.option(
+    "--cluster",
+    metavar="NODES",
+    help="Peer addresses of the new nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P. [one node]",
+)
+@click.option(
+    "--replication",
+    metavar="N",
+    type=click.IntRange(1),
+    help="Replicas of each partition. [3, or all]",
+)
+@click.option(
+    "--allow-empty",
+    is_flag=True,
+    help="From nodes' directories: let a partition begin empty that none of them has intact.",
+)
 @global_options
 @pass_settings
 def restore_command(
     settings: Settings,
-    directory: Path,
+    sources: tuple[Path, ...],
     *,
     data_dir: Path,
     at: int | None,
+    partitions: int | None,
+    drop_runs: bool,
     cluster: str | None,
     replication: int | None,
+    allow_empty: bool,
 ) -> None:
-    """Make the data directory of a new cluster from a backup.
+    """Make a new cluster from a backup, or from what is left of one.
+
+    DIR is a backup, or the data directory of a stopped node; of several nodes, the most advanced
+    copy of each partition is taken. DIR is never changed. After an interruption, the same command
+    goes on. It prints the commands that start the new nodes.
 
     \b
-    JSON: {"cluster_id", "at_ms", "partitions", "nodes": [{"id", "data_dir", "command"}]}
+    JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",
+           "objects", "dropped_runs", "notes",
+           "nodes": [{"id", "data_dir", "command"}],
+           "copies": [{"partition", "node", "entry", "at_ms", "unconfirmed"}]}
 
     \b
-    Example: flo restore backups --data-dir restored
+    Example: flo restore backups --data-dir restored --at 'yesterday 14:05'
     """
     output.need_server()
-    from cluster.control.founding import FoundingParameters
-    from cluster.restore.directories import write_directories
-    from cluster.restore.replay import replayed
-    from cluster.restore.staging import Staging
+    from cluster.restore.restoring import Request, RequestError, restore
 
-    members = _members(cluster)
+    members = () if cluster is None else _members(cluster)
+    request = Request(
+        sources, data_dir, at, partitions, members, replication, drop_runs, allow_empty
+    )
     with failures(settings, data_dir, advice=ADVICE):
-        chain = chain_to(choose(directory, at))
-        names = {each.node_id: f"node-{each.node_id}" * bool(cluster) for each in members}
-        with (
-            Staging(data_dir) as staging,
-            Meter("restored") as meter,
-            replayed(chain, staging.work, meter.advance) as states,
-        ):
-            parameters = FoundingParameters(members, replication, states.partition_count)
-            paths = {node: staging.result / name for node, name in names.items()}
-            cluster_id = write_directories(states, parameters, paths, meter.advance)
-            staging.publish()
-    nodes = []
-    for node, name in names.items():
-        words = ["flo", "node", "--data-dir", str(data_dir / name)]
-        words += ["--partitions", str(states.partition_count)]
-        words += ["--id", str(node), "--cluster", cluster] if cluster else []
-        words += ["--replication", str(replication)] if replication else []
-        nodes.append({"id": node, "data_dir": str(data_dir / name), "command": shlex.join(words)})
-    document = {
-        "cluster_id": cluster_id,
-        "at_ms": states.at_ms,
-        "partitions": states.partition_count,
-        "nodes": nodes,
-    }
-    lines = [f"restored the cut of {moment(states.at_ms)}. Start:"]
-    lines += [f"  {each['command']}" for each in nodes]
-    output.print_result(document, escaped("\n".join(lines), "\n"), settings.output_format)
+        try:
+            report = restore(request, _stage, warn)
+        except RequestError as error:
+            raise click.UsageError(str(error)) from error
+    print_report(report, request, settings.key_flags.get(SECRET_FLAG), settings.output_format)
 
 
-def _members(text: str | None) -> "tuple[Member, ...]":
+def _members(text: str) -> "tuple[Member, ...]":
     from cluster.addresses import AddressError, parse_members
 
     try:
-        return parse_members("localhost:9500" if text is None else text)
+        return parse_members(text)
     except AddressError as error:
         raise click.BadParameter(str(error), param_hint="--cluster") from error
+
+
+@contextmanager
+def _stage(what: str, total: int, things: str) -> Iterator[Advance]:
+    if things == "bytes":
+        with Meter(what, total) as meter:
+            yield meter.advance
+        return
+    progress = Progress(what, things=things)
+    try:
+        yield lambda count: progress.add(count, f" of {total:,}" * bool(total))
+    finally:
+        progress.clear()

@@ -1,0 +1,149 @@
+"""Reads the data directory of a stopped node, and changes nothing in it."""
+
+import fcntl
+import os
+import re
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any, cast
+
+from cluster.config import PARTITIONS_MAX
+from cluster.control.data_directory import read_founding
+from cluster.control.topology import CONTROL
+from cluster.data import snapshot_folder
+from cluster.levels import ACCESS, FIRST
+from cluster.storage.files import LOCK_NAME, Bytes, DiskFile, File
+from cluster.storage.sealed_files import DataDirectoryError, read_sealed
+from cluster.storage.wal import Wal
+from cluster.storage.wal_config import WalConfig
+from cluster.storage.wal_errors import WalDamaged
+from flo._backup.files import BackupError
+
+FOUNDING = "founding.json"
+_SNAPSHOT = re.compile(r"(\d{1,20})-(\d{1,20})-[0-9a-f]{32}\.snapshot\Z")
+
+
+class NodeFiles:
+    """No node can start on the directory until `stack` is closed. Raises BackupError."""
+
+    def __init__(self, path: Path, stack: ExitStack) -> None:
+        self.path = path
+        self._stack = stack
+        for lock in (path / "lock", path / "wal" / LOCK_NAME):
+            self._share(lock)
+        try:
+            founding = read_founding(path)
+            content = read_sealed(path / FOUNDING)
+        except DataDirectoryError as error:
+            raise BackupError(str(error)) from error
+        assert founding is not None
+        self.founding = founding
+        self.node_id = cast("int", content["node_id"])
+        self.incarnation = cast("str", content["incarnation"])
+        self.generation = cast("int", content["generation"])
+        self.partitions = {n for n, ids in enumerate(founding.replicas) if self.node_id in ids}
+        if cast("int", content.get("level", FIRST)) >= ACCESS:
+            self.partitions.add(CONTROL)
+
+    def known_nodes(self) -> dict[tuple[int, int], str]:
+        """The incarnations of this node and its peers, by node id and generation."""
+        known = {(self.node_id, self.generation): self.incarnation}
+        with suppress(DataDirectoryError):
+            peers = cast("dict[str, Any]", read_sealed(self.path / "peers.json"))
+            known |= {(int(n), row["generation"]): row["incarnation"] for n, row in peers.items()}
+        return known
+
+    def repairing(self) -> list[int]:
+        """Raises BackupError."""
+        if not self.generation:
+            return []
+        try:
+            return cast("list[int]", read_sealed(self.path / "repair.json")["partitions"])
+        except DataDirectoryError as error:
+            raise BackupError(f"{self.path / 'repair.json'} is damaged or missing") from error
+
+    def open_log(self) -> Wal:
+        """Reads all of it. Raises BackupError."""
+        folder = self.path / "wal"
+        config = WalConfig(groups_max=PARTITIONS_MAX + 1, tail_bytes=0, warn_bytes=1 << 62)
+        try:
+            wal = Wal.open(_Unchanged(folder), config, where=str(folder))
+        except (WalDamaged, OSError) as error:
+            raise BackupError(self.trouble(error)) from error
+        self._stack.callback(wal.close)
+        return wal
+
+    def snapshot(self, number: int) -> tuple[int, int, Path] | None:
+        """Last entry, its term, and the file of the newest one. Raises OSError."""
+        folder = snapshot_folder(self.path, number)
+        names = os.listdir(folder) if folder.exists() else []
+        found = filter(None, map(_SNAPSHOT.match, names))
+        return max(((int(each[1]), int(each[2]), folder / each[0]) for each in found), default=None)
+
+    def trouble(self, error: WalDamaged | OSError) -> str:
+        if isinstance(error, WalDamaged):
+            return f"{self.path / 'wal' / error.file} is damaged at byte {error.offset:,}"
+        return f"{error.filename or self.path} cannot be read: {error.strerror}"
+
+    def _share(self, lock: Path) -> None:
+        try:
+            descriptor = os.open(lock, os.O_RDONLY)
+            self._stack.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except (FileNotFoundError, NotADirectoryError):
+            return  # A running node would have it.
+        except BlockingIOError:
+            raise BackupError(
+                f"{self.path} is in use: stop its node first. If the cluster still works, use"
+                " `flo backup create`"
+            ) from None
+        except OSError as error:
+            raise BackupError(f"{self.trouble(error)}: run this as the node's user") from error
+
+
+class _Unchanged:
+    """A `Storage` that drops all changes. Opening a log only tidies up behind its last batch."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def open(self, name: str) -> File:
+        return _UnchangedFile(DiskFile(os.open(self._folder / name, os.O_RDONLY)))
+
+    def create(self, name: str) -> File:
+        raise FileNotFoundError(2, "it has no log", str((self._folder / name).parent))
+
+    def list(self) -> list[str]:
+        return sorted(os.listdir(self._folder))
+
+    def rename(self, old: str, new: str) -> None:
+        pass
+
+    def remove(self, name: str) -> None:
+        pass
+
+    def sync_directory(self) -> None:
+        pass
+
+
+class _UnchangedFile:
+    def __init__(self, file: DiskFile) -> None:
+        self._file = file
+
+    def read_at(self, offset: int, nbytes: int) -> bytes:
+        return self._file.read_at(offset, nbytes)
+
+    def size(self) -> int:
+        return self._file.size()
+
+    def close(self) -> None:
+        self._file.close()
+
+    def write_at(self, offset: int, data: Bytes) -> None:
+        pass
+
+    def reserve(self, _nbytes: int, /) -> bool:
+        return True
+
+    def sync(self) -> None:
+        pass

@@ -1,0 +1,96 @@
+"""What the directory of a stopped node has of one partition."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from cluster.control.topology import CONTROL
+from cluster.partition.replica import Replica
+from cluster.restore.node_files import NodeFiles
+from cluster.restore.replay import BATCH_BYTES
+from cluster.restore.states import States
+from cluster.state.errors import CorruptState
+from cluster.storage.lmdb_store import read_boot_id
+from cluster.storage.records import Entry
+from cluster.storage.trust import killed_by
+from cluster.storage.wal import Wal
+from cluster.storage.wal_errors import WalDamaged
+from cluster.upkeep.damage import state_folder
+from flo._backup.files import BackupError, DamagedError, verified_blocks
+
+
+class NodeReplica:
+    """Raises BackupError, as its methods do for what they cannot read."""
+
+    def __init__(self, node: NodeFiles, wal: Wal, number: int) -> None:
+        self.node = node
+        self.number = number
+        log = self._log = wal.group(number)
+        try:
+            self._snapshot = node.snapshot(number)
+        except OSError as error:
+            raise BackupError(node.trouble(error)) from error
+        self.base, self.last, self.term = log.base_index, log.last_index, log.last_term
+        self.committed = log.hard_state.commit
+        """The last entry that is known to be committed."""
+        index, term, _ = self._snapshot or (0, 0, None)
+        if index > self.base and log.term_at(index) != term:
+            # The node ended after it had received this snapshot, before its log was set to it.
+            self.base, self.last, self.term = index, index, term
+        founding = node.founding
+        is_alone = (len(founding.zones) if number == CONTROL else founding.replication) == 1
+        self.committed = self.last if is_alone else max(self.committed, index)
+
+    def lacks_what(self, other: "NodeReplica") -> bool:
+        """Whether `other` has a committed entry that is not here, however late the term is."""
+        index = other.committed
+        return index > self.base and self._term_at(index) != other._term_at(index)
+
+    def begin(self, states: States) -> Replica:
+        """Adds a state that the log continues. Raises what `States.add` raises.
+
+        The node's own state is the last choice: it has no digest, and in a snapshot of a volume it
+        may be torn although it has the present boot id.
+        """
+        lack = f"{self.node.path} lacks the snapshot of entry {self.base:,} or a later one"
+        if self._snapshot is not None and self._snapshot[0] >= self.base:
+            try:
+                for _ in verified_blocks(self._snapshot[2]):
+                    continue
+            except DamagedError as error:
+                lack = str(error)
+            else:
+                return states.add(self.number, self._snapshot[2])
+        if not self.base:
+            return states.add(self.number)
+        own = self._trusted_state()
+        if own is not None:
+            with suppress(CorruptState):
+                replica = states.add(self.number, own)
+                if self.base <= replica.applied_index <= self.last:
+                    return replica
+        raise BackupError(lack)
+
+    def batches(self, after: int, last: int) -> Iterator[list[Entry]]:
+        while after < last:
+            try:
+                entries = self._log.entries(after + 1, last + 1, BATCH_BYTES)
+            except (WalDamaged, OSError) as error:
+                raise BackupError(self.node.trouble(error)) from error
+            yield entries
+            after = entries[-1].index
+
+    def _term_at(self, index: int) -> int | None:
+        if index >= self.last:
+            return self.term if index == self.last else None
+        return self._log.term_at(index)
+
+    def _trusted_state(self) -> Path | None:
+        folder = state_folder(self.node.path, self.number)
+        with suppress(OSError, ValueError):
+            is_clean = (folder / "clean").exists()
+            is_trusted = is_clean or (folder / "boot").read_text() == read_boot_id()
+            if is_trusted and not killed_by(folder):
+                (folder / "data.mdb").open("rb").close()
+                return folder / "data.mdb"
+        return None

@@ -1,0 +1,215 @@
+"""A whole restore: checks what is asked, builds the states, and writes the new cluster."""
+
+import errno
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+from cluster.addresses import Address, Member
+from cluster.control.founding import FoundingParameters
+from cluster.control.placement import PlacementError, effective_replication
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.system import system_namespace
+from cluster.restore.directories import write_directories
+from cluster.restore.node_copies import NodeCopies, Reach
+from cluster.restore.node_files import FOUNDING
+from cluster.restore.repartition import repartitioned
+from cluster.restore.replay import replayed
+from cluster.restore.staging import Staging
+from cluster.restore.states import States, plain_errors
+from cluster.storage.files import NO_SPACE
+from flo._backup.files import Advance
+from flo._backup.manifests import read_manifest
+from flo._backup.sets import chain_to, choose, names_in
+from flo.wire.engine_terms import system_key
+from flo.wire.secret_messages import SECRETS
+
+Stage = Callable[[str, int, str], AbstractContextManager[Advance]]
+"""Shows progress; it gets a verb, the total or 0, and what is counted."""
+
+_ALONE = (Member(1, Address("localhost", 9500), ""),)
+_GOING_ON = "going on with the interrupted restore"
+
+
+class RequestError(ValueError):
+    """The arguments do not fit together."""
+
+
+class Request(NamedTuple):
+    """The arguments of `flo restore`."""
+
+    sources: Sequence[Path]
+    data_dir: Path
+    at_ms: int | None = None
+    partitions: int | None = None
+    members: tuple[Member, ...] = ()
+    replication: int | None = None
+    drop_runs: bool = False
+    allow_empty: bool = False
+
+    @property
+    def folders(self) -> dict[int, str]:
+        """The directory of each node in `data_dir`."""
+        return {each.node_id: f"node-{each.node_id}" for each in self.members} or {1: ""}
+
+
+class Report(NamedTuple):
+    cluster_id: str = ""
+    at_ms: int = 0
+    partitions: int = 0
+    replication: int = 0
+    manifest: str | None = None
+    """Of the cut; None for the directories of nodes."""
+    copies: Sequence[Reach] = ()
+    objects: int | None = None
+    """How many were placed anew; None with the same number of partitions."""
+    dropped_runs: int = 0
+    is_closed: bool = False
+    has_secrets: bool = False
+
+
+def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Report:
+    """Raises RequestError before anything is written, BackupError and OSError."""
+    kind = _Nodes if _check(request) else _Backup
+    with _advising(), ExitStack() as stack:
+        source = kind(request, stack, warn)
+        staging = stack.enter_context(Staging(request.data_dir, request.folders.values()))
+        stack.enter_context(plain_errors(request.data_dir))
+        asked = [source.name, request.partitions, request.members, request.replication]
+        stored = staging.finished(asked)
+        if stored is None:
+            with ExitStack() as open_states:
+                states, report = source.build(staging, open_states, stage)
+                report = _write(request, states, report, staging, stage, keyring=source.keyring())
+            staging.finish(asked, report)
+        else:
+            report = Report(*stored)
+            report = report._replace(copies=[Reach(*each) for each in report.copies])
+        staging.publish()
+    return report
+
+
+@contextmanager
+def _advising() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (*NO_SPACE, errno.EFBIG):
+            raise
+        advice = f"{os.strerror(error.errno)}. Make room, and the same command goes on"
+        raise OSError(error.errno, advice, error.filename) from error
+
+
+def _check(request: Request) -> bool:
+    """Returns whether the sources are directories of nodes."""
+    try:
+        effective_replication(request.replication, len(request.folders))
+    except PlacementError as error:
+        raise RequestError(f"{error} (--cluster, --replication)") from error
+    if request.drop_runs and request.partitions is None:
+        raise RequestError("--drop-runs needs --partitions: otherwise all runs are restored")
+    for each in request.sources:
+        if request.data_dir.resolve().is_relative_to(each.resolve()):
+            raise RequestError(f"--data-dir is within {each}, which is only read: choose another")
+    backups = [each for each in request.sources if FOUNDING not in names_in(each)]
+    if backups and len(request.sources) > 1:
+        raise RequestError(
+            f"{backups[0]} has no {FOUNDING}: give one backup, or only data directories of nodes"
+        )
+    if backups and request.allow_empty:
+        raise RequestError("--allow-empty is for directories of nodes: a backup has all partitions")
+    if not backups and request.at_ms is not None:
+        raise RequestError("--at is for backups: a node's directory is restored up to its end")
+    return not backups
+
+
+class _Backup:
+    def __init__(self, request: Request, _stack: ExitStack, warn: Callable[[str], None]) -> None:
+        self._warn, self._partitions = warn, request.partitions
+        self._chain = chain_to(choose(request.sources[0], request.at_ms))
+        self.name = self._chain[-1].name
+        """Has the digest of the manifest, which has those of all other files."""
+
+    def keyring(self) -> list[str]:
+        return []
+
+    def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
+        if staging.begin([self.name, self._partitions]):
+            self._warn(_GOING_ON)
+        total = sum(size for path in self._chain for _, size in read_manifest(path).files)
+        with stage("restored", total, "bytes") as advance:
+            states = stack.enter_context(replayed(self._chain, staging.work, advance))
+        return states, Report(manifest=str(self._chain[-1]))
+
+
+class _Nodes:
+    def __init__(self, request: Request, stack: ExitStack, warn: Callable[[str], None]) -> None:
+        self._warn, self._partitions = warn, request.partitions
+        paths = list({each.resolve(): each for each in request.sources}.values())
+        self._copies = NodeCopies(paths, stack, warn, allow_empty=request.allow_empty)
+        self.name = " ".join(sorted(str(each.resolve()) for each in paths))
+
+    def keyring(self) -> list[str]:
+        return self._copies.keyring()
+
+    def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
+        copies = self._copies
+        copies.choose()
+        if staging.begin([copies.identity, self._partitions]):
+            self._warn(_GOING_ON)
+        states = stack.enter_context(States(staging.work, copies.partition_count))
+        with stage("restored", copies.entries, "entries") as advance:
+            return states, Report(copies=copies.build(states, advance))
+
+
+def _write(
+    request: Request,
+    states: States,
+    report: Report,
+    staging: Staging,
+    stage: Stage,
+    *,
+    keyring: list[str],
+) -> Report:
+    count = request.partitions or states.partition_count
+    api_keys = states.api_keys()
+    report = report._replace(
+        at_ms=states.at_ms,
+        partitions=count,
+        replication=effective_replication(request.replication, len(request.folders)),
+        is_closed=api_keys is not None and api_keys.is_closed,
+        has_secrets=_has_secrets(states),
+    )
+    is_placed_anew = count != states.partition_count
+    with ExitStack() as stack:
+        if is_placed_anew:
+            with stage("placed", 0, "objects") as advance:
+                placing = repartitioned(
+                    states, count, staging.placed, advance, drop_runs=request.drop_runs
+                )
+                states, objects, dropped_runs = stack.enter_context(placing)
+            report = report._replace(objects=objects, dropped_runs=dropped_runs)
+        parameters = FoundingParameters(request.members or _ALONE, request.replication, count)
+        paths = {node: staging.result / name for node, name in request.folders.items()}
+        total = sum(each.used_bytes for each in states.stores.values())
+        with stage("wrote", total, "bytes") as advance:
+            cluster_id = write_directories(
+                states, parameters, paths, advance, keyring=keyring, spend=is_placed_anew
+            )
+    return report._replace(cluster_id=cluster_id)
+
+
+def _has_secrets(states: States) -> bool:
+    """Whether a namespace has sealed secrets; it reads one system key of each."""
+    head, home = system_namespace(b""), system_key(SECRETS, b"")
+    for replica in states.replicas.values():
+        with replica.view() as (txn, _):
+            after = b""
+            while (row := next(keyspace.scan(txn, head, after), None)) is not None:
+                namespace = head + row[0][len(head) :].partition(b"\x00")[0]
+                if any(keyspace.scan(txn, namespace + b"\x00" + home, b"")):
+                    return True
+                after = namespace + b"\x01"
+    return False

@@ -1,0 +1,104 @@
+"""What `flo restore` prints: how far the data reaches, and how to start the new cluster."""
+
+import shlex
+from typing import TYPE_CHECKING
+
+from flo._backup.manifests import CONTROL
+from flo._display import escaped, moment
+from flo.cli import output
+from flo.cli.settings import Format
+
+if TYPE_CHECKING:
+    from cluster.restore.node_copies import Reach
+    from cluster.restore.restoring import Report, Request
+
+_SECRET_FILE = "/etc/flo/secret"
+_NO_CUT = (
+    "This is no cut: each partition ends where its copy does, so later writes are lost, and what"
+    " one partition had sent to another, such as a step of a run, may be missing or happen again."
+)
+
+
+def print_report(
+    report: "Report", request: "Request", secret_file: str | None, output_format: Format
+) -> None:
+    nodes = _nodes(report, request, secret_file)
+    notes = _notes(report, request, secret_file)
+    if output_format == "json":
+        names = ("cluster_id", "at_ms", "partitions", "replication", "manifest", "objects")
+        document = {name: getattr(report, name) for name in (*names, "dropped_runs")}
+        copies = [each._asdict() for each in report.copies]
+        output.print_json({**document, "notes": notes, "nodes": nodes, "copies": copies})
+        return
+    if report.copies:
+        header = ("PARTITION", "FROM NODE", "LAST ENTRY", "UNCONFIRMED", "LAST WRITE")
+        rows = map(_row, report.copies)
+        output.print_table(header, rows, align=("<", ">", ">", ">", "<"), shorten=False)
+    start = "Start it:" if len(nodes) == 1 else "Start each node, with its directory:"
+    lines = [_summary(report), *notes, start, *(f"  {each['command']}" for each in nodes)]
+    output.print_result({}, escaped("\n".join(lines), "\n"), output_format)
+
+
+def _row(copy: "Reach") -> tuple[object, ...]:
+    name = "control" if copy.partition == CONTROL else copy.partition
+    if copy.node is None:
+        return name, "-", "-", "-", "begins empty"
+    when = moment(copy.at_ms) if copy.at_ms else "-"
+    return name, copy.node, f"{copy.entry:,}", f"{copy.unconfirmed:,}", when
+
+
+def _summary(report: "Report") -> str:
+    what = f"the cut of {moment(report.at_ms)}" if report.manifest else "the nodes' copies"
+    text = f"restored {what}: {_counted(report.partitions, 'partition')}"
+    text += f", {_counted(report.replication, 'replica')} of each"
+    if report.objects is not None:
+        text += f"; {_counted(report.objects, 'object')} placed anew"
+    if report.dropped_runs:
+        text += f", {_counted(report.dropped_runs, 'run')} left out"
+    return text
+
+
+def _counted(count: int, thing: str) -> str:
+    return f"{count:,} {thing}{'s' * (count != 1)}"
+
+
+def _notes(report: "Report", request: "Request", secret_file: str | None) -> list[str]:
+    from cluster.restore.starts import needs_secret
+
+    notes = [] if report.manifest else [_NO_CUT]
+    if any(each.unconfirmed for each in report.copies):
+        notes.append("Unconfirmed entries are applied: clients may have been told that they hold.")
+    if report.is_closed:
+        notes.append("API keys are those of that time: remove again any that was removed later.")
+    if report.has_secrets:
+        notes.append(
+            "The secrets of functions need the former --secret-file or --encryption-key-file,"
+            " if the nodes had one."
+        )
+    if needs_secret(request.members) and secret_file is None:
+        notes.append(f"Put the cluster's secret into {_SECRET_FILE} on every machine.")
+    return notes
+
+
+def _nodes(
+    report: "Report", request: "Request", secret_file: str | None
+) -> list[dict[str, object]]:
+    from cluster.restore.starts import client_addresses, members_text, needs_secret
+
+    members = request.members
+    if secret_file is None and needs_secret(members):
+        secret_file = _SECRET_FILE
+    listen = client_addresses(members)
+    nodes: list[dict[str, object]] = []
+    for node, name in request.folders.items():
+        path = str((request.data_dir / name).absolute())
+        words = ["flo", "node", "--data-dir", path, "--partitions", str(report.partitions)]
+        if members:
+            words += ["--id", str(node), "--listen", str(listen[node])]
+            words += ["--cluster", members_text(members)]
+        if request.replication is not None:
+            words += ["--replication", str(report.replication)]
+        if secret_file is not None:
+            words += ["--secret-file", secret_file]
+        nodes.append({"id": node, "data_dir": path, "command": shlex.join(words)})
+    return nodes
