@@ -62,6 +62,8 @@ class NodeDescription:
         self.vitals = knowledge.Vitals()
         self.traffic: tuple[int, ...] = ()
         """Both are set by the monitor, and told to other nodes."""
+        self.with_last_cut: Callable[[knowledge.Vitals], knowledge.Vitals] = lambda vitals: vitals
+        """Set by the monitor. It is read anew each time, so a backup shows as soon as it ends."""
 
     def partition_table(self) -> PartitionTable:
         topology = self._topology
@@ -103,6 +105,7 @@ class NodeDescription:
             ],
         }
         if partition is None:
+            vitals = self._vitals()
             document |= {
                 "elsewhere": self._elsewhere(),
                 "reports": [
@@ -112,7 +115,8 @@ class NodeDescription:
                 ],
                 "releases_differ_s": self._reports.releases_differ_s(self._version),
                 "findings": [each._asdict() for each in self.findings],
-                "vitals": self._vitals().document(),
+                "vitals": vitals.document(),
+                "last_backup": vitals.last_backup(),
             }
         return json.dumps(document).encode()
 
@@ -143,7 +147,7 @@ class NodeDescription:
         own = self._topology.node_id
         others = [each.node_id for each in self._topology.members if each.node_id != own]
         missing = tuple(node for node in others if not self._network.connected(node))
-        return self.vitals._replace(missing=missing)
+        return self.with_last_cut(self.vitals)._replace(missing=missing)
 
     def _apart(self, node: "NodeId") -> tuple[int, ...]:
         """The nodes that lack a connection to `node`, although this one has one to both."""
@@ -162,7 +166,7 @@ class NodeDescription:
         for number in self._partitions:
             rows.setdefault(number, {})[own] = self._replica(number, digest=False)
         there = {own}
-        nodes = [knowledge.Node(own, version=self._version, vitals=self.vitals)]
+        nodes = [knowledge.Node(own, version=self._version, vitals=self.with_last_cut(self.vitals))]
         for member in topology.members:
             node = member.node_id
             if node == own:

@@ -1,6 +1,6 @@
 """What nodes know of their cluster, in the form in which findings are looked for."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
 ENGINE_STARTING: Final = "starting"
@@ -139,6 +139,18 @@ class Vitals(NamedTuple):
     """Whether its replica of the control partition is under repair, and does not vote yet."""
     control_stopped: bool = False
     """Whether its replica of the control partition has stopped."""
+    last_cut_ms: int = 0
+    """The time of the last cut that a backup has stored; 0 for none."""
+    last_cut_age_s: int = 0
+    """Since then, by its own clock."""
+    backup_every_ms: int = 0
+    """After how long the next one is expected; 0 for never."""
+
+    def last_backup(self) -> dict[str, int | None] | None:
+        """For the status document."""
+        if not self.last_cut_ms:
+            return None
+        return {"at_ms": self.last_cut_ms, "every_ms": self.backup_every_ms or None}
 
     def document(self) -> dict[str, object]:
         """For reports and the status document."""
@@ -172,6 +184,16 @@ class Known(NamedTuple):
     partitions: Sequence[Partition]
     releases_differ_s: float = 0.0
     """For how long nodes of different releases have been seen."""
+
+
+def newest_cut(told: Iterable[Vitals]) -> Vitals:
+    """The vitals of the node that knows most about the last backup."""
+    # `flo backup forget` keeps the time of the cut. A clock that is ahead shall not make it late.
+    return max(
+        told,
+        key=lambda each: (each.last_cut_ms, not each.backup_every_ms, -each.last_cut_age_s),
+        default=Vitals(),
+    )
 
 
 def vitals_of(document: object) -> Vitals:

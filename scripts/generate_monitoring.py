@@ -56,8 +56,8 @@ _SCRAPES = (
 
 
 def alert_of(row: Row) -> Alert:
-    # A node that is cut off sees no leader although the others have one: all must agree.
-    combined = "min" if row.code == "no_leader" else "max"
+    # A node that is cut off sees no leader and no backup, unlike the others: all must agree.
+    combined = "min" if row.code in ("no_leader", "backup_late") else "max"
     return Alert(
         f"Flo{row.code.title().replace('_', '')}",
         f'{combined} by (job, code) (flo_findings{{code="{row.code}"}}) > 0',
@@ -153,6 +153,7 @@ _LAG = (
     f"max by (instance) (max by (partition) ({_of('flo_raft_commit_index')})"
     f" - on (partition) group_right () {_of('flo_raft_applied_index')})"
 )
+_BACKUP_AGE = f"time() - max({_of('flo_backup_last_cut_timestamp_seconds')})"
 _DONE = " + ".join(
     f"max by (partition) (rate({_of(f'flo_partition_{what}_total')}[$__rate_interval]))"
     for what in ("commands", "reads")
@@ -200,6 +201,7 @@ _SECTIONS: dict[str, list[Panel]] = {
         _per_node("Memory", "bytes", "process_resident_memory_bytes"),
         _by("instance, node", "Clock offsets", "s", _of("flo_peer_clock_offset_seconds")),
     ],
+    "Backups": [Panel("Age of the last backup", "s", "age", _BACKUP_AGE)],
 }
 
 

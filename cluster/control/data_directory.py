@@ -281,8 +281,9 @@ class DataDirectory:
         if alone:
             raise DataDirectoryError(
                 f"node {self.node_id} cannot be repaired: nobody else has a replica of its"
-                f" partitions {', '.join(map(str, alone[:8]))}, so their data is lost. Found the"
-                " cluster anew on empty data directories, without --repair"
+                f" partitions {', '.join(map(str, alone[:8]))}, so their data is lost. Make a new"
+                " cluster from a backup with `flo restore DIR --data-dir NEW`. Without one, found"
+                " the cluster anew on empty data directories, without --repair"
             )
         return own
 

@@ -6,20 +6,26 @@ from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import Trouble, listed, span
 from cluster.knowledge import Partition
 
+_RESTORE = "make a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
+
 
 def no_leader(partition: Partition) -> Iterable[Trouble]:
     if partition.has_leader:
         return
     able = len(partition.replicas) + len(partition.untold)
     if not partition.size:
-        yield Trouble("no leader: no node that answers has a replica", "start the other nodes")
+        yield Trouble(
+            "no leader: no node that answers has a replica",
+            f"start the other nodes; if they are lost for good, {_RESTORE}",
+        )
         return
     if able < partition.majority:
-        are = "is" if len(partition.away) == 1 else "are"
+        they, are = ("it", "is") if len(partition.away) == 1 else ("they", "are")
         yield Trouble(
             f"no leader: {listed('node', partition.away)} {are} unreachable,"
             f" {partition.majority} of {partition.size} replicas are needed",
-            f"start {listed('node', partition.away, last='or')}",
+            f"start {listed('node', partition.away, last='or')}; if {they} {are} lost for good,"
+            f" {_way_out(able)}",
             partition.away,
         )
         return
@@ -28,7 +34,8 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         yield Trouble(
             f"no leader: {listed('node', unfit)} cannot vote, {partition.majority} of"
             f" {partition.size} replicas are needed",
-            "see the problems below",
+            "see the problems below; if the data of too many replicas is lost for good,"
+            f" {_way_out(able - len(unfit))}",
             unfit,
         )
     elif partition.leader in partition.away:
@@ -40,6 +47,12 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         )
     else:
         yield Trouble("no leader: an election is under way", "wait a few seconds")
+
+
+def _way_out(replicas_left: int) -> str:
+    if not replicas_left:
+        return _RESTORE
+    return f"stop the other nodes and {_RESTORE}, or the data directories that are left"
 
 
 def no_spare(partition: Partition) -> Iterable[Trouble]:

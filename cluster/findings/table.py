@@ -12,6 +12,7 @@ from cluster.findings.access import (
     open_to_network,
     unusable,
 )
+from cluster.findings.backups import late
 from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
 from cluster.findings.nodes import apart, clocks, releases, unreachable
 from cluster.findings.partitions import (
@@ -62,7 +63,8 @@ TABLE: tuple[Row, ...] = (
         "critical",
         "a partition has no leader",
         _each(no_leader),
-        "start the missing nodes",
+        "start the missing nodes; if they are lost for good, make a new cluster with `flo restore`,"
+        " from a backup or from the data directories that are left",
         pages=True,
     ),
     Row(
@@ -170,6 +172,14 @@ TABLE: tuple[Row, ...] = (
         "nodes run different releases for over a day",
         releases,
         "start the newest release on all nodes, one after the other",
+    ),
+    Row(
+        "backup_late",
+        "warning",
+        "an expected backup is more than an hour late",
+        late,
+        "start `flo backup follow` again, or run the scheduled `flo backup create`; if no more"
+        " backups are wanted, run `flo backup forget`",
     ),
     Row(
         "open_to_network",

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from cluster.control.topology import CONTROL
@@ -9,6 +10,7 @@ from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
 from cluster.monitor import readings
 from cluster.monitor.access import AccessWatch
+from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
@@ -59,6 +61,7 @@ class Monitor:
         """Those under way, by content type and namespaces."""
         self._issues: list[str] = []
         self._issues_until = 0.0
+        self._parts.describe.with_last_cut = partial(with_last_cut, sources)
 
     def tick(self, late_s: float) -> None:
         """`late_s`: by how much this tick is late."""

@@ -112,6 +112,9 @@ def read_node(sources: "Sources", into: Readings) -> None:
     if sources.certificates is not None:
         ends_s = sources.certificates.ends_ms / 1000
         into.add("flo_certificate_expiry_timestamp_seconds", (), ends_s)
+    last_cut_ms = parts.backups.last_cut.at_ms
+    if last_cut_ms:
+        into.add("flo_backup_last_cut_timestamp_seconds", (), last_cut_ms / 1000)
     if parts.partitions:
         into.add("flo_level", (), min(each.replica.level for each in parts.partitions.values()))
     into.add("flo_build_info", (full_version(), build()), 1)

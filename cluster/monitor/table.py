@@ -137,6 +137,12 @@ METRICS: tuple[Metric, ...] = (
         (),
         "When the certificate in force ends; only with TLS",
     ),
+    Metric(
+        "flo_backup_last_cut_timestamp_seconds",
+        "gauge",
+        (),
+        "The time of the last cut that a backup has stored; only when there has been one",
+    ),
     Metric("flo_ready", "gauge", (), "1 if /ready answers with 200, else 0"),
     Metric("flo_level", "gauge", (), "The lowest level of this node's replicas"),
     Metric("flo_build_info", "gauge", ("version", "build"), "Always 1"),

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
+_RESTORE = "`flo restore DIR --data-dir NEW`"
+
 
 def state_folder(data_dir: Path, partition: int) -> Path:
     """The folder with the state of a partition."""
@@ -54,9 +56,14 @@ class RepairAdvice:
                 "Rebuild the node from the others; until it has learnt, they must all be up:",
                 _move_away(data_dir),
                 f"  {again}",
+                "If the others are lost for good, make a new cluster from a backup, or from the"
+                f" data directories that are left: {_RESTORE}",
             ]
         else:
-            lines.append("No other node has its data: restore the damaged file, or a backup.")
+            lines.append(
+                "No other node has its data: put an intact copy of the damaged file back, or make"
+                f" a new cluster from a backup: {_RESTORE}"
+            )
         return "\n".join(lines)
 
     def tell_broken(self, partitions: "Mapping[int, BreakablePartition]") -> None:

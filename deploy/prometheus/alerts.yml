@@ -28,7 +28,7 @@ groups:
           page: "true"
         annotations:
           summary: "{{ $labels.job }}: a partition has no leader"
-          description: "Run `flo doctor`. To do: start the missing nodes."
+          description: "Run `flo doctor`. To do: start the missing nodes; if they are lost for good, make a new cluster with `flo restore`, from a backup or from the data directories that are left."
       - alert: FloReplicaStopped
         expr: max by (job, code) (flo_findings{code="replica_stopped"}) > 0
         for: 5m
@@ -164,6 +164,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: nodes run different releases for over a day"
           description: "Run `flo doctor`. To do: start the newest release on all nodes, one after the other."
+      - alert: FloBackupLate
+        expr: min by (job, code) (flo_findings{code="backup_late"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: an expected backup is more than an hour late"
+          description: "Run `flo doctor`. To do: start `flo backup follow` again, or run the scheduled `flo backup create`; if no more backups are wanted, run `flo backup forget`."
       - alert: FloOpenToNetwork
         expr: max by (job, code) (flo_findings{code="open_to_network"}) > 0
         for: 5m

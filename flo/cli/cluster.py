@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from flo._display import moment, span
 from flo.cli import output, overview
 from flo.cli.connecting import with_client
 from flo.cli.groups import Group
@@ -58,7 +59,7 @@ def status(settings: Settings, *, check: bool) -> None:
         "replicas": [{"node", "role", "term", "commit_index", "applied_index", "last_index",
           "takes_part", "disk_full", "broken", "commands", "reads", "level", "learning", "waiting",
           "time_ahead_ms", "time_ahead_by", "lag"}]}],
-      "upgrade": text or null, "problems": [texts],
+      "upgrade": text or null, "last_backup": {"at_ms", "every_ms"} or null, "problems": [texts],
       "findings": [{"code", "severity", "sentence", "advice", "nodes": [ids],
         "partitions": [numbers]}]}
 
@@ -115,6 +116,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
             for each in partitions
         ],
         "upgrade": overview.pending_upgrade(views),
+        "last_backup": overview.newest_cut(views).last_backup(),
         "problems": [each.sentence for each in found],
         "findings": [each._asdict() for each in found],
     }
@@ -147,6 +149,11 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
     upgrade = overview.pending_upgrade(views)
     if upgrade is not None:
         click.echo(f"\nthe upgrade is not complete: {upgrade}")
+    newest = overview.newest_cut(views)
+    if newest.last_cut_ms:
+        every_ms = newest.backup_every_ms
+        expected = f"one is expected every {span(every_ms)}" if every_ms else "no other is expected"
+        click.echo(f"\nlast backup: {moment(newest.last_cut_ms)}; {expected}")
     if found:
         click.echo("\nproblems:")
     for each in found:

@@ -16,7 +16,7 @@ from flo.exceptions import FloError, ProtocolError
 
 if TYPE_CHECKING:
     from cluster.findings import Finding
-    from cluster.knowledge import Known
+    from cluster.knowledge import Known, Vitals
 
 Object: TypeAlias = Mapping[str, object]
 
@@ -293,6 +293,14 @@ def pending_upgrade(views: Views) -> str | None:
     """What the cluster waits for before it enables all features of its release."""
     said = [each["upgrade"] for each in views.documents.values() if each.get("upgrade")]
     return str(said[0]) if said else None
+
+
+def newest_cut(views: Views) -> "Vitals":
+    """The vitals of the node that knows most about the last backup."""
+    from cluster import knowledge
+
+    said = (*views.documents.values(), *views.told.values())
+    return knowledge.newest_cut(knowledge.vitals_of(each.get("vitals")) for each in said)
 
 
 def listed(what: str, numbers: Sequence[int], *, most: int = 12) -> str:

@@ -70,12 +70,13 @@ def test_each_finding_that_lasts_fires_once_for_its_cluster_and_two_page(tmp_pat
     _check_rules(tmp_path, series, expected)
 
 
-def test_a_node_that_is_cut_off_pages_nobody(tmp_path: Path) -> None:
+def test_a_node_that_is_cut_off_does_not_speak_for_the_cluster(tmp_path: Path) -> None:
     series = {
-        'flo_findings{job="flo", instance="a", code="no_leader"}': "1x10",
-        'flo_findings{job="flo", instance="b", code="no_leader"}': "0x10",
+        f'flo_findings{{job="flo", instance="{node}", code="{code}"}}': values
+        for code in ("no_leader", "backup_late")
+        for node, values in (("a", "1x10"), ("b", "0x10"))
     }
-    _check_rules(tmp_path, series, [("FloNoLeader", [])])
+    _check_rules(tmp_path, series, [("FloNoLeader", []), ("FloBackupLate", [])])
 
 
 def test_nodes_that_cannot_be_scraped(tmp_path: Path) -> None:

@@ -21,12 +21,13 @@ from flo.wire.run_ids import format_id
 from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
+from tests.integration.monitor import test_backups as of_backups
 from tests.integration.monitor.watched import ACTING, Watched, repeating, until
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
 
 
 def test_every_row_has_its_test() -> None:
-    tests = {*globals(), *vars(of_access)}
+    tests = {*globals(), *vars(of_access), *vars(of_backups)}
     assert not [row.code for row in TABLE if f"test_{row.code}" not in tests]
 
 
@@ -79,7 +80,7 @@ async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> No
             "the log has its code",
             lambda: "no_leader" in [getattr(e, "fields", {}).get("code") for e in caplog.records],
         )
-        assert found["advice"] == "start node 2 or 3"
+        assert found["advice"].startswith("start node 2 or 3; ")
         await three.start(2)
     await three.ready()
 

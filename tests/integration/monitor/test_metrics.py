@@ -57,6 +57,7 @@ async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched
         await client.stream.group_create("events", "mail")
     names: set[str] = set()
     rare = {"flo_copy_progress_ratio", "flo_certificate_expiry_timestamp_seconds"}
+    rare.add("flo_backup_last_cut_timestamp_seconds")
 
     async def has_all() -> bool:
         queues = set()

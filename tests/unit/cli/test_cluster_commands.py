@@ -96,6 +96,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
             },
         ],
         "upgrade": "level 4, of Flo 0.2.0: in 60 s",
+        "last_backup": None,
         "problems": [f"node 2 is unreachable: {why}", learning],
     }
     assert document["findings"][1] == {
@@ -171,6 +172,19 @@ def test_a_node_that_others_are_connected_to_is_no_problem(run: Run, cluster: Fa
     assert ["2", "-", *addresses, "connected", "0", "1", "2", "0.4.0", "compiled"] in lines
     assert "not reachable from here:\n  node 2: 127.0.0.1:1 could not be reached" in printed.stdout
     assert "unreachable" not in printed.stdout
+
+
+def test_status_tells_the_newest_backup_that_any_node_knows(run: Run, cluster: FakeCluster) -> None:
+    cluster.nodes[0].status = _status(cluster)
+    assert "backup" not in run("cluster", "status").stdout
+    newer = {"last_cut_ms": 2_000_000, "backup_every_ms": 10_000}
+    cluster.nodes[0].status |= {
+        "vitals": {"last_cut_ms": 1_000_000},
+        "reports": [{"node_id": 2, "columns": [], "rows": [], "vitals": newer}],
+    }
+    assert " ago); one is expected every 10s\n" in run("cluster", "status").stdout
+    document = json.loads(run("cluster", "status", "--format", "json").stdout)
+    assert document["last_backup"] == {"at_ms": 2_000_000, "every_ms": 10_000}
 
 
 def test_check_tells_by_the_exit_code_whether_there_are_leaders(run, cluster) -> None:

@@ -46,7 +46,13 @@ def test_a_repair_that_failed_is_begun_anew() -> None:
 def test_single_node_is_told_to_restore_a_backup() -> None:
     text = advice(Path("/data"), members="1=a:1").how_to_repair()
     assert commands(text) == []
-    assert "restore" in text
+    assert text.endswith("from a backup: `flo restore DIR --data-dir NEW`")
+
+
+def test_the_way_out_is_named_for_the_case_that_the_others_are_lost() -> None:
+    last = advice(Path("/data")).how_to_repair().splitlines()[-1]
+    assert last.startswith("If the others are lost for good")
+    assert last.endswith("`flo restore DIR --data-dir NEW`")
 
 
 def test_earlier_damaged_directory_is_not_reused(tmp_path: Path) -> None:

@@ -28,6 +28,15 @@ def _replica(**changes: object) -> Known:
     return WELL._replace(partitions=[each._replace(replicas=replicas) for each in WELL.partitions])
 
 
+def _backups(*cuts: tuple[int, int, int]) -> Known:
+    """For each node, what it knows of the last backup: its time, age, and the interval in s."""
+    vitals = [
+        Vitals(last_cut_ms=at, last_cut_age_s=age, backup_every_ms=1000 * every)
+        for at, age, every in cuts
+    ]
+    return WELL._replace(nodes=[Node(n, vitals=each) for n, each in enumerate(vitals, 1)])
+
+
 def _partition(*arguments: object) -> Known:
     return WELL._replace(partitions=[Partition(0, *arguments)])
 
@@ -179,6 +188,16 @@ CASES = [
         "certificate_unusable",
         "node 3 keeps the former files of [tls]: a.key is junk",
     ),
+    (
+        _backups((5, 3611, 10), (5, 3611, 10), (0, 0, 0)),
+        "backup_late",
+        "the last backup is 60 minutes old, and one is expected every 10 s",
+    ),
+    (
+        _backups((1, 900_000, 0), (5, 90_001, 86_400)),
+        "backup_late",
+        "the last backup is 25 hours old, and one is expected every 24 hours",
+    ),
 ]
 
 
@@ -213,6 +232,27 @@ def test_advice_names_only_commands_and_options_that_exist() -> None:
         assert CliRunner().invoke(main, [*command.split(), "--help"]).exit_code == 0, command
 
 
+@pytest.mark.parametrize(
+    ("known", "has_directories"),
+    [
+        (_partition(2, THREE[:1], (2, 3)), True),
+        (_partition(0, (Replica(1), Replica(2, learning=True), Replica(3, learning=True))), True),
+        (_partition(0, (), (3,)), False),
+        (_partition(1, (Replica(1, broken="WalDamaged: x"),)), False),
+        (_partition(0, ()), False),
+    ],
+)
+def test_a_lost_majority_has_a_way_out(known: Known, has_directories: bool) -> None:
+    (advice,) = [each.advice for each in find(known) if each.code == "no_leader"]
+    assert "`flo restore DIR --data-dir NEW`, where DIR is a backup" in advice
+    assert ("the data directories that are left" in advice) == has_directories
+
+
+def test_an_election_is_no_reason_to_restore() -> None:
+    for known in (_partition(0, THREE), _partition(3, THREE[:2], (3,))):
+        assert [e.advice for e in find(known) if e.code == "no_leader"] == ["wait a few seconds"]
+
+
 def test_vitals_survive_their_way_to_other_nodes() -> None:
     vitals = Vitals("/data", missing=(2,), behind=(0,), busy=(Busy(1),), stalled=(Stalled(1, 2),))
     assert vitals_of(json.loads(json.dumps(vitals.document()))) == vitals
@@ -232,6 +272,12 @@ def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
         _replica(behind=9_999),
         _nodes(vitals=Vitals(full_in_s=90_000)),
         _nodes(vitals=Vitals(certificate_ends_ms=1, certificate_left_s=15 * 86_400)),
+        _backups((5, 3610, 10)),
+        _backups((5, 900_000, 0)),
+        # Node 1 has missed a backup, has missed `flo backup forget`, or has a wrong clock.
+        _backups((5, 9000, 10), (6, 5, 10)),
+        _backups((5, 9000, 10), (5, 9001, 0)),
+        _backups((5, 9000, 10), (5, 5, 10)),
         # Two replicas never have one to spare, and a node below level 6 sends no reports.
         _partition(1, THREE[:2]),
         _partition(3, THREE[:2], (), (3,)),

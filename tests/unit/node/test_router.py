@@ -248,6 +248,9 @@ BODIES: dict[int, Body] = {
 }
 WORKFLOWS = range(0x340, 0x34B)
 """These need an engine, which `test_workflows` plays."""
+BACKUPS = range(0xF0A0, 0xF0A7)
+"""These depend on each other, and are tested in `tests/backup`."""
+SERVED = {*BODIES, *WORKFLOWS, *BACKUPS}
 
 
 @pytest.fixture
@@ -300,7 +303,7 @@ def test_all_served_operations_are_in_the_registry(cluster: SmallCluster) -> Non
     """There are no rows and methods that no request can reach."""
     assert all(OP_OF_REQUEST[each].routing in ("key", "stream", "run", "slot") for each in REQUESTS)
     others = set(cluster.nodes[1].router._others)
-    served = {op.request for op in OPS.values() if op.code in BODIES or op.code in WORKFLOWS}
+    served = {op.request for op in OPS.values() if op.code in SERVED}
     assert others == served - set(REQUESTS)
     assert set(REQUESTS) <= {OPS[code].request for code in BODIES}, (
         "give this test a request of the new operation"
@@ -309,7 +312,7 @@ def test_all_served_operations_are_in_the_registry(cluster: SmallCluster) -> Non
 
 @pytest.mark.parametrize(
     "op",
-    [op for op in OPS.values() if op.code not in BODIES and op.code not in WORKFLOWS],
+    [op for op in OPS.values() if op.code not in SERVED],
     ids=lambda op: cast(Op, op).name,
 )
 def test_an_operation_that_no_node_serves_is_refused(cluster: SmallCluster, op: Op) -> None:

@@ -1,0 +1,22 @@
+"""The finding about backups."""
+
+from cluster.findings.rows import Trouble, span
+from cluster.knowledge import Known, newest_cut
+
+GRACE_S = 3_600
+
+
+def late(known: Known) -> list[Trouble]:
+    newest = newest_cut(each.vitals for each in known.nodes)
+    every_s = newest.backup_every_ms / 1000
+    if not every_s or newest.last_cut_age_s <= every_s + GRACE_S:
+        return []
+    every = span(every_s) if every_s >= 120 else f"{every_s:g} s"
+    return [
+        Trouble(
+            f"the last backup is {span(newest.last_cut_age_s)} old, and one is expected every"
+            f" {every}",
+            "start `flo backup follow DIR` again, or run the scheduled `flo backup create DIR`; if"
+            " no more backups are wanted, say so with `flo backup forget`",
+        )
+    ]

@@ -1,0 +1,15 @@
+"""Reads what this node knows of the last backup, for findings."""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from cluster.knowledge import Vitals
+    from cluster.monitor.sources import Sources
+
+
+def with_last_cut(sources: "Sources", vitals: "Vitals") -> "Vitals":
+    at_ms, every_ms = sources.parts.backups.last_cut
+    if not at_ms:
+        return vitals
+    age_s = max(0, sources.clock.wall_ms() - at_ms) // 1000
+    return vitals._replace(last_cut_ms=at_ms, backup_every_ms=every_ms, last_cut_age_s=age_s)
