@@ -3,6 +3,7 @@
 import click
 
 from bench.commands.access import access
+from bench.commands.backup import backup
 from bench.commands.costs import client_cost, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
@@ -59,6 +60,7 @@ for _command in (
     failover,
     endurance,
     recovery,
+    backup,
     client_cost,
     queue_length,
     scaling,

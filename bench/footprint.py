@@ -28,6 +28,29 @@ def memory_of(pid: int) -> Memory:
     return Memory(private / 1024, kib["Anonymous"] / 1024)
 
 
+class Resident(NamedTuple):
+    """Resident memory in MiB."""
+
+    anonymous: float = 0.0
+    mapped: float = 0.0
+    """Pages of files, which the system can reclaim at any time."""
+    peak: float = 0.0
+    """Of both together, since the process began."""
+
+
+def resident_of(pid: int) -> Resident:
+    """Zeros for a process that has ended. Unlike `memory_of` it walks no page tables, so frequent
+    calls do not delay the process."""
+    try:
+        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    except OSError:
+        return Resident()
+    mib = {line.split(":")[0]: int(line.split()[1]) / 1024 for line in lines if line[-3:] == " kB"}
+    if "VmHWM" not in mib:
+        return Resident()
+    return Resident(mib["RssAnon"], mib["RssFile"] + mib["RssShmem"], mib["VmHWM"])
+
+
 def disk_mb(data_dir: Path) -> dict[str, float]:
     """Log, state and snapshots of a node, in MB of blocks in use."""
     return {

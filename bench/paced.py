@@ -21,7 +21,7 @@ _TICK_S = 0.005
 """Requests that are due in the same tick count as due at the same time."""
 
 
-class _Record:
+class Record:
     """The outcomes of one operation's requests."""
 
     def __init__(self) -> None:
@@ -43,7 +43,7 @@ class _Record:
 class _Connection(asyncio.Protocol):
     """A connection to one node, for one operation on keys of one partition."""
 
-    def __init__(self, frames: list[bytes], record: _Record) -> None:
+    def __init__(self, frames: list[bytes], record: Record) -> None:
         self._frames = frames
         self._record = record
         self._unanswered: deque[float] = deque()
@@ -62,6 +62,9 @@ class _Connection(asyncio.Protocol):
         self._unanswered.append(due)
         self._transport.write(rng.choice(self._frames))
 
+    def waits_since(self, moment: float) -> bool:
+        return bool(self._unanswered) and self._unanswered[0] <= moment
+
     def close(self) -> None:
         """Unanswered requests count as failed."""
         self._transport.close()
@@ -79,15 +82,24 @@ class _Connection(asyncio.Protocol):
 
 
 class PacedLoad:
-    """`rate` requests a second, evenly over operations, `addresses` and partitions."""
+    """`rate` requests a second, evenly over operations, `addresses` and partitions.
+
+    With `leaders`, a partition's requests go only to the address that it names.
+    """
 
     def __init__(
-        self, addresses: list[tuple[str, int]], workloads: dict[str, Workload], rate: int
+        self,
+        addresses: list[tuple[str, int]],
+        workloads: dict[str, Workload],
+        rate: int,
+        *,
+        leaders: dict[int, tuple[str, int]] | None = None,
     ) -> None:
+        self._leaders = leaders
         self._addresses = addresses
         self._workloads = workloads
         self._per_tick = rate * _TICK_S / len(workloads)
-        self._records = {operation: _Record() for operation in workloads}
+        self._records = {operation: Record() for operation in workloads}
         self._connections: dict[str, list[_Connection]] = {}
         self._rng = Random(1)
         self._running: asyncio.Task[None]
@@ -96,8 +108,10 @@ class PacedLoad:
         loop = asyncio.get_running_loop()
         for operation, workload in self._workloads.items():
             opened: list[_Connection] = []
-            for address, frames in itertools.product(self._addresses, workload.frames.values()):
-                make = partial(_Connection, frames, self._records[operation])
+            for address, partition in itertools.product(self._addresses, workload.frames):
+                if self._leaders is not None and self._leaders[partition] != address:
+                    continue
+                make = partial(_Connection, workload.frames[partition], self._records[operation])
                 _, connection = await loop.create_connection(make, *address)
                 opened.append(connection)
             self._connections[operation] = opened
@@ -122,6 +136,18 @@ class PacedLoad:
         return {
             operation: record.between(begun, ended) for operation, record in self._records.items()
         }
+
+    async def answered(self, operation: str) -> Record:
+        """Its outcomes, once all that was due until now has an answer. The load goes on meanwhile.
+
+        Raises ConnectionError if a node has closed a connection.
+        """
+        now, connections = time.perf_counter(), self._connections[operation]
+        while not any(each.lost.done() for each in connections):
+            if not any(each.waits_since(now) for each in connections):
+                return self._records[operation]
+            await asyncio.sleep(_TICK_S)
+        raise ConnectionError("a node has closed its connection")
 
     async def _run(self) -> None:
         begun = time.perf_counter()

@@ -1,0 +1,132 @@
+"""`python -m bench backup`."""
+
+import asyncio
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import click
+import uvloop
+
+from bench.backup import loaded, sizes
+from bench.backup.plan import BackupPlan, Tables
+from bench.cluster_view import wait_until_settled
+from bench.commands.options import VALUE_BYTES_MAX, keep, place_options, told_in_a_sentence
+from bench.measured_cluster import MeasuredCluster
+
+_NODES, _PARTITIONS = 3, 8
+_LOG_LINES = 3
+
+
+@click.command("backup")
+@click.option(
+    "--keys", type=click.IntRange(1_000), default=BackupPlan.keys, metavar="N", help="In the end."
+)
+@click.option(
+    "--value-bytes",
+    type=click.IntRange(1, VALUE_BYTES_MAX),
+    default=BackupPlan.value_bytes,
+    metavar="N",
+    help="Of a value, up to 65536.",
+)
+@click.option(
+    "--rate",
+    type=click.IntRange(1, 100_000),
+    default=BackupPlan.rate,
+    metavar="N",
+    help="Puts a second of the steady load.",
+)
+@click.option(
+    "--repetitions",
+    type=click.IntRange(1),
+    default=BackupPlan.repetitions,
+    metavar="N",
+    help="Of create under load, and at most of each command without.",
+)
+@click.option(
+    "--window",
+    type=click.FloatRange(0.1),
+    default=BackupPlan.window_s,
+    metavar="S",
+    help="Seconds of each window without a backup.",
+)
+@click.option(
+    "--cuts",
+    type=click.IntRange(1),
+    default=BackupPlan.cuts,
+    metavar="N",
+    help="Of flo backup follow, one a second.",
+)
+@click.option(
+    "--repartition/--no-repartition",
+    default=True,
+    help="Also restore into 16 partitions, the slowest of the commands.",
+)
+@click.option(
+    "--minutes-max",
+    type=click.FloatRange(0, min_open=True),
+    default=15.0,
+    metavar="M",
+    help="It gives up after so long.",
+)
+@place_options
+def backup(
+    *,
+    keys: int,
+    value_bytes: int,
+    rate: int,
+    repetitions: int,
+    window: float,
+    cuts: int,
+    repartition: bool,
+    minutes_max: float,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Back up under load: what do writers notice?
+
+    And the time and memory of create, check and restore, at a tenth of the keys and at all.
+    """
+    plan = BackupPlan(keys, value_bytes, rate, repetitions, window, cuts, repartition)
+    tables = Tables(sizes.steps_of(plan) + loaded.steps_of(plan))
+    with told_in_a_sentence(), TemporaryDirectory(prefix="flo-bench-", dir=directory) as scratch:
+        cluster = MeasuredCluster(_NODES, _PARTITIONS, Path(scratch), settings=setting, keep=True)
+        # Not `with`, which promises to keep the directory after an error: it may have gigabytes.
+        try:
+            for node in cluster.client_ports:
+                cluster.start(node)
+            uvloop.run(_measure(cluster, plan, tables, minutes_max))
+        except (RuntimeError, ConnectionError) as error:
+            raise RuntimeError("\n".join([str(error), *_last_words(cluster)])) from error
+        finally:
+            tables.progress.clear()
+            cluster.__exit__(None, None, None)
+            if tables.rows:
+                keep(json, tables.rows)
+
+
+async def _measure(
+    cluster: MeasuredCluster, plan: BackupPlan, tables: Tables, minutes_max: float
+) -> None:
+    tables.say(f"nodes: {_NODES}, partitions: {_PARTITIONS}, values of {plan.value_bytes} bytes")
+    limit = asyncio.timeout(60 * minutes_max)
+    try:
+        async with limit:
+            await wait_until_settled(cluster)
+            puts = await sizes.measure_sizes(cluster, plan, tables)
+            await loaded.measure_loaded(cluster, plan, puts, tables)
+    except TimeoutError:
+        if not limit.expired():
+            raise RuntimeError("a node does not answer") from None
+        raise click.ClickException(
+            f"not done after {minutes_max:g} minutes: give more --minutes-max, fewer --keys, a"
+            " lower --rate, or --no-repartition"
+        ) from None
+
+
+def _last_words(cluster: MeasuredCluster) -> list[str]:
+    return [
+        f"{log.stem}: {line}"
+        for log in sorted(cluster.directory.glob("node-*.log"))
+        for line in log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
+    ]
