@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.backup.node_calls import refused
-from cluster.storage.wal_errors import WalDamaged
+from cluster.storage.wal_errors import WalDamaged, WalFailed
 from flo.wire.backup_messages import RECORD_HEAD
 from flo.wire.crc import crc32
 from flo.wire.status import Reason
@@ -54,7 +54,7 @@ class Copies:
             else:
                 try:
                     result = read(partition, asked)
-                except (OSError, WalDamaged) as error:
+                except (OSError, WalDamaged, WalFailed) as error:
                     result = refused(Reason.WRITES_STOPPED, f"{where}: {error}")
             tell(result)
 
@@ -63,29 +63,34 @@ class Copies:
     def take(self, partition: Partition, asked: SnapshotTake) -> Result:
         latest, applied = partition.snapshots.latest, partition.replica.applied_index
         is_wanted = (0 if latest is None else latest.last_index) < asked.least <= applied
+        if is_wanted and partition.disk_full:
+            raise OSError("the disk is full: free space there")
         if is_wanted and not self._compaction.want_snapshot(asked.partition, asked.least):
             raise OSError("its snapshot cannot be written; the node's log tells why")
-        return (0, applied) if latest is None else (0, applied, *latest)
+        return (0, applied, 0, 0, 0, b"") if latest is None else (0, applied, *latest)
 
     def snapshot(self, partition: Partition, asked: SnapshotRead) -> Result:
-        key, latest = (asked.partition, asked.digest), partition.snapshots.latest
-        if key in self._open:
-            source = self._open.pop(key)[0]
-        elif latest is not None and latest.digest == asked.digest:
-            source = partition.snapshots.open()
-        else:
+        key = (asked.partition, asked.digest)
+        source = self._open.pop(key)[0] if key in self._open else _opened(partition, asked.digest)
+        if source is None:
             return refused(Reason.NOT_FOUND, f"node {asked.node} has replaced this snapshot")
+        if len(self._open) >= _OPEN_MAX:
+            self._close(next(iter(self._open)))
         self._open[key] = source, self._clock.monotonic()
         size = source.info.size
+        if asked.offset > size:
+            message = f"offset {asked.offset}: the snapshot has {size} bytes"
+            return refused(Reason.OUT_OF_RANGE, message)
         data = source.read(asked.offset, _PIECE_BYTES) if asked.offset < size else b""
         if asked.offset + len(data) >= size:
             self._close(key)
-        elif len(self._open) > _OPEN_MAX:
-            self._close(next(iter(self._open)))
         return 0, data
 
     def log(self, partition: Partition, asked: LogRead) -> Result:
         log, first = self._wal.group(asked.partition), asked.first
+        if asked.last < first:
+            message = f"entries {first} to {asked.last}: the last is before the first"
+            return refused(Reason.OUT_OF_RANGE, message)
         if first < log.first_index:
             return refused(Reason.NOT_FOUND, f"node {asked.node} has compacted entry {first}")
         committed = min(partition.group.commit_index, log.last_index)
@@ -107,3 +112,18 @@ class Copies:
 
     def _close(self, key: tuple[int, bytes]) -> None:
         self._open.pop(key)[0].close()
+
+
+def _opened(partition: Partition, digest: bytes) -> Source | None:
+    """None unless it is the newest snapshot, which another thread may replace at any moment."""
+    latest = partition.snapshots.latest
+    if latest is None or latest.digest != digest:
+        return None
+    try:
+        source = partition.snapshots.open()
+    except FileNotFoundError:
+        return None
+    if source.info.digest == digest:
+        return source
+    source.close()
+    return None

@@ -5,7 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.backup.holds import APPEND, HOLD, HOLD_S, LEADS, RELEASE
+from cluster.backup.holds import APPEND, COMMIT_S, HOLD, HOLD_S, LEADS, RELEASE
+from cluster.backup.node_calls import busy, no_replica, unreadable
+from cluster.control.topology import CONTROL
 from flo.wire.backup_messages import CutMade, Mark
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -18,11 +20,13 @@ if TYPE_CHECKING:
     from cluster.routing.calls import Outcome
 
 _SURVEY_S: Final = 1.0
-_COMMIT_S: Final = 3.0
 
 
 class Cut:
-    """One try. `replicas` has the nodes of each partition; `done` is called once."""
+    """One try. `replicas` has the nodes of each partition; `done` is called once.
+
+    Without `has_control` it leaves the control partition out, and makes sure that there is none.
+    """
 
     def __init__(
         self,
@@ -32,13 +36,15 @@ class Cut:
         done: DoneCallback,
         *,
         with_digests: bool,
+        has_control: bool,
     ) -> None:
         self._calls = calls
         self._replicas = replicas
         self._token = token
         self._done = done
         self._with_digests = with_digests
-        self._unled = set(replicas)
+        self._wanted = {number for number in replicas if has_control or number != CONTROL}
+        self._unled = set(self._wanted)
         self._led: dict[NodeId, tuple[int, ...]] = {}
         self._unasked = 0
         self._too_old: Refusal | None = None
@@ -49,7 +55,9 @@ class Cut:
     def begin(self) -> None:
         """Nobody holds before every partition has a leader that answers: a try that cannot succeed
         must not delay writes."""
-        held = {node: number for number, nodes in self._replicas.items() for node in nodes}
+        # The lowest of each node, which may not have its replica of the control partition yet.
+        numbers = sorted(self._wanted, reverse=True)
+        held = {node: number for number in numbers for node in self._replicas[number]}
         self._unasked = len(held)
         for node, number in held.items():
             self._ask(node, (number,), LEADS, _SURVEY_S, partial(self._surveyed, node))
@@ -60,7 +68,7 @@ class Cut:
         self._unasked -= 1
         if not isinstance(outcome, Refusal):
             told: Any = outcome[1]
-            led = tuple([number for number in told if number in self._unled])
+            led = tuple(sorted(self._unled.intersection(told)))
             self._unled.difference_update(led)
             if led:
                 self._led[node] = led
@@ -76,7 +84,28 @@ class Cut:
         self._ask_leaders(HOLD, HOLD_S, self._append)
 
     def _append(self) -> None:
-        self._ask_leaders(APPEND, _COMMIT_S, self._answer)
+        self._ask_leaders(APPEND, COMMIT_S, self._committed)
+
+    def _committed(self) -> None:
+        if CONTROL in self._wanted:
+            self._answer()
+            return
+        # The others may have created it unseen. Without a majority it has committed nothing.
+        nodes = self._replicas[CONTROL]
+        self._unasked, self._missing = len(nodes), len(nodes) // 2 + 1
+        for node in nodes:
+            self._ask(node, (CONTROL,), LEADS, _SURVEY_S, partial(self._looked_for_control, node))
+
+    def _looked_for_control(self, node: NodeId, outcome: Outcome) -> None:
+        if not self._missing:
+            return
+        self._unasked -= 1
+        if outcome == no_replica(node, CONTROL):
+            self._missing -= 1
+        if not self._missing:
+            self._answer()
+        elif not self._unasked:
+            self._done(busy("this node cannot tell whether there are keys: start all nodes"))
 
     def _answer(self) -> None:
         self._done(CutMade(tuple(sorted(self._marks))))
@@ -85,7 +114,7 @@ class Cut:
         self._missing = len(self._led)
         for node, partitions in self._led.items():
             if not self._has_failed:
-                self._ask(node, partitions, code, timeout_s, partial(self._heard, then))
+                self._ask(node, partitions, code, timeout_s, partial(self._heard, node, then))
 
     def _ask(
         self,
@@ -98,17 +127,25 @@ class Cut:
         args = (self._token, partitions, self._with_digests)
         self._calls.ask((node, partitions[0]), code, args, timeout_s, done)
 
-    def _heard(self, then: Callable[[], None], outcome: Outcome) -> None:
+    def _heard(self, node: NodeId, then: Callable[[], None], outcome: Outcome) -> None:
         if self._has_failed:
             return
         if isinstance(outcome, Refusal):
-            self._has_failed = True
-            for node, partitions in self._led.items():
-                self._ask(node, partitions, RELEASE, HOLD_S, lambda _: None)
-            self._done(outcome)
+            self._fail(outcome)
             return
-        marks: Any = outcome[1] if len(outcome) > 1 else ()
-        self._marks += [Mark(*each[: len(Mark._fields)]) for each in marks]
+        if len(outcome) > 1:
+            told: Any = outcome[1]
+            marks = [Mark(*each) for each in told]
+            if tuple([each.partition for each in marks]) != self._led[node]:
+                self._fail(unreadable(node))
+                return
+            self._marks += marks
         self._missing -= 1
         if not self._missing:
             then()
+
+    def _fail(self, refusal: Refusal) -> None:
+        self._has_failed = True
+        for node, partitions in self._led.items():
+            self._ask(node, partitions, RELEASE, HOLD_S, lambda _: None)
+        self._done(refusal)

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.backup.node_calls import refused
-from cluster.partition.replica import digest_steps
+from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
     from cluster.backup.node_calls import Tell
     from cluster.devices import Devices
     from cluster.partition.partition import Partition
@@ -23,38 +21,33 @@ _WORK_S, _PAUSE_S = 0.001, 0.004
 _UNASKED_S: Final = 30.0
 """The work ends when nobody has asked for any digest for so long."""
 _GROWTH_BYTES: Final = 256 << 20
-"""A store reuses no pages while an old state is read. The work ends when the states have grown by
-so much, and by a quarter."""
+"""A store reuses no pages while an old state is read. The work ends when the frozen states have
+grown by so much, and by a quarter."""
 
 
-class _Work:
-    def __init__(self, partition: Partition, entry: int) -> None:
-        self.partition = partition
-        self.entry = entry
-        self.steps: Iterator[str] | None = None
+class _Work(NamedTuple):
+    partition: "Partition"  # noqa: UP037  # mypyc would look for the name in this module
+    entry: int
+    first_bytes: int
 
 
 class Digests:
     """One for each partition at a time. Call `tick` often."""
 
-    def __init__(self, devices: Devices, state_bytes: Callable[[], int]) -> None:
+    def __init__(self, devices: Devices, growth_bytes: int = _GROWTH_BYTES) -> None:
         self._clock = devices.clock
         self._call_later = devices.call_later
-        self._state_bytes = state_bytes
+        self._growth_bytes = growth_bytes
         self._works: dict[int, _Work] = {}
         self._found: dict[int, tuple[int, str]] = {}
         self._asked_at = 0.0
-        self._bytes_max = 0
         self._is_scheduled = False
 
     def begin(self, partition: Partition, entry: int) -> None:
         """For an entry that is not applied yet."""
-        if not self._works:
-            present = self._state_bytes()
-            self._bytes_max = present + max(_GROWTH_BYTES, present // 4)
         self._asked_at = self._clock.monotonic()
         self._end(partition.partition_id)
-        self._works[partition.partition_id] = _Work(partition, entry)
+        self._works[partition.partition_id] = _Work(partition, entry, _used_bytes(partition))
         partition.replica.freeze_at(entry)
 
     def tell(self, asked: CutDigest, tell: Tell) -> None:
@@ -70,8 +63,14 @@ class Digests:
     def tick(self) -> None:
         if not self._works:
             return
+        for number, work in list(self._works.items()):
+            # The store of a retired replica may be closed; a full one needs its free pages.
+            if work.partition.broken or work.partition.disk_full:
+                self._end(number)
+        first = sum([each.first_bytes for each in self._works.values()])
+        growth = sum([_used_bytes(each.partition) for each in self._works.values()]) - first
         is_unasked = self._clock.monotonic() > self._asked_at + _UNASKED_S
-        if is_unasked or self._state_bytes() > self._bytes_max:
+        if is_unasked or growth > max(self._growth_bytes, first // 4):
             self.stop()
         elif not self._is_scheduled:
             self._go_on()
@@ -84,22 +83,19 @@ class Digests:
         self._is_scheduled = False
         until = self._clock.monotonic() + _WORK_S
         for number, work in list(self._works.items()):
-            if work.partition.broken or self._advance(work, until):
+            if work.partition.replica.is_frozen and self._advance(work, until):
                 self._end(number)
             if self._clock.monotonic() >= until:
-                break
-        if self._works and self._call_later is not None:
-            self._is_scheduled = True
-            self._call_later(_PAUSE_S, self._go_on)
+                if self._works and self._call_later is not None:
+                    self._is_scheduled = True
+                    self._call_later(_PAUSE_S, self._go_on)
+                return
 
     def _advance(self, work: _Work, until: float) -> bool:
         """True when the work is over."""
-        frozen, number = work.partition.replica.frozen, work.partition.partition_id
-        if frozen is None:
-            return False
-        steps = work.steps = work.steps or digest_steps(frozen)
+        number = work.partition.partition_id
         try:
-            while not (digest := next(steps)):
+            while not (digest := work.partition.replica.digest_frozen()):
                 if self._clock.monotonic() >= until:
                     return False
         except Exception as error:
@@ -112,5 +108,9 @@ class Digests:
     def _end(self, number: int) -> None:
         work = self._works.pop(number, None)
         if work is not None:
-            work.steps = None
             work.partition.replica.thaw()
+
+
+def _used_bytes(partition: Partition) -> int:
+    store = partition.replica.backing
+    return store.used_bytes if isinstance(store, LmdbStore) else 0

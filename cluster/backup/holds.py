@@ -8,6 +8,7 @@ from cluster.backup.node_calls import refused
 from cluster.raft.types import LogFullError
 from cluster.state.commands import encode_entry
 from cluster.storage.records import COMMANDS_KIND
+from cluster.storage.wal_errors import WalFailed
 from flo.wire.backup_messages import Mark
 from flo.wire.crc import crc32
 from flo.wire.shapes import Bool, Int, Many, Record
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from cluster.devices import Devices
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
+    from cluster.raft.types import NodeId
 
 LEADS: Final = 0x1F0A0
 HOLD: Final = 0x1F0A1
@@ -29,6 +31,8 @@ RELEASE: Final = 0x1F0A3
 
 HOLD_S: Final = 0.15
 """With the commit that follows, a write waits less than 200 ms."""
+COMMIT_S: Final = 3.0
+"""How long the entries of a cut may take to be committed."""
 _REST_FACTOR: Final = 2
 """After a hold, writes have so many times its duration before the next one."""
 
@@ -41,13 +45,18 @@ class Order(NamedTuple):
     with_digests: bool
 
 
-ORDER: Final = Record(Order, Int(1, 2**64 - 1), Many(Int(0, 2**16 - 1), 2**16, least=1), Bool())
+_U16: Final = Int(0, 2**16 - 1)
+_U64: Final = Int(0, 2**64 - 1)
+ORDER: Final = Record(Order, Int(1, 2**64 - 1), Many(_U16, 2**16, least=1), Bool())
+LED: Final = Many(_U16, 2**16)
+MARKS: Final = Many(Record(Mark, _U16, _U16, _U64, _U64, _U64, _U64), 2**16)
 
 
 class _Appended(NamedTuple):
     partitions: list[Partition]
     marks: list[Mark]
     tell: Tell
+    until: float
 
 
 class Holds:
@@ -55,11 +64,13 @@ class Holds:
 
     def __init__(
         self,
+        node_id: NodeId,
         groups: Mapping[int, Partition],
         devices: Devices,
         request_turn: Callable[[int], None],
         digests: Digests,
     ) -> None:
+        self._node_id = node_id
         self._groups = groups
         self._clock = devices.clock
         self._call_later = devices.call_later
@@ -102,9 +113,11 @@ class Holds:
         if refusal is None:
             try:
                 marks = [self._append_to(each, order) for each in self._held]
-                self._appended.append(_Appended(list(self._held), marks, tell))
-            except LogFullError:
-                refusal = refused(Reason.WRITES_STOPPED, "the log of a leader has no space")
+                until = self._clock.monotonic() + COMMIT_S
+                self._appended.append(_Appended(list(self._held), marks, tell, until))
+            except (LogFullError, WalFailed):
+                message = f"the disk of node {self._node_id} is full, or has failed"
+                refusal = refused(Reason.WRITES_STOPPED, message)
         self._release(order.token)
         if refusal is not None:
             tell(refusal)
@@ -119,14 +132,14 @@ class Holds:
         if self._appended:
             appended, self._appended = self._appended, []
             for each in appended:
-                result = _outcome(each)
+                result = _outcome(each, self._clock.monotonic())
                 if result is None:
                     self._appended.append(each)
                 else:
                     each.tell(result)
 
     def _lapse(self, order: Order) -> Result | None:
-        """The refusal if any entry may have been appended since the hold began."""
+        """The refusal if any command may have been appended since the hold began."""
         if self._token != order.token:
             return refused(Reason.SHARD_BUSY, f"a leader's hold of {HOLD_S:g} s has run out")
         for partition, term in self._held.items():
@@ -145,8 +158,8 @@ class Holds:
         if order.with_digests:
             self._digests.begin(partition, position.index)
         crc = crc32(bytes((COMMANDS_KIND,)) + payload)
-        node = partition.group.config.node_id
-        return Mark(partition.partition_id, node, position.index, position.term, crc, stamp_ms)
+        number = partition.partition_id
+        return Mark(number, self._node_id, position.index, position.term, crc, stamp_ms)
 
     def _release(self, token: int) -> None:
         if token != self._token:
@@ -167,15 +180,17 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
     if partition is None or partition.broken or not partition.group.accepts_proposals:
         return _deposed(number)
     if partition.disk_full:
-        return refused(Reason.WRITES_STOPPED, f"the disk of partition {number}'s leader is full")
+        node = partition.group.config.node_id
+        return refused(Reason.WRITES_STOPPED, f"the disk of node {node} is full: free space there")
     return None
 
 
-def _outcome(appended: _Appended) -> Result | None:
+def _outcome(appended: _Appended, now: float) -> Result | None:
     """None while an entry may still be committed. A leader never replaces its own entries."""
     for partition, mark in zip(appended.partitions, appended.marks, strict=True):
         if partition.broken or partition.group.leads_term != mark.term:
             return _deposed(mark.partition)
         if partition.group.commit_index < mark.entry:
-            return None
+            late = f"partition {mark.partition} did not commit the cut in time"
+            return None if now < appended.until else refused(Reason.SHARD_BUSY, late)
     return 0, tuple([tuple(each) for each in appended.marks])

@@ -8,13 +8,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from cluster.gate.refusals import refusal_of
 from cluster.routing.calls import Call, CallOwner
 from cluster.routing.deadlines import Deadlines
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Container
 
     from cluster.clock import Clock
     from cluster.primitives.view import Result
@@ -28,6 +27,7 @@ Serve: TypeAlias = "Callable[[Any, Tell], None]"
 """Gets the arguments, and tells `(0, ...)` or `refused(...)` once."""
 
 _SINCE: Final = "0.8.0"
+_REASONS: Final[dict[object, Reason]] = {int(each): each for each in Reason}
 
 
 def refused(reason: Reason, message: str) -> Result:
@@ -38,16 +38,41 @@ def busy(message: str) -> Refusal:
     return Refusal(Reason.SHARD_BUSY, Ran.NO, message)
 
 
-class NodeCalls(CallOwner):
-    """Call `tick` often."""
+def no_replica(node: NodeId, partition: int) -> Refusal:
+    return busy(f"node {node} has no replica of partition {partition} yet")
 
-    def __init__(self, node_id: NodeId, forwarding: Forwarding, clock: Clock) -> None:
+
+class _NodeCall(Call):
+    """Trusts nothing in an answer. `fields` are the shapes of those after the 0 of a success; a
+    later release may append more."""
+
+    fields: tuple[Shape, ...] = ()
+
+    def on_result(self, result: Result) -> None:
+        if not self.finished:
+            self.finish(_outcome_of(self.forwarded_to, result, self.fields))
+
+    def on_not_leader(self, leader: NodeId) -> None:
+        if not self.finished:
+            self.finish(no_replica(self.forwarded_to, self.partition))
+
+
+class NodeCalls(CallOwner):
+    """`replicas` are the partitions that this node holds. Call `tick` often."""
+
+    def __init__(
+        self, node_id: NodeId, replicas: Container[int], forwarding: Forwarding, clock: Clock
+    ) -> None:
         self._node_id = node_id
+        self._replicas = replicas
+        self._fields: dict[int, tuple[Shape, ...]] = {}
         self._forwarding = forwarding
         self._clock = clock
         self._deadlines = Deadlines()
 
-    def serve(self, code: int, shape: Shape, serve: Serve) -> None:
+    def serve(self, code: int, shape: Shape, serve: Serve, *fields: Shape) -> None:
+        """`shape` is that of the arguments, `fields` are those of a success."""
+        self._fields[code] = fields
         self._forwarding.node_calls[code] = partial(_checked, shape, serve)
 
     def reaches(self, node: NodeId) -> bool:
@@ -63,12 +88,15 @@ class NodeCalls(CallOwner):
     ) -> None:
         """`at`: the node, and a partition that it holds. `done` gets a success or a `Refusal`."""
         node, partition = at
-        call = Call(self, partition, code, args, partial(_worded, node, done))
-        call.stale = True
+        call = _NodeCall(self, partition, code, args, done)
+        call.stale, call.fields = True, self._fields[code]
         self._deadlines.set(call, self.now() + timeout_s)
         if node == self._node_id:
             call.forwarded_to = node
-            self._forwarding.node_calls[code](args, call.on_result)
+            if partition in self._replicas:
+                self._forwarding.node_calls[code](args, call.on_result)
+            else:
+                call.on_not_leader(0)
         elif not (self.reaches(node) and self._forwarding.forward(call, node)):
             call.finish(busy(f"node {self._node_id} cannot reach node {node}"))
 
@@ -108,9 +136,20 @@ def _checked(shape: Shape, serve: Serve, args: tuple[object, ...], tell: Tell) -
         tell((int(Reason.UNKNOWN_OP),))
 
 
-def _worded(node: NodeId, done: Callable[[Outcome], None], outcome: Outcome) -> None:
-    if not isinstance(outcome, Refusal) and outcome[0] != 0:
-        outcome = refusal_of(outcome)
-    if isinstance(outcome, Refusal) and outcome.reason is Reason.UNKNOWN_OP:
-        outcome = outcome._replace(message=f"a backup needs Flo {_SINCE} or newer on node {node}")
-    done(outcome)
+def _outcome_of(node: NodeId, result: Result, fields: tuple[Shape, ...]) -> Outcome:
+    code, told = result[0], result[1:]
+    if code == 0:
+        pairs = zip(fields, told, strict=False)
+        if len(told) >= len(fields) and all(shape.allows(each) for shape, each in pairs):
+            return result[: 1 + len(fields)]
+    elif code == Reason.UNKNOWN_OP:
+        message = f"a backup needs Flo {_SINCE} or newer on node {node}"
+        return Refusal(Reason.UNKNOWN_OP, Ran.NO, message)
+    elif code in _REASONS and told and isinstance(told[0], bytes):
+        return Refusal(_REASONS[code], Ran.NO, told[0].decode(errors="replace"))
+    return unreadable(node)
+
+
+def unreadable(node: NodeId) -> Refusal:
+    message = f"the answer of node {node} cannot be read: run the same release on all nodes"
+    return Refusal(Reason.INTERNAL, Ran.NO, message)

@@ -20,6 +20,7 @@ from flo.wire import backup_messages as wire
 from flo.wire import backup_ops as shapes
 from flo.wire.messages import Done
 from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.shapes import Blob, Int, Shape
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from cluster.upkeep.compaction import Compaction
 
 _ANSWER_S: Final = 3.0
+_DATA: Final[tuple[Shape, ...]] = (Blob(0, 2**32),)
+_NEWEST: Final[tuple[Shape, ...]] = (*[Int(0, 2**64 - 1)] * 4, Blob(0, wire.DIGEST_BYTES))
 
 
 class Parts(Protocol):
@@ -56,21 +59,23 @@ class Backups:
         self._dispatcher = parts.dispatcher
         self._rng = devices.rng
         self._control = control_relay(parts.dispatcher)
-        self._calls = calls = NodeCalls(topology.node_id, parts.forwarding, devices.clock)
-        self._digests = Digests(devices, data.state_bytes)
-        self._holds = holds.Holds(groups, devices, parts.request_turn, self._digests)
+        self._calls = calls = NodeCalls(topology.node_id, groups, parts.forwarding, devices.clock)
+        self._digests = Digests(devices)
+        self._holds = holds.Holds(
+            topology.node_id, groups, devices, parts.request_turn, self._digests
+        )
         self._copies = copies = Copies(groups, data.wal, parts.compaction, devices.clock)
-        calls.serve(holds.LEADS, holds.ORDER, self._holds.leads)
+        calls.serve(holds.LEADS, holds.ORDER, self._holds.leads, holds.LED)
         calls.serve(holds.HOLD, holds.ORDER, self._holds.hold)
-        calls.serve(holds.APPEND, holds.ORDER, self._holds.append)
+        calls.serve(holds.APPEND, holds.ORDER, self._holds.append, holds.MARKS)
         calls.serve(holds.RELEASE, holds.ORDER, self._holds.release)
-        for shape, serve in (
-            (shapes.CUT_DIGEST, self._digests.tell),
-            (shapes.SNAPSHOT_TAKE, copies.serving(copies.take)),
-            (shapes.SNAPSHOT_READ, copies.serving(copies.snapshot)),
-            (shapes.LOG_READ, copies.serving(copies.log)),
+        for shape, serve, fields in (
+            (shapes.CUT_DIGEST, self._digests.tell, _DATA),
+            (shapes.SNAPSHOT_TAKE, copies.serving(copies.take), _NEWEST),
+            (shapes.SNAPSHOT_READ, copies.serving(copies.snapshot), _DATA),
+            (shapes.LOG_READ, copies.serving(copies.log), _DATA),
         ):
-            calls.serve(OP_OF_REQUEST[cast("Any", shape.kind)].code, shape, serve)
+            calls.serve(OP_OF_REQUEST[cast("Any", shape.kind)].code, shape, serve, *fields)
             parts.router.serve(shape.kind, self._at_node)
         parts.router.serve(wire.BackupPlan, self._plan)
         parts.router.serve(wire.CutMake, self._cut)
@@ -111,10 +116,12 @@ class Backups:
         done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last))
 
     def _cut(self, asked: Ask, done: DoneCallback) -> None:
-        replicas = {each.partition: each.nodes for each in self._holders()}
+        replicas, has_control = self._topology.groups, CONTROL in self._groups
         with_digests = cast(wire.CutMake, asked.body).with_digests
         token = self._rng.getrandbits(64) | 1
-        Cut(self._calls, replicas, token, done, with_digests=with_digests).begin()
+        Cut(
+            self._calls, replicas, token, done, with_digests=with_digests, has_control=has_control
+        ).begin()
 
     def _at_node(self, asked: Ask, done: DoneCallback) -> None:
         body: Any = asked.body

@@ -391,6 +391,7 @@ class Partition:
         """Stops this replica: it serves no requests and sends nothing any more."""
         self.broken = why
         self.transfer.close()
+        self.replica.thaw()  # Another thread may close its store next.
         self._reads.refuse_all()
         self._give_up_all()
 

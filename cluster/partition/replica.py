@@ -36,7 +36,7 @@ def _always() -> bool:
     return True
 
 
-def digest_steps(txn: ReadTransaction) -> Iterator[str]:
+def _digest_steps(txn: ReadTransaction) -> Iterator[str]:
     """Yields "" after each short step, and at last the digest of the state."""
     digest = blake2b(digest_size=32)
     room = _STEP_BYTES
@@ -100,8 +100,7 @@ class Replica:
         """The last entry whose changes are in the store."""
         self._reading = ExitStack()
         self._changes = Overlay(self._begin_read())
-        self.frozen: ReadTransaction | None = None
-        """See `freeze_at`."""
+        self._frozen: Iterator[str] | None = None
         self._freeze_at = 0
         self._freezing = ExitStack()
 
@@ -187,18 +186,27 @@ class Replica:
             machine.finish(self._changes)
         if machine.applied_index == self._freeze_at:
             self._freezing.enter_context(self._store.read())
-            self.frozen = self._changes.copy()
+            self._frozen = _digest_steps(self._changes.copy())
         self._usable = True
         return results
 
     def freeze_at(self, index: int) -> None:
-        """Once this entry is applied, `frozen` has the state after it, until `thaw`. The store
-        reuses no pages meanwhile."""
+        """Once this entry is applied, the state after it is kept for `digest_frozen`, until `thaw`.
+        The store reuses no pages meanwhile."""
         self.thaw()
         self._freeze_at = index
 
+    @property
+    def is_frozen(self) -> bool:
+        return self._frozen is not None
+
+    def digest_frozen(self) -> str:
+        """Takes a short step; the last one returns the digest, all others ""."""
+        assert self._frozen is not None, "no state is frozen"
+        return next(self._frozen)
+
     def thaw(self) -> None:
-        self._freeze_at, self.frozen = 0, None
+        self._freeze_at, self._frozen = 0, None
         self._freezing.close()
 
     def store(self) -> None:
@@ -248,7 +256,7 @@ class Replica:
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""
         with self._store.read():
-            return "".join(digest_steps(self._changes))
+            return "".join(_digest_steps(self._changes))
 
     def _payload(self, entry: Entry) -> bytes:
         """The encoded commands of an entry. An entry that raises the level has none; it is applied

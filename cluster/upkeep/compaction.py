@@ -201,7 +201,10 @@ class Compaction:
             partition = self._partitions[number]
             latest = partition.snapshots.latest
             if (latest is None or latest.last_index < index) and self._may_work_on(number):
-                self._take(number, partition)
+                partition.store()
+                # On a full disk the copy would lack the entry.
+                if partition.replica.stored_index >= index:
+                    self._take(number, partition)
 
     def _bound_log(self) -> None:
         wal = self._wal
