@@ -57,8 +57,8 @@ def _arguments() -> _Arguments:
     parser.add_argument("--jobs", type=int, default=1, help="processes at once (default 1)")
     parser.add_argument(
         "--only",
-        choices=("runs", "events", "redis", "data"),
-        help="only plans with runs, events, Redis commands, or keys, queues and streams",
+        choices=("runs", "events", "redis", "backups", "data"),
+        help="only plans with runs, events, Redis commands, backups, or keys, queues and streams",
     )
     return parser.parse_args(namespace=_Arguments())
 
@@ -74,6 +74,8 @@ def _spread(seeds: Iterable[int], only: str | None) -> Iterator[Plan]:
                 yield plan_of(seed, size, has_redis=True)
             if only in (None, "events"):
                 yield plan_of(seed, size, has_events=True)
+            if only in (None, "backups"):
+                yield plan_of(seed, size, has_backups=True)
 
 
 def _simulate(plans: Iterable[Plan], jobs: int) -> bool:

@@ -25,6 +25,12 @@ _FAULTS_KEPT = 4
 _KIND = pack_message([ACCESS])[1:]
 
 
+def drop_late_news_of_keys(world):
+    """On a real link, nothing of a former connection arrives."""
+    for link in world.links.values():
+        link.leftovers = type(link.leftovers)(m for m in link.leftovers if m[1:2] != _KIND)
+
+
 @dataclass
 class Key:
     name: bytes
@@ -49,9 +55,7 @@ class KeyRun(Run):
         self._puts = 0
 
     def _step(self):
-        for link in self.world.links.values():
-            # On a real link, nothing of a former connection arrives.
-            link.leftovers = type(link.leftovers)(m for m in link.leftovers if m[1:2] != _KIND)
+        drop_late_news_of_keys(self.world)
         super()._step()
         nodes = [each for each in self.world.nodes.values() if each.runs]
         if nodes:

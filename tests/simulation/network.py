@@ -27,6 +27,8 @@ class Link:
         """Messages are lost without the sender noticing."""
         self.slow = False
         """Messages take long."""
+        self.stalled = False
+        """Messages wait until further notice."""
         self.queue: deque[bytes] = deque()
         self.leftovers: deque[bytes] = deque()
         """Messages in flight when the connection broke; an old socket may still deliver them."""

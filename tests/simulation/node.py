@@ -81,6 +81,8 @@ class Setup:
     """The program that nodes run at first."""
     has_keys: bool = False
     """Whether nodes may have a control partition."""
+    has_timers: bool = False
+    """Whether their event loops run timers between ticks."""
 
 
 RARE_THINGS = Setup()
@@ -162,6 +164,8 @@ class SimNode:
         """The program for the next start."""
         self.callbacks: deque[Callable[[], None]] = deque()
         """Pending callbacks of its event loop."""
+        self.timers: list[tuple[float, Callable[[], None]]] = []
+        self.timers_ran_at = 0.0
         self.network = NodeNetwork(world, node_id)
         self.new_disk(generation=0)
         self.start()
@@ -209,6 +213,7 @@ class SimNode:
         """Starts a new process with the data on disk. Raises OSError while the disk is full, and
         WalDamaged."""
         self.callbacks.clear()
+        self.timers.clear()
         self.failure = None
         self.executor = StepExecutor()
         self.snapshot_executor = StepExecutor()
@@ -255,6 +260,7 @@ class SimNode:
             self.snapshot_executor,
             self.callbacks.append,
             self.callbacks.append,
+            self._call_later if setup.has_timers else None,
         )
         topology = Topology(config, self.world.founding)
         self.handler = NodePeerHandler(self.directory, topology, self.clock)
@@ -279,6 +285,9 @@ class SimNode:
         )
         self.partitions, self.turns, self.router = parts.groups, parts.turns, parts.router
         self.dispatcher, self.forwarding = parts.dispatcher, parts.forwarding
+
+    def _call_later(self, delay_s: float, callback: "Callable[[], None]") -> None:
+        self.timers.append((self.world.clock.now + delay_s, callback))
 
     def note_level(self, level: int) -> None:
         """Notes a level like `NodeData`."""
@@ -341,6 +350,10 @@ class SimNode:
 
     def run_callbacks(self) -> None:
         """Runs pending callbacks. With a slow disk, their syncs do not return."""
+        if self.timers:
+            now = self.timers_ran_at = self.world.clock.now
+            self.callbacks += [callback for at, callback in self.timers if at <= now]
+            self.timers = [each for each in self.timers if each[0] > now]
         if not self.callbacks:
             return
         self.executor.slow = self.slow_disk

@@ -24,6 +24,9 @@ partition, but serve its clients too."""
 SIZES = tuple(LAYOUTS)
 _LAYOUTS_OF_RUNS = LAYOUTS | {3: ((1, 2, 3), (2, 3, 1)), 4: (*LAYOUTS[4], (3, 1, 4))}
 """With more partitions, for posts between them."""
+_LAYOUTS_OF_BACKUPS = _LAYOUTS_OF_RUNS | {5: ((1, 2, 3), (3, 4, 5), (5, 1, 4))}
+_WORKERS_OF_BACKUPS = (0, 3, 5, 7, 9)
+"""One of each kind, beside the clients of `BackupRun`."""
 _CALM = (2, 4, 8, 16)
 """In plans with runs most faults are so many times rarer, as a run needs many calls in a row."""
 
@@ -53,13 +56,17 @@ class Plan:
     """Its clients are those of `RedisCrowd`."""
     has_events: bool = False
     """Its clients are the programs of `EventCrowd`."""
+    has_backups: bool = False
+    """It is for `BackupRun`."""
 
     @property
     def has_posts(self) -> bool:
-        return self.has_runs or self.has_events
+        return self.has_runs or self.has_events or self.has_backups
 
     @property
     def layout(self) -> tuple[tuple[NodeId, ...], ...]:
+        if self.has_backups:
+            return _LAYOUTS_OF_BACKUPS[self.nodes]
         return (_LAYOUTS_OF_RUNS if self.has_posts else LAYOUTS)[self.nodes]
 
     def up_to(self, steps: int) -> "Plan":
@@ -76,7 +83,8 @@ class Plan:
         return (
             f"seed {self.seed}, {self.nodes} nodes, {len(self.workers)} clients"
             f"{' of runs' if self.has_runs else ''}{' of Redis' if self.has_redis else ''}"
-            f"{' of events' if self.has_events else ''},"
+            f"{' of events' if self.has_events else ''}"
+            f"{' and backups' if self.has_backups else ''},"
             f" {self.steps} steps, {len(self.events)} faults of {len(kinds)} kinds"
         )
 
@@ -89,10 +97,13 @@ def plan_of(
     has_runs: bool = False,
     has_redis: bool = False,
     has_events: bool = False,
+    has_backups: bool = False,
 ) -> Plan:
     """The plan of a seed."""
     rng = Random(f"{seed} faults {nodes}")
     faults, calm = (FAULTS_OF_RUNS, rng.choice(_CALM)) if has_runs else (FAULTS, 1)
+    if has_backups:
+        calm = rng.choice(_CALM)
     if has_redis:
         calm = rng.choice(_CALM) // 2
     if has_events:
@@ -104,6 +115,8 @@ def plan_of(
         if place < len(faults):
             events.append(Event(step, faults[place].name, rng.getrandbits(_SEED_BITS)))
     plan = Plan(seed, nodes, steps, events=tuple(events))
+    if has_backups:
+        return replace(plan, workers=_WORKERS_OF_BACKUPS, has_backups=True)
     return replace(plan, has_runs=has_runs, has_redis=has_redis, has_events=has_events)
 
 
@@ -116,6 +129,7 @@ class _Fields(TypedDict):
     has_runs: NotRequired[bool]
     has_redis: NotRequired[bool]
     has_events: NotRequired[bool]
+    has_backups: NotRequired[bool]
 
 
 def to_text(plan: Plan, error: str) -> str:
@@ -131,5 +145,7 @@ def from_text(text: str) -> Plan:
     fields = cast(_Fields, json.loads(text))
     events = tuple(Event(*each) for each in fields["events"])
     workers = tuple(fields["workers"])
-    kinds = [fields.get(each, False) for each in ("has_runs", "has_redis", "has_events")]
+    kinds = [
+        fields.get(each, False) for each in ("has_runs", "has_redis", "has_events", "has_backups")
+    ]
     return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events, *kinds)

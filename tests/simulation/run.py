@@ -64,6 +64,8 @@ class Run:
         self.evidence: dict[str, Evidence] = {}
         self.step = 0
         self.quiet_rounds = 0
+        self.time_factor = 1.0
+        """Below 1, more happens in the same time."""
         self._rng = Random(f"{plan.seed} schedule")
 
     def execute(self) -> None:
@@ -103,7 +105,7 @@ class Run:
         """Draws the same random numbers in every step, so that removing a fault leaves the rest of
         the run unchanged."""
         world, random = self.world, self._rng.random
-        world.clock.now += (0.001, 0.005, 0.02, 0.05)[int(random() * 4)]
+        world.clock.now += self.time_factor * (0.001, 0.005, 0.02, 0.05)[int(random() * 4)]
         for node in world.nodes.values():
             ticks, passes, disk, returns = random() < 0.6, int(random() * 3), random(), random()
             if not node.runs:

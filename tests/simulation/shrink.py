@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from tests.simulation.backup_run import BackupRun
 from tests.simulation.plan import LAYOUTS, Event, Plan
 from tests.simulation.run import Run
 
@@ -30,9 +31,13 @@ class Failure(NamedTuple):
         return f"{type(self.error).__name__}: {self.error}"
 
 
+def run_of(plan: Plan) -> Run:
+    return BackupRun(plan) if plan.has_backups else Run(plan)
+
+
 def failure_of(plan: Plan) -> Failure | None:
     """Runs a plan and returns its failure, if any."""
-    run = Run(plan)
+    run = run_of(plan)
     try:
         run.execute()
     except Exception as error:

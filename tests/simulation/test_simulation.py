@@ -13,7 +13,7 @@ from tests.histories.operations import Kind, Outcome
 from tests.simulation.keeper import keep, kept
 from tests.simulation.plan import SIZES, Plan, plan_of
 from tests.simulation.run import Run
-from tests.simulation.shrink import Failure
+from tests.simulation.shrink import Failure, run_of
 from tests.simulation.txn_clients import PAIR
 
 LOOKED_AT = 30
@@ -35,7 +35,7 @@ SHRINK_S = 15.0
 
 def run(plan: Plan) -> Run:
     """Executes one plan. A failure is stored, and its message says how to repeat it."""
-    simulation = Run(plan)
+    simulation = run_of(plan)
     try:
         simulation.execute()
     except Exception as error:

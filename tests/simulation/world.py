@@ -245,7 +245,7 @@ class World:
 
     def deliver(self, a: NodeId, b: NodeId, count: int) -> None:
         link, node = self.links[a, b], self.nodes[b]
-        if not link.queue or not node.runs or not self.links[b, a].up:
+        if not link.queue or link.stalled or not node.runs or not self.links[b, a].up:
             return
         taken = [link.queue.popleft() for _ in range(min(count, len(link.queue)))]
         node.receive(a, *taken)
