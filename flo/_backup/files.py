@@ -1,11 +1,13 @@
 """The files of a backup. Each is written once, and its name ends with the digest of its content:
 BLAKE2b with 128 bits, as `b2sum -l 128` prints it."""
 
+import asyncio
 import os
 import re
 from collections.abc import Callable, Iterator
 from hashlib import blake2b
 from pathlib import Path
+from typing import TypeVar
 
 from flo.wire.backup_messages import DIGEST_BYTES
 
@@ -15,6 +17,7 @@ BLOCK_BYTES = 1 << 20
 Advance = Callable[[int], None]
 """Is told how many more bytes are done."""
 
+_T = TypeVar("_T")
 _DIGEST = re.compile(r"-([0-9a-f]{32})\.[a-z]+\Z")
 
 
@@ -85,6 +88,15 @@ def make_folder(path: Path) -> None:
     for folder in reversed([each for each in (path, *path.parents) if not each.exists()]):
         folder.mkdir(0o700 if folder == path else 0o777, exist_ok=True)
         sync_folder(folder.parent)
+
+
+async def in_thread(work: Callable[..., _T], *arguments: object) -> _T:
+    """A task that is cancelled waits for the work, so that no file changes after its end."""
+    running = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
+    try:
+        return await asyncio.shield(running)
+    finally:
+        await asyncio.wait([running])
 
 
 class NewFile:

@@ -3,15 +3,17 @@
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NoReturn
 
-from flo._backup.files import DamagedError
+from flo._backup.files import DamagedError, in_thread
 from flo._backup.logs import GapError
 from flo._backup.manifests import Cut, read_manifest
 from flo._backup.recorder import Base, Recorder
 from flo._backup.sets import chain_to
 from flo._backup.source import Source
 from flo._backup.target import Target
+from flo._display import span
 from flo.exceptions import BadRequestError, FloError, UnauthorizedError
 
 LOG_BYTES_LEAST = 64 << 20
@@ -23,7 +25,9 @@ _SETS_KEPT = 4
 _DIGESTS_S, _DIGESTS_FACTOR = 600.0, 100
 """Cuts with digests are so far apart, and take at most a hundredth of the time."""
 _PRUNE_S = 60.0
-_AGAIN_S = 1.0
+_AGAIN_S, _AGAIN_MAX_S = 1.0, 30.0
+_RENEW_AGAIN_S, _RENEW_AGAIN_MAX_S = 30.0, 3600.0
+"""Pauses after failures, which double from the first to the second."""
 
 
 class _Set:
@@ -70,34 +74,48 @@ class Follower:
         self._set = self._resume()
         self._renewal: asyncio.Task[Base] | None = None
         """Copies the snapshots of the next set, while the present one gets further cuts."""
+        self._renew_at = 0.0
+        self._renew_pause_s = _RENEW_AGAIN_S
         self._digests_at = 0.0
         self._prune_at = 0.0
 
     async def run(self) -> NoReturn:
         """Raises what waiting does not cure: BackupError, OSError, and a refusal of the key or of
         the request."""
+        again_s = _AGAIN_S
         try:
             while True:
                 begun, pause_s = time.monotonic(), self._every_ms / 1000
                 try:
                     await self.step()
+                    again_s = _AGAIN_S
                 except (UnauthorizedError, BadRequestError):
                     raise
                 except FloError as error:
                     self._warn(f"{error}; trying again")
-                    begun, pause_s = time.monotonic(), min(pause_s, _AGAIN_S)
+                    begun, pause_s = time.monotonic(), min(pause_s, again_s)
+                    again_s = min(2 * again_s, _AGAIN_MAX_S)
                 await asyncio.sleep(max(0.0, begun + pause_s - time.monotonic()))
         finally:
             await self.stop()
 
     async def step(self) -> None:
-        """Stores one cut."""
+        """Stores a cut, and the first of the next set if its snapshots are there."""
+        renewal = self._renewal if self._renewal and self._renewal.done() else None
+        # The present set comes first: its cut proves that the log is still that of the snapshots.
         cut = await self._next_cut()
         self._on_cut(cut)
+        if renewal is not None and renewal is self._renewal:
+            cut = await self._renew(renewal) or cut
         if not cut.previous or time.monotonic() >= self._prune_at:
             self._prune_at = time.monotonic() + _PRUNE_S
-            self._target.remove_before(cut.at_ms - self._keep_ms)
-        await self._source.note(cut.at_ms, self._every_ms)
+            await in_thread(self._target.remove_before, cut.at_ms - self._keep_ms)
+        is_due = self._renewal is None and time.monotonic() >= self._renew_at
+        if is_due and self._set is not None and self._set.is_full(self._keep_ms):
+            self._renewal = asyncio.create_task(self._recorder.begin())
+        # The cut is stored, and the next one tells the cluster again.
+        with suppress(FloError):
+            await self._source.note(cut.at_ms, self._every_ms)
 
     async def stop(self) -> None:
         renewal, self._renewal = self._renewal, None
@@ -109,24 +127,26 @@ class Follower:
         present = self._set
         if present is not None:
             try:
-                return await self._renew() or await self._extend(present)
+                return await self._extend(present)
             except GapError as gap:
                 self._warn(f"{gap}: a new set of snapshots begins")
                 self._set = None
                 await self.stop()
         return self._begin_set(await self._recorder.create())
 
-    async def _renew(self) -> Cut | None:
-        """The first cut of the next set, if its snapshots are there."""
-        renewal = self._renewal
-        if renewal is None or not renewal.done():
-            return None
+    async def _renew(self, renewal: asyncio.Task[Base]) -> Cut | None:
         self._renewal = None
         try:
-            return self._begin_set(await self._recorder.cut(renewal.result(), with_digests=True))
+            first = await self._recorder.cut(renewal.result(), with_digests=True)
         except (FloError, GapError) as error:
-            self._warn(f"the next set has to wait: {error}")
+            pause_s = self._renew_pause_s
+            self._warn(f"{error}: the next set is tried again in {span(round(1000 * pause_s))}")
+            self._renew_at = time.monotonic() + pause_s
+            self._renew_pause_s = min(2 * pause_s, _RENEW_AGAIN_MAX_S)
             return None
+        self._renew_pause_s = _RENEW_AGAIN_S
+        self._on_cut(self._begin_set(first))
+        return first
 
     async def _extend(self, present: _Set) -> Cut:
         begun = time.monotonic()
@@ -135,8 +155,6 @@ class Follower:
         if with_digests:
             took_s = time.monotonic() - begun
             self._digests_at = begun + max(_DIGESTS_S, _DIGESTS_FACTOR * took_s)
-        if self._renewal is None and present.is_full(self._keep_ms):
-            self._renewal = asyncio.create_task(self._recorder.begin())
         return present.last
 
     def _begin_set(self, first: Cut) -> Cut:

@@ -13,12 +13,15 @@ FORMAT = 1
 CONTROL = 65_535
 PARTITIONS_MAX = 1024
 _BYTES_MAX = 4 << 20
-_STAMP = r"\d{8}T\d{6}\.\d{3}Z"
+_STAMP = r"[1-8][0-9]{7}T[0-9]{6}\.[0-9]{3}Z"
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _FILE = re.compile(r"[0-9A-Z.-]{1,80}-[0-9a-f]{32}\.(snapshot|log|json)\Z")
 
 SET_NAME = re.compile(rf"{_STAMP}\Z")
 MANIFEST_NAME = re.compile(rf"{_STAMP}-[0-9a-f]{{32}}\.json\Z")
+LOG_NAME = re.compile(rf"{_STAMP}-[0-9a-f]{{32}}\.log\Z")
+NEXT_MANIFEST = f"manifest{UNFINISHED}"
+"""Exists from before a cut's log has its name, until it becomes the manifest."""
 
 _T = TypeVar("_T")
 
@@ -51,7 +54,7 @@ class Cut(NamedTuple):
     cluster_id: str
     partition_count: int
     at_ms: int
-    """No write in the cut is later."""
+    """No write in the cut is later, by a clock that is right."""
     previous: str
     """The manifest of the cut before; empty for the first of a set, which has the snapshots."""
     log: str
@@ -93,7 +96,7 @@ def write_manifest(folder: Path, cut: Cut) -> Cut:
     ]
     content = {"format": FORMAT, "release": __version__, **cut._asdict(), "parts": parts}
     del content["path"]
-    with NewFile(folder / f"manifest{UNFINISHED}") as file:
+    with NewFile(folder / NEXT_MANIFEST) as file:
         file.write(json.dumps(content).encode() + b"\n")
         return cut._replace(path=file.publish(stamp_of(cut.at_ms), ".json"))
 
@@ -107,7 +110,7 @@ def read_manifest(path: Path) -> Cut:
             raise DamagedError(path, f"is no manifest: it has more than {_BYTES_MAX:,} bytes")
     try:
         content = json.loads(data)
-        if _field(content, "format", int) != FORMAT:
+        if _field(content, "format", int) > FORMAT:
             release = _field(content, "release", str)[:20]
             raise DamagedError(path, f"has a later format: use Flo {release} or newer")
         cut = _cut_of(content, path)
@@ -122,9 +125,9 @@ def _cut_of(content: object, path: Path) -> Cut:
     parts = tuple(_part_of(each) for each in _field(content, "parts", list))
     count = _field(content, "partition_count", int)
     previous = _field(content, "previous", str) and _file(content, "previous")
-    numbers = [each.partition for each in parts if each.partition != CONTROL]
-    is_complete = 0 < count <= PARTITIONS_MAX and numbers == list(range(count))
-    if not is_complete or len(parts) > count + 1:
+    numbers = [each.partition for each in parts]
+    is_complete = 0 < count <= PARTITIONS_MAX and numbers[:count] == list(range(count))
+    if not is_complete or numbers[count:] not in ([], [CONTROL]):
         raise ValueError(f"it does not list {count} partitions")
     if any((each.snapshot is None) != bool(previous) for each in parts):
         raise ValueError("it needs either snapshots or a previous cut")
@@ -151,6 +154,6 @@ def _file(row: object, name: str) -> str:
 
 def _field(row: object, name: str, kind: type[_T]) -> _T:
     found = row.get(name) if isinstance(row, dict) else None
-    if not isinstance(found, kind) or (isinstance(found, int) and not 0 <= found < 1 << 63):
+    if type(found) is not kind or (isinstance(found, int) and not 0 <= found < 1 << 63):
         raise ValueError(f"{name!r} is missing or wrong")
     return found

@@ -1,17 +1,23 @@
 """Writes cuts of a cluster into the directory of a backup."""
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
+from statistics import median_high
 from typing import NamedTuple
 
-from flo._backup.files import UNFINISHED, Advance, BackupError, NewFile
+from flo._backup.files import Advance, BackupError, NewFile, in_thread
 from flo._backup.logs import GapError, copy_log
 from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, time_of, write_manifest
 from flo._backup.snapshots import copy_snapshots
 from flo._backup.source import Source
-from flo._backup.target import Target
+from flo._backup.target import Target, new_log
+from flo._display import now_ms
+from flo.wire.backup_messages import Mark
 
 _TRIES = 3
+SKEW_MS = 60_000
+"""A clock that is further ahead of the others is wrong."""
 
 
 class Base(NamedTuple):
@@ -21,20 +27,41 @@ class Base(NamedTuple):
     snapshots: dict[int, Snapshot]
 
 
+def time_of_cut(stamps: list[int], own_ms: int) -> int:
+    """The latest of the leaders' stamps that can be right.
+
+    A wrong clock leaves a partition's time ahead for long. With that time, `--at` would not find
+    the cut, and `--keep` would delete the earlier ones. So of two clocks, the lower one counts.
+    """
+    usual = min(own_ms, median_high(stamps))
+    return max((each for each in stamps if each <= usual + SKEW_MS), default=usual)
+
+
 class Recorder:
     """Its methods raise FloError, BackupError and OSError. Whatever interrupts them, the cuts that
     have a manifest stay whole."""
 
-    def __init__(self, source: Source, target: Target, advance: Advance) -> None:
+    def __init__(
+        self,
+        source: Source,
+        target: Target,
+        advance: Advance,
+        warn: Callable[[str], None] = lambda _: None,
+    ) -> None:
         self._source = source
         self._target = target
         self._advance = advance
-        self._checked_id = ""
+        self._warn = warn
+        self._cluster_id = source.cluster_id
+        target.check_cluster(self._cluster_id)
         newest = target.newest()
         self._last_ms = 0 if newest is None else time_of(newest)
+        self._clocks_differ = False
 
     async def create(self) -> Cut:
         """A new set with one cut."""
+        # Shows before the long copy that a cut is possible, and which addresses may be used.
+        await self._source.cut(with_digests=False)
         for _ in range(_TRIES):
             try:
                 return await self.cut(await self.begin(), with_digests=True)
@@ -46,40 +73,75 @@ class Recorder:
         )
 
     async def begin(self) -> Base:
-        await self._refresh()
+        self._check_cluster()
         folder = self._target.begin_set()
         return Base(folder, await copy_snapshots(self._source, folder, self._advance))
 
     async def cut(self, after: Base | Cut, *, with_digests: bool) -> Cut:
         """Adds a cut to a set. Raises GapError too."""
         source = self._source
-        await self._refresh()
         marks = await source.cut(with_digests=with_digests)
-        starts: dict[int, int | Part]
-        if isinstance(after, Base):
-            folder, previous, snapshots = after.folder, "", after.snapshots
-            starts = {number: each.entry for number, each in snapshots.items()}
-        else:
-            folder, previous, snapshots = after.path.parent, after.path.name, {}
+        self._check_cluster()
+        at_ms = self._time_of(marks, after)
+        folder = after.folder if isinstance(after, Base) else after.path.parent
+        previous = "" if isinstance(after, Base) else after.path.name
+        # Meanwhile: leaders give up a digest that nobody asks for, and nodes compact their logs.
+        digests = asyncio.create_task(source.digests(marks if with_digests else (), self._advance))
+        try:
+            with new_log(folder) as file:
+                parts = await self._copy_logs(after, marks, file)
+                for number, digest in enumerate(await digests):
+                    parts[number] = parts[number]._replace(digest=digest)
+                log = await in_thread(file.publish, stamp_of(at_ms), ".log")
+                count = source.plan.partition_count
+                cut = Cut(self._cluster_id, count, at_ms, previous, log.name, tuple(parts))
+                return write_manifest(folder, cut)
+        finally:
+            digests.cancel()
+
+    async def _copy_logs(
+        self, after: Base | Cut, marks: tuple[Mark, ...], file: NewFile
+    ) -> list[Part]:
+        snapshots = after.snapshots if isinstance(after, Base) else {}
+        starts: dict[int, int | Part] = {number: each.entry for number, each in snapshots.items()}
+        if isinstance(after, Cut):
             starts = {each.partition: each for each in after.parts}
         if starts.keys() != {each.partition for each in marks}:
             raise GapError("the cluster has other partitions than before")
-        digests = await source.digests(marks) if with_digests else [""] * len(marks)
-        at_ms = self._last_ms = max(self._last_ms + 1, *(each.stamp_ms for each in marks))
         parts: list[Part] = []
-        with NewFile(folder / f"log{UNFINISHED}") as file:
-            for mark, digest in zip(marks, digests, strict=True):
-                number, begun = mark.partition, file.size
-                await copy_log(source, starts[number], mark, file, self._advance)
-                place = (number, mark.entry, mark.term, mark.crc)
-                parts.append(Part(*place, file.size - begun, digest, snapshots.get(number)))
-            log = await asyncio.to_thread(file.publish, stamp_of(at_ms), ".log")
-        count = source.plan.partition_count
-        cut = Cut(source.cluster_id, count, at_ms, previous, log.name, tuple(parts))
-        return write_manifest(folder, cut)
+        for mark in marks:
+            number, begun = mark.partition, file.size
+            try:
+                await copy_log(self._source, starts[number], mark, file, self._advance)
+            except GapError:
+                if isinstance(after, Base):
+                    # A replica that is far behind would offer the same snapshot again.
+                    (after.folder / snapshots[number].file).unlink()
+                raise
+            place = (number, mark.entry, mark.term, mark.crc)
+            parts.append(Part(*place, file.size - begun, "", snapshots.get(number)))
+        return parts
 
-    async def _refresh(self) -> None:
-        await self._source.refresh()
-        if self._source.cluster_id != self._checked_id:
-            self._target.check_cluster(self._source.cluster_id)
-            self._checked_id = self._source.cluster_id
+    def _time_of(self, marks: tuple[Mark, ...], after: Base | Cut) -> int:
+        """Later than that of the cut before, unless that one was far in the future."""
+        stamps = [each.stamp_ms for each in marks]
+        at_ms = time_of_cut(stamps, now_ms())
+        if at_ms < max(stamps) and not self._clocks_differ:
+            self._warn(
+                "the time of a partition is more than a minute ahead of other clocks, so cuts get"
+                " the earlier time: check this machine's clock, and run `flo doctor`"
+            )
+        self._clocks_differ = at_ms < max(stamps)
+        if self._last_ms <= at_ms + SKEW_MS:
+            at_ms = max(at_ms, self._last_ms + 1)
+        if isinstance(after, Cut) and at_ms <= after.at_ms:
+            raise GapError("the cut before has a time in the future")
+        self._last_ms = at_ms
+        return at_ms
+
+    def _check_cluster(self) -> None:
+        if self._source.cluster_id != self._cluster_id:
+            raise BackupError(
+                f"cluster {self._source.cluster_id} answers now in place of {self._cluster_id}:"
+                f" back it up to another directory than {self._target.path}"
+            )

@@ -1,7 +1,8 @@
 """Reads the directory of a backup.
 
 It has a folder for each *set*: snapshots of all partitions, and a chain of cuts, each with the log
-since the one before. A set needs no other.
+since the one before. A set needs no other. The names of sets sort in the order in which they were
+made, also where a wrong clock has given their cuts other times.
 """
 
 import os
@@ -10,12 +11,22 @@ from pathlib import Path
 from typing import BinaryIO
 
 from flo._backup.files import BackupError, DamagedError, check_size, unreadable
-from flo._backup.manifests import MANIFEST_NAME, SET_NAME, Cut, Part, read_manifest, time_of
+from flo._backup.manifests import (
+    LOG_NAME,
+    MANIFEST_NAME,
+    NEXT_MANIFEST,
+    SET_NAME,
+    Cut,
+    Part,
+    read_manifest,
+    time_of,
+)
 from flo._display import moment
 from flo.wire.backup_messages import RECORD_HEAD
 from flo.wire.crc import crc32
 
 _ENTRY_BYTES_MAX = 1 << 30
+_STAMP_CHARS = 20
 
 
 def names_in(folder: Path) -> list[str]:
@@ -28,56 +39,86 @@ def names_in(folder: Path) -> list[str]:
 
 def sets_in(directory: Path) -> list[Path]:
     """Oldest first, unfinished ones too. The directory may itself be a set."""
-    names = names_in(directory)
-    if any(map(MANIFEST_NAME.match, names)):
-        return [directory]
-    return [directory / name for name in names if SET_NAME.match(name)]
+    found = [directory / name for name in names_in(directory) if SET_NAME.match(name)]
+    return found or [directory] * bool(manifests_of(directory))
 
 
 def manifests_of(folder: Path) -> list[Path]:
-    """Those of one set, oldest first."""
-    return [folder / name for name in names_in(folder) if MANIFEST_NAME.match(name)]
+    """Those of one set, oldest first; none if it was deleted just now.
+
+    A last manifest that is lost is among them, with `*` for its digest. So whoever needs it fails,
+    and does not take an older cut for the newest.
+    """
+    try:
+        names = names_in(folder)
+        if _lost(names):
+            # A listing may miss both names of a file that is being renamed.
+            names = names_in(folder)
+    except BackupError:
+        if folder.exists():
+            raise
+        return []
+    return [folder / name for name in (*filter(MANIFEST_NAME.match, names), *_lost(names))]
+
+
+def logs_without_cut(names: list[str]) -> list[str]:
+    """Among the sorted names of a set, the logs that are later than all manifests."""
+    last = next(filter(MANIFEST_NAME.match, reversed(names)), "")[:_STAMP_CHARS]
+    return [name for name in names if name[:_STAMP_CHARS] > last and LOG_NAME.match(name)]
+
+
+def _lost(names: list[str]) -> list[str]:
+    logs = [] if NEXT_MANIFEST in names else logs_without_cut(names)
+    return [f"{name[:_STAMP_CHARS]}-*.json" for name in logs]
 
 
 def finished_sets(directory: Path) -> list[list[Path]]:
-    """The manifests of each set that has any, by the time of the first. Raises BackupError."""
+    """The manifests of each set that has any, oldest first. Raises BackupError."""
     found = [each for folder in sets_in(directory) if (each := manifests_of(folder))]
     if not found:
         raise BackupError(
             f"{directory} has no complete backup: name the directory that `flo backup create` or"
             " `flo backup follow` has written"
         )
-    return sorted(found, key=lambda each: each[0].name)
+    return found
 
 
 def check_one_cluster(sets: list[list[Path]]) -> None:
-    """Raises DamagedError for a set of another cluster than the oldest. Damaged ones are left to
-    whoever needs them."""
+    """Raises DamagedError for a set that begins or ends with a cut of another cluster than the
+    oldest. Damaged ones are left to whoever needs them."""
     first: Cut | None = None
-    for manifests in sets:
+    for path in (path for each in sets for path in (each[0], each[-1])):
         try:
-            cut = read_manifest(manifests[0])
+            cut = read_manifest(path)
         except DamagedError:
             continue
         first = first or cut
-        if cut.cluster_id != first.cluster_id:
-            raise DamagedError(
-                cut.path,
-                f"is of cluster {cut.cluster_id}, but {first.path} of {first.cluster_id}: keep"
-                " each cluster's backups in a directory of their own",
-            )
+        check_same_cluster(cut, first)
+
+
+def check_same_cluster(cut: Cut, first: Cut) -> None:
+    """Raises DamagedError."""
+    if cut.cluster_id != first.cluster_id:
+        raise DamagedError(
+            cut.path,
+            f"is of cluster {cut.cluster_id}, but {first.path} of {first.cluster_id}: keep each"
+            " cluster's backups in a directory of their own",
+        )
 
 
 def choose(directory: Path, at_ms: int | None = None) -> Path:
-    """The manifest of the last cut that is not after `at_ms`. Raises BackupError."""
+    """The manifest of the last cut that is not after `at_ms`, or of the one that was made last.
+    Raises BackupError."""
     sets = finished_sets(directory)
     check_one_cluster(sets)
+    if at_ms is None:
+        return sets[-1][-1]
     paths = sorted((path for each in sets for path in each), key=lambda path: path.name)
     for path in reversed(paths):
-        if at_ms is None or time_of(path) <= at_ms:
+        if time_of(path) <= at_ms:
             return path
     raise BackupError(
-        f"{directory} has no cut before {moment(at_ms or 0)}: its first is of"
+        f"{directory} has no cut before {moment(at_ms)}: its first is of"
         f" {moment(time_of(paths[0]))}"
     )
 

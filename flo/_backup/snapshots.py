@@ -3,10 +3,10 @@
 import asyncio
 from pathlib import Path
 
-from flo._backup.files import UNFINISHED, Advance, DamagedError, NewFile, verify
+from flo._backup.files import UNFINISHED, Advance, DamagedError, NewFile, in_thread, verify
 from flo._backup.manifests import Snapshot
 from flo._backup.source import Source
-from flo.exceptions import FloError, UnavailableError
+from flo.exceptions import FloError, UnauthorizedError, UnavailableError
 from flo.wire.backup_messages import NewestSnapshot, SnapshotRead, SnapshotTake
 
 _SUFFIX = ".snapshot"
@@ -29,11 +29,13 @@ async def _copy(source: Source, partition: int, folder: Path, advance: Advance) 
     begun = await _find_begun(source, partition, folder)
     for node, offered in [*begun, *((node, None) for node in source.replicas(partition))]:
         try:
-            newest = offered or await _take(source, node, partition)
+            newest = offered or await _take(source, node, partition, advance)
             request = SnapshotRead(node, partition, newest.digest, 0)
             return await _download(source, request, newest, folder, advance)
         except FloError as error:
             failure = error
+            if isinstance(error, UnauthorizedError):
+                break
     raise failure
 
 
@@ -51,11 +53,12 @@ async def _find_begun(
     return []
 
 
-async def _take(source: Source, node: int, partition: int) -> NewestSnapshot:
+async def _take(source: Source, node: int, partition: int, advance: Advance) -> NewestSnapshot:
     """A snapshot that has all that the replica has applied by now."""
     newest: NewestSnapshot = await source.ask(SnapshotTake(node, partition))
     least, pause_s = newest.applied, 0.0
     while newest.entry < least <= newest.applied:
+        advance(0)
         await asyncio.sleep(pause_s)
         newest = await source.ask(SnapshotTake(node, partition, least))
         pause_s = min(max(1.5 * pause_s, _POLL_FIRST_S), _POLL_S)
@@ -69,7 +72,7 @@ async def _download(
 ) -> Snapshot:
     node, partition = request[:2]
     path = folder / _name(partition, newest)
-    if not await asyncio.to_thread(_is_there, path, newest.size):
+    if not await in_thread(_is_there, path, newest.size):
         unfinished = path.with_name(path.name + UNFINISHED)
         with NewFile(unfinished, resume=True) as file:
             while file.size < newest.size:
@@ -84,7 +87,7 @@ async def _download(
                     f"the snapshot of partition {partition} from node {node} does not match its"
                     " digest"
                 )
-            await asyncio.to_thread(file.publish, _stem(partition, newest), _SUFFIX)
+            await in_thread(file.publish, _stem(partition, newest), _SUFFIX)
     return Snapshot(path.name, newest.entry, newest.size)
 
 
@@ -109,6 +112,6 @@ def _names_of(folder: Path, partition: int) -> list[str]:
 
 
 def _remove_others(folder: Path, names: set[str]) -> None:
-    for path in folder.iterdir():
-        if path.name not in names and path.suffix in (_SUFFIX, UNFINISHED, ".log"):
+    for path in folder.glob(f"*{_SUFFIX}*"):
+        if path.name not in names:
             path.unlink()

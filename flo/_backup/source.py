@@ -2,30 +2,50 @@
 
 import asyncio
 import time
-from typing import Any, cast
+from collections.abc import Iterable
+from typing import Any
 
+from flo._backup.addresses import Addresses
+from flo._backup.files import Advance
 from flo._caller import Caller
-from flo._endpoints import Endpoint, parse_endpoint
-from flo.exceptions import FloError, NotFoundError, ServerError
+from flo._endpoints import Endpoint
+from flo.exceptions import (
+    ConnectionFailedError,
+    FloError,
+    NotFoundError,
+    OverloadedError,
+    RequestTimeoutError,
+    ServerError,
+    UnavailableError,
+    UnexpectedEofError,
+)
+from flo.retry import RetryPolicy
 from flo.wire import backup_messages as wire
 
-_GREETING_MS = 1000
 _AVOID_S = 60.0
-"""How long a node that has failed is asked last, and an address that has failed is not dialled."""
+"""How long a node that has failed is asked last."""
 _DIGEST_POLL_S = 0.05
+_RETRY = RetryPolicy(max_backoff_ms=500)
+_PASSING = (
+    ConnectionFailedError,
+    OverloadedError,
+    RequestTimeoutError,
+    UnavailableError,
+    UnexpectedEofError,
+)
 
 
 class Source:
-    """Call `refresh` first. Its methods raise FloError."""
+    """Call `refresh` first. Its methods raise FloError, after tries for `timeout_ms`."""
 
     plan: wire.Sources
 
-    def __init__(self, caller: Caller) -> None:
-        self._caller = caller
+    def __init__(self, caller: Caller, given: Iterable[Endpoint], timeout_ms: float) -> None:
+        self._addresses = Addresses(caller, given)
+        self._timeout_ms = timeout_ms
         self._leaders: dict[int, int] = {}
         self._holders: dict[int, tuple[int, ...]] = {}
-        self._direct: dict[int, Endpoint] = {}
-        self._undialled: dict[int, float] = {}
+        self._reachable: set[int] = set()
         self._avoided: dict[int, float] = {}
 
     @property
@@ -33,41 +53,57 @@ class Source:
         return self.plan.cluster_id.decode()
 
     async def refresh(self) -> None:
-        self.plan = cast("wire.Sources", await self._caller.call(wire.BackupPlan()))
+        self.plan = await self._call(wire.BackupPlan())
+        self._reachable = {each.node for each in self.plan.nodes}
         for partition, leader, nodes in self.plan.partitions:
             self._holders[partition] = nodes
             self._leaders[partition] = leader or self._leaders.get(partition, 0)
 
     async def cut(self, *, with_digests: bool) -> tuple[wire.Mark, ...]:
-        made = cast("wire.CutMade", await self._caller.call(wire.CutMake(with_digests)))
+        made: wire.CutMade = await self._call(wire.CutMake(with_digests))
+        await self.refresh()
         self._leaders |= {each.partition: each.node for each in made.marks}
+        await self._addresses.prove(self.plan.nodes, made.marks[0])
         return made.marks
 
-    async def digests(self, marks: tuple[wire.Mark, ...]) -> list[str]:
+    async def digests(self, marks: tuple[wire.Mark, ...], advance: Advance) -> list[str]:
         """Of the states at a cut; empty for one that its leader has given up, or lost."""
-        return [await self._digest(each) for each in marks]
+        found: list[str] = []
+        lost: set[int] = set()
+        for mark in marks:
+            request, digest = wire.CutDigest(mark.node, mark.partition, mark.entry), b""
+            try:
+                while mark.node not in lost and not (digest := (await self.ask(request)).digest):
+                    advance(0)
+                    await asyncio.sleep(_DIGEST_POLL_S)
+            except NotFoundError:
+                pass
+            except FloError:
+                lost.add(mark.node)
+            found.append(digest.decode())
+        return found
 
     async def note(self, at_ms: int, every_ms: int | None) -> None:
         """With None, the cluster goes on expecting backups as often as before."""
         every_ms = self.plan.every_ms if every_ms is None else every_ms
-        await self._caller.call(wire.BackupNote(at_ms, every_ms))
+        await self._call(wire.BackupNote(at_ms, every_ms))
 
     def replicas(self, partition: int) -> list[int]:
         """The nodes to ask, in order: followers first, and not the same for all partitions."""
         nodes, now = self._holders.get(partition, ()), time.monotonic()
-        reachable = {each.node for each in self.plan.nodes}
 
-        def rank(node: int) -> tuple[bool, bool, int]:
+        def rank(node: int) -> tuple[bool, bool, bool, int]:
             has_failed = self._avoided.get(node, 0.0) > now
             is_leader = node == self._leaders[partition]
-            return has_failed, is_leader, (nodes.index(node) + partition) % len(nodes)
+            turn = (nodes.index(node) + partition) % len(nodes)
+            return node not in self._reachable, has_failed, is_leader, turn
 
-        return sorted(reachable.intersection(nodes), key=rank)
+        return sorted(nodes, key=rank)
 
     async def ask(self, request: wire.AtNode) -> Any:  # noqa: ANN401
-        """The answer of the node that the request names: directly if that is possible."""
+        """The answer of the node that the request names."""
         try:
-            return await self._ask(request)
+            return await self._call(request, request.node)
         except NotFoundError:
             raise
         except FloError:
@@ -77,41 +113,21 @@ class Source:
     def avoid(self, node: int) -> None:
         self._avoided[node] = time.monotonic() + _AVOID_S
 
-    async def _ask(self, request: wire.AtNode) -> object:
-        endpoint = self._direct.get(request.node) or await self._dial(request.node)
-        if endpoint is not None:
+    async def _call(self, body: wire.BackupBody, node: int = 0) -> Any:  # noqa: ANN401
+        until, tries = time.monotonic() + self._timeout_ms / 1000, 0
+        refusal: FloError | None = None
+        while True:
             try:
-                return await self._caller.call_node(endpoint, request)
-            except ServerError:
-                raise
-            except FloError:
-                self._direct.pop(request.node, None)
-                self._undialled[request.node] = time.monotonic() + _AVOID_S
-        return await self._caller.call(request)
+                return await self._addresses.call(body, node, self._timeout_ms)
+            except _PASSING as error:
+                # What a node has said tells more than that another one is away.
+                refusal = error if isinstance(error, ServerError) else refusal
+                if time.monotonic() >= until or (node and await self._is_away(node)):
+                    raise refusal or error from None
+            tries += 1
+            await asyncio.sleep(_RETRY.pause_s(tries))
 
-    async def _dial(self, node: int) -> Endpoint | None:
-        """From here, the address that a node tells may lead nowhere, or to another cluster."""
-        address = next((each.address for each in self.plan.nodes if each.node == node), b"")
-        if not address or self._undialled.get(node, 0.0) > time.monotonic():
-            return None
-        self._undialled[node] = time.monotonic() + _AVOID_S
-        try:
-            endpoint = parse_endpoint(address.decode())
-            plan = await self._caller.call_node(
-                endpoint, wire.BackupPlan(), timeout_ms=_GREETING_MS
-            )
-        except FloError:
-            return None
-        if cast("wire.Sources", plan).cluster_id != self.plan.cluster_id:
-            return None
-        self._direct[node] = endpoint
-        return endpoint
-
-    async def _digest(self, mark: wire.Mark) -> str:
-        request = wire.CutDigest(mark.node, mark.partition, mark.entry)
-        try:
-            while not (digest := (await self.ask(request)).digest):  # noqa: ASYNC110
-                await asyncio.sleep(_DIGEST_POLL_S)
-        except FloError:
-            return ""
-        return cast("bytes", digest).decode()
+    async def _is_away(self, node: int) -> bool:
+        """A node that reaches no other cannot tell: it may have started just now."""
+        await self.refresh()
+        return node not in self._reachable and len(self._reachable) > 1

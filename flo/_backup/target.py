@@ -3,12 +3,42 @@
 import fcntl
 import os
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from flo._backup.files import BackupError, DamagedError, make_folder, sync_folder
-from flo._backup.manifests import SET_NAME, read_manifest, stamp_of, time_of
-from flo._backup.sets import manifests_of, names_in, sets_in
+from flo._backup.files import (
+    UNFINISHED,
+    BackupError,
+    DamagedError,
+    NewFile,
+    make_folder,
+    sync_folder,
+)
+from flo._backup.manifests import NEXT_MANIFEST, SET_NAME, read_manifest, stamp_of, time_of
+from flo._backup.sets import logs_without_cut, manifests_of, names_in, sets_in
 from flo._display import now_ms
+
+_NEXT_LOG = f"log{UNFINISHED}"
+
+
+@contextmanager
+def new_log(folder: Path) -> Iterator[NewFile]:
+    """The log of a set's next cut, whose manifest the block writes too. Raises OSError."""
+    _drop_unfinished_cut(folder)
+    (folder / NEXT_MANIFEST).touch(0o600)
+    try:
+        with NewFile(folder / _NEXT_LOG) as file:
+            yield file
+    finally:
+        with suppress(OSError):
+            _drop_unfinished_cut(folder)
+
+
+def _drop_unfinished_cut(folder: Path) -> None:
+    if (folder / NEXT_MANIFEST).exists():
+        for name in (*logs_without_cut(names_in(folder)), _NEXT_LOG, NEXT_MANIFEST):
+            (folder / name).unlink(missing_ok=True)
 
 
 class Target:
@@ -31,7 +61,7 @@ class Target:
         os.close(self._lock)
 
     def check_cluster(self, cluster_id: str) -> None:
-        """Raises DamagedError if it has a backup of another cluster."""
+        """Raises BackupError if it has a backup of another cluster."""
         for manifests in reversed(self._finished()):
             try:
                 cut = read_manifest(manifests[0])
@@ -39,15 +69,15 @@ class Target:
                 continue
             if cut.cluster_id == cluster_id:
                 return
-            raise DamagedError(
-                cut.path,
-                f"is a backup of cluster {cut.cluster_id}, this one is {cluster_id}: choose"
-                " another directory",
+            raise BackupError(
+                f"{cut.path} is a backup of cluster {cut.cluster_id}, this one is {cluster_id}:"
+                " choose another directory"
             )
 
     def newest(self) -> Path | None:
-        """The manifest of the last cut."""
-        return max((each[-1] for each in self._finished()), key=lambda at: at.name, default=None)
+        """The manifest of the cut that was made last."""
+        sets = self._finished()
+        return sets[-1][-1] if sets else None
 
     def begin_set(self) -> Path:
         """A folder without a manifest: that of an interrupted run, or a new one."""
@@ -69,11 +99,13 @@ class Target:
         begun = [each for each in sets if time_of(each[0]) <= at_ms]
         old = [each for each in begun[:-1] if each[-1].name < begun[-1][0].name]
         for manifests in old:
-            # In this order, what an interruption leaves is a shorter set, or an unfinished one.
-            for path in reversed(manifests):
-                path.unlink()
-            sync_folder(manifests[0].parent)
-            shutil.rmtree(manifests[0].parent)
+            # Readers see a whole set or none, whatever interrupts this.
+            folder = manifests[0].parent
+            folder.rename(folder.with_name(folder.name + UNFINISHED))
+            sync_folder(self.path)
+        for folder in list(self.path.glob(f"*{UNFINISHED}")):
+            if SET_NAME.match(folder.stem):
+                shutil.rmtree(folder)
         return len(old)
 
     def _finished(self) -> list[list[Path]]:
@@ -87,6 +119,8 @@ class Target:
                 f"another `flo backup` is writing to {self.path}: stop it, or choose another"
                 " directory"
             ) from None
+        if manifests_of(self.path):
+            raise BackupError(f"{self.path} is one set of a backup: name the directory above it")
         names = [each for each in names_in(self.path) if each[0] != "." and each != "lost+found"]
         if names and not any(map(SET_NAME.match, names)):
             raise BackupError(

@@ -68,9 +68,13 @@ async def run_with_client(
 
 
 def access_hint(settings: Settings, error: FloError) -> str:
-    """What helps after a refusal that concerns API keys; empty if nothing is known."""
+    """What helps after a refusal that concerns API keys or backups; empty if nothing is known."""
     if error.code == "UNKNOWN_OP" and str(error).startswith(("key.", "audit.")):
         return "API keys need release 0.8.0 or later: upgrade all nodes first"
+    if error.code == "UNKNOWN_OP" and str(error).startswith("backup."):
+        return "Backups need release 0.8.0 or later: upgrade all nodes first"
+    if error.code == "LEADER_UNKNOWN" and str(error).startswith("backup."):
+        return "A backup needs most replicas of each partition: `flo doctor` tells which are away"
     if error.code != "UNAUTHORIZED" or "speaks TLS alone" in str(error):
         return ""
     credentials, text = settings.credentials, str(error)

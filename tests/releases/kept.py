@@ -18,7 +18,7 @@ from cluster.testing import HeldPorts
 from flo import FloClient
 
 HERE = Path(__file__).parent
-KEPT = sorted(path.with_suffix("").with_suffix("") for path in HERE.glob("*/*.tar.xz"))
+KEPT = sorted(path.with_suffix("") for path in HERE.glob("*/*.jsonl"))
 
 
 class HeldClock:

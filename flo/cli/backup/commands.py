@@ -1,8 +1,8 @@
 """`flo backup`: the commands that talk to a cluster."""
 
 import asyncio
+import re
 import signal
-from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -13,6 +13,7 @@ from flo._backup.recorder import Recorder
 from flo._backup.source import Source
 from flo._backup.target import Target
 from flo._display import escaped, moment
+from flo._endpoints import parse_endpoints
 from flo.cli import output
 from flo.cli.backup.reading import check, list_sets
 from flo.cli.backup.shared import DIRECTORY, Meter, failures, size, warn
@@ -62,7 +63,7 @@ def backup_group() -> None:
 def create(settings: Settings, directory: Path, keep: int | None, expect_every: int | None) -> None:
     """Add a complete backup to DIR.
 
-    The cluster stays in use; writes wait at most 200 ms, once. After an interruption, the same
+    The cluster stays in use; writes wait twice, at most 200 ms. After an interruption, the same
     command goes on with what it has copied.
 
     \b
@@ -73,15 +74,21 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
     """
 
     async def work(client: FloClient) -> int:
-        source = await _source_of(client)
+        source = await _source_of(client, settings)
         with failures(settings, directory), Target(directory) as target:
             with Meter("copied") as meter:
-                cut = await Recorder(source, target, meter.advance).create()
+                teller = _Teller(settings, meter)
+                cut = await Recorder(source, target, meter.advance, teller.warn).create()
             deleted = 0 if keep is None else target.remove_before(cut.at_ms - keep)
         try:
             await source.note(cut.at_ms, expect_every)
         except FloError as error:
             warn(f"the backup is complete, but the cluster's metrics do not show it: {error}")
+        if not all(each.digest for each in cut.parts):
+            warn(
+                "the backup is complete, but a leader gave no digest of its state, so"
+                " `flo backup check --replay` cannot compare all partitions"
+            )
         document = _document(cut)
         text = f"backed up the cut of {moment(cut.at_ms)} to {cut.path.parent}, {size(_bytes(cut))}"
         text += f"; deleted {deleted} older" * bool(deleted)
@@ -126,24 +133,29 @@ def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
     Example: flo backup follow backups --every 10s --keep 30d
     """
 
-    async def work(client: FloClient) -> int:
-        source = await _source_of(client)
+    async def record(client: FloClient) -> None:
+        source = await _source_of(client, settings)
         with failures(settings, directory), Target(directory) as target, Meter("copied") as meter:
             teller = _Teller(settings, meter)
-            follower = Follower(
+            await Follower(
                 source,
                 target,
-                Recorder(source, target, meter.advance),
+                Recorder(source, target, meter.advance, teller.warn),
                 every_ms=every,
                 keep_ms=keep,
                 on_cut=teller.stored,
                 warn=teller.warn,
-            )
-            running = asyncio.create_task(follower.run())
-            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, running.cancel)
-            asyncio.get_running_loop().add_signal_handler(signal.SIGINT, running.cancel)
-            with suppress(asyncio.CancelledError):
-                await running
+            ).run()
+
+    async def work(client: FloClient) -> int:
+        own = asyncio.current_task()
+        assert own is not None
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, own.cancel)
+        try:
+            await record(client)
+        except asyncio.CancelledError:
+            own.uncancel()
         return EXIT_OK
 
     with_client(settings, work)
@@ -165,7 +177,7 @@ def forget(settings: Settings) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        source = await _source_of(client)
+        source = await _source_of(client, settings)
         await source.note(source.plan.at_ms, 0)
         document = {"was_every_ms": source.plan.every_ms or None}
         output.print_result(document, "no backup is expected", settings.output_format)
@@ -174,9 +186,9 @@ def forget(settings: Settings) -> None:
     with_client(settings, work)
 
 
-async def _source_of(client: FloClient) -> Source:
+async def _source_of(client: FloClient, settings: Settings) -> Source:
     """Raises FloError before anything is written, if the key or the release does not suffice."""
-    source = Source(client._open_caller())
+    source = Source(client._open_caller(), parse_endpoints(settings.host), settings.timeout_ms)
     await source.refresh()
     return source
 
@@ -206,7 +218,9 @@ class _Teller:
         output.flush()
 
     def warn(self, message: str) -> None:
-        if message not in self._told and len(self._told) < 10:
-            self._told.add(message)
+        # Numbers of tries and durations differ each time.
+        kind = re.sub(r"[0-9.]+", "", message)
+        if kind not in self._told and len(self._told) < 10:
+            self._told.add(kind)
             self._meter.clear()
             warn(message)

@@ -1,21 +1,25 @@
 """`flo backup list` and `flo backup check`, which need no cluster."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory, gettempdir
+from typing import NoReturn
 
 import click
 
-from flo._backup.files import Advance, DamagedError, verify
-from flo._backup.manifests import Cut, read_manifest, time_of
-from flo._backup.sets import chain_to, check_follows, check_one_cluster, choose, finished_sets
+from flo._backup.checking import Checker
+from flo._backup.files import Advance, BackupError, DamagedError
+from flo._backup.manifests import time_of
+from flo._backup.sets import chain_to, choose, finished_sets
 from flo._display import moment
 from flo.cli import output
-from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures, size
+from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, size, warn
 from flo.cli.settings import Settings, global_options, pass_settings
 
 ADVICE = "Fetch it again from another copy, or choose an earlier cut with --at"
+_FAULTS_MAX = 20
 
 
 @click.command("list")
@@ -59,7 +63,7 @@ def list_sets(settings: Settings, directory: Path) -> None:
 @global_options
 @pass_settings
 def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) -> None:
-    """Verify the digest of every file in DIR; exit code 1 names the first damaged one.
+    """Verify the digest of every file in DIR; exit code 1 names the damaged ones.
 
     With --at it checks only what a restore to that time needs.
 
@@ -71,19 +75,19 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
     """
     with failures(settings, Path(gettempdir())):
         sets = finished_sets(directory) if at is None else [chain_to(choose(directory, at))]
-        check_one_cluster(sets)
+        sizes = [_bytes_of(each) for each in sets]
         compared: list[int] = []
-        with Meter("checked", sum(map(_bytes_of, sets))) as meter:
-            for manifests in sets:
-                _check_chain(manifests)
-                if replay:
-                    compared += _replay(manifests, meter.advance)
-                else:
-                    for path in manifests:
-                        for file, nbytes in read_manifest(path).files:
-                            verify(file, nbytes, meter.advance)
-    cuts, last_ms = sum(map(len, sets)), max(time_of(each[-1]) for each in sets)
-    document = {"sets": len(sets), "cuts": cuts, "bytes": meter.nbytes, "last_ms": last_ms}
+        with Meter("checked", sum(sizes) * (1 + replay)) as meter:
+            found = _faults(sets, meter.advance, compared if replay else None)
+            faults = list(islice(found, _FAULTS_MAX + 1))
+        if faults:
+            _refuse(settings, faults)
+        nbytes = sum(each for each, (first, *_) in zip(sizes, sets, strict=True) if first.exists())
+        sets = [each for each in sets if each[0].exists()]
+        if not sets:
+            raise BackupError(f"what was checked in {directory} was deleted meanwhile: check again")
+    cuts, last_ms = sum(map(len, sets)), time_of(sets[-1][-1])
+    document = {"sets": len(sets), "cuts": cuts, "bytes": nbytes, "last_ms": last_ms}
     text = f"intact: {cuts:,} cut{'s' * (cuts > 1)}, the last of {moment(last_ms)}"
     text += f"; replayed, and equal to the nodes' states at {len(compared):,} of them" * replay
     document["compared_cuts"] = len(compared)
@@ -91,22 +95,40 @@ def check(settings: Settings, directory: Path, *, replay: bool, at: int | None) 
 
 
 def _bytes_of(manifests: list[Path]) -> int:
-    try:
-        return sum(each.stat().st_size for each in manifests[0].parent.iterdir())
-    except FileNotFoundError:
-        return 0  # A writer has renamed or deleted a file just now.
+    total = 0
+    # A writer may rename or delete files just now.
+    with suppress(FileNotFoundError):
+        for each in manifests[0].parent.iterdir():
+            with suppress(FileNotFoundError):
+                total += each.stat().st_size
+    return total
 
 
-def _check_chain(manifests: list[Path]) -> None:
-    """Raises DamagedError unless they are all the cuts of one chain."""
-    before: Cut | None = None
-    for path in manifests:
-        cut = read_manifest(path)
-        if cut.previous and not path.with_name(cut.previous).exists():
-            raise DamagedError(path.with_name(cut.previous), "is missing")
-        if before is not None:
-            check_follows(cut, before)
-        before = cut
+def _faults(
+    sets: list[list[Path]], advance: Advance, compared: list[int] | None
+) -> Iterator[DamagedError]:
+    """With `compared`, whole sets are replayed too. A set that --keep deletes has no faults."""
+    checker = Checker(advance)
+    for manifests in sets:
+        faults = list(islice(checker.faults_of(manifests), _FAULTS_MAX + 1))
+        if not faults and compared is not None:
+            try:
+                compared += _replay(manifests, advance)
+            except DamagedError as error:
+                faults = [error]
+        if manifests[0].parent.exists():
+            yield from faults
+
+
+def _refuse(settings: Settings, faults: list[DamagedError]) -> NoReturn:
+    lines = [str(each) for each in faults[:_FAULTS_MAX]]
+    lines += ["further files are damaged"] * (len(faults) > _FAULTS_MAX)
+    if settings.output_format == "json":
+        fail(settings, "BACKUP_DAMAGED", "; ".join(lines), output.EXIT_NO)
+    for line in lines:
+        warn(line)
+    advice = "fetch these files again from another copy, or make a new backup"
+    fail(settings, "BACKUP_DAMAGED", advice, output.EXIT_NO)
 
 
 def _replay(manifests: list[Path], advance: Advance) -> list[int]:

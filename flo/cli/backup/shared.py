@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import datetime, time, timedelta
+from datetime import UTC, datetime, time, timedelta
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
@@ -20,29 +20,50 @@ _C = TypeVar("_C", bound=Callable[..., object])
 _MIB = 1 << 20
 _DAYS_BACK = {"": 0, "today": 0, "yesterday": 1}
 _OF_DAY = re.compile(r"(today|yesterday|) *(\d\d?):(\d\d(?::\d\d)?)")
+_SHOWN = re.compile(r"(.*:\d\d) +([A-Za-z]{1,6}|[+-]\d\d(?:\d\d)?)(?: +\(.*\))?")
+"""As `moment` prints it."""
+_WHOLE_SECOND = re.compile(r"[^.,]*[^0-9+-]\d\d?:\d\d:\d\d[^.,]*")
 _YEARS = range(1971, 9000)
 
 DIRECTORY = click.Path(path_type=Path, file_okay=False)
 
 
 def parse_time(text: str, now: datetime) -> int:
-    """Unix milliseconds. A time without a zone is local, like `now`. Raises ValueError."""
-    text = text.strip()
-    of_day = _OF_DAY.fullmatch(text.lower())
-    if of_day is not None:
-        day = now.date() - timedelta(days=_DAYS_BACK[of_day[1]])
-        found = datetime.combine(day, time.fromisoformat(f"{of_day[2]:0>2}:{of_day[3]}"))
-    elif text.endswith("ago"):
+    """Unix milliseconds. A time without a zone is local, like `now`. One that ends with seconds
+    means the end of that second, as the times of cuts are shown without their milliseconds. Raises
+    ValueError."""
+    text, zone = text.strip(), ""
+    if text.endswith("ago"):
         length = text.removesuffix("ago").strip()
         ms = amount_of(length) if length[-1:].isalpha() else None
         if ms is None or not 0 <= ms < now.timestamp() * 1000:
             raise ValueError(text)
         return round(now.timestamp() * 1000 - ms)
+    if shown := _SHOWN.fullmatch(text):
+        text, zone = shown[1], shown[2].upper()
+    if of_day := _OF_DAY.fullmatch(text.lower()):
+        day = now.date() - timedelta(days=_DAYS_BACK[of_day[1]])
+        found = datetime.combine(day, time.fromisoformat(f"{of_day[2]:0>2}:{of_day[3]}"))
     else:
         found = datetime.fromisoformat(text)
-    if found.year not in _YEARS:
+    if found.year not in _YEARS or (zone and found.tzinfo):
         raise ValueError(text)
-    return round(found.timestamp() * 1000)
+    at_ms = round((found if found.tzinfo else _placed(found, zone)).timestamp() * 1000)
+    return at_ms + 999 * bool(_WHOLE_SECOND.fullmatch(f" {text}"))
+
+
+def _placed(naive: datetime, zone: str) -> datetime:
+    """Where the clocks are put back, the first of the two times, unless the zone's name tells the
+    second. Raises ValueError, also for a time that the clocks skip."""
+    if zone in ("UTC", "GMT", "Z"):
+        return naive.replace(tzinfo=UTC)
+    if zone.startswith(("+", "-")):
+        return datetime.fromisoformat(naive.isoformat() + zone)
+    for fold in (0, 1):
+        local = naive.replace(fold=fold).astimezone()
+        if local.replace(tzinfo=None) == naive and zone in ("", str(local.tzname()).upper()):
+            return local
+    raise ValueError(zone)
 
 
 def _read_time(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
@@ -50,7 +71,7 @@ def _read_time(_ctx: click.Context, _param: click.Parameter, value: str | None) 
         return None if value is None else parse_time(value, datetime.now().astimezone())
     except ValueError:
         raise click.BadParameter(
-            f"{value!r} is no time: give one as '2026-03-01 14:05', 2026-03-01T13:05:00Z,"
+            f"{value!r} is no time here: give one as '2026-03-01 14:05', 2026-03-01T13:05:00Z,"
             " 'yesterday 14:05' or '2h ago'"
         ) from None
 

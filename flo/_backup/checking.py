@@ -1,0 +1,41 @@
+"""Verifies all files of a backup, and goes on after a damaged one."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from flo._backup.files import Advance, DamagedError, verify
+from flo._backup.manifests import Cut, read_manifest
+from flo._backup.sets import check_follows, check_same_cluster
+
+
+class Checker:
+    """For the sets of one directory."""
+
+    def __init__(self, advance: Advance) -> None:
+        self._advance = advance
+        self._first: Cut | None = None
+
+    def faults_of(self, manifests: list[Path]) -> Iterator[DamagedError]:
+        """Those of the cuts of one set, oldest first; one for each file at most."""
+        before: Cut | None = None
+        unusable: set[Path] = set()
+        for path in manifests:
+            try:
+                cut = read_manifest(path)
+                self._first = self._first or cut
+                check_same_cluster(cut, self._first)
+                previous = path.with_name(cut.previous or path.name)
+                if cut.previous and not previous.exists():
+                    yield DamagedError(previous, "is missing")
+                elif before is not None and previous not in unusable:
+                    check_follows(cut, before)
+            except DamagedError as error:
+                unusable.add(path)
+                yield error
+                continue
+            before = cut
+            for file, size in cut.files:
+                try:
+                    verify(file, size, self._advance)
+                except DamagedError as error:
+                    yield error
