@@ -23,6 +23,7 @@ ELSEWHERE: tuple[tuple[str | None, str, str], ...] = (
     (None, r"flo node (?!.*--print-config)", "tests/unit/cli/test_node_commands.py"),
     (None, r"docker ", "deploy/"),
     (None, r"eval ", "tests/unit/cli/test_completion.py"),
+    ("docs/backup.md", r"", "tests/docs/test_backup_page.py"),
     ("docs/configuration.md", r"FLO_CONFIG=client\.toml ", "tests/unit/cli/test_config_client.py"),
     ("docs/ironflow.md", r"curl .*TriggerSync", "tests/ironflow/test_first_program.py"),
     ("examples/README.md", r"", "tests/integration/test_examples.py"),
@@ -79,8 +80,9 @@ def commands_of(page: Path) -> list[Command]:
     return [command for command in found if command.elsewhere is None]
 
 
-def run_command(command: Command, site: Site, alike: Callable[[str, str], bool] = like) -> None:
-    """Runs it, and compares. What fails must say so in the text; silence there means success."""
+def run_command(command: Command, site: Site, alike: Callable[[str, str], bool] = like) -> str:
+    """Runs it, compares, and returns what it printed. What fails must say so in the text; silence
+    there means success."""
     done = subprocess.run(
         ["bash", "-c", site.translate(command.text)],
         stdout=subprocess.PIPE,
@@ -97,3 +99,4 @@ def run_command(command: Command, site: Site, alike: Callable[[str, str], bool] 
         assert alike(command.expected, printed), f"{where}\nprints:\n{printed}"
     else:
         assert done.returncode == 0, f"{where}\nends with {done.returncode}:\n{printed}"
+    return printed
