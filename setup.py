@@ -5,7 +5,7 @@ be compiled, or the build fails, `auto` the same, or none if that fails. An edit
 never has any, since Python would prefer them to the edited sources.
 
 FLO_OPTIMIZE is the number in the C compiler's option -O, 2 by default. With 0 compiling takes a
-third of the time, for tests.
+fraction of the time, for tests.
 """
 
 import os
@@ -17,12 +17,14 @@ import sys
 import sysconfig
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from setuptools import setup
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
+from setuptools.errors import CompileError
 
 ROOT = Path(__file__).parent
 SOURCE = ROOT / "flo"
@@ -32,6 +34,8 @@ COMPILE = os.environ.get("FLO_COMPILE") or "0"
 OPTIMIZE = os.environ.get("FLO_OPTIMIZE") or "2"
 ACROSS_MODULES = ["-flto=auto", "-fno-plt"]
 """Options that make calls between modules, and into Python, cheaper."""
+MODULES_TOGETHER = 20
+"""In one run of the C compiler with -O0, where the headers take longer than a module's own code."""
 
 
 class BuildWithCommit(build_py):
@@ -75,6 +79,8 @@ class Compile(build_ext):
             for extension in self.extensions:
                 extension.extra_compile_args = [*extension.extra_compile_args, *ACROSS_MODULES]
                 extension.extra_link_args = [*extension.extra_link_args, *ACROSS_MODULES]
+        if OPTIMIZE == "0":
+            self.read_headers_less_often()
         compile_in_turn = self.compiler.compile
         # One extension has nearly all the code, in a file for each module.
         with ThreadPoolExecutor(self.parallel) as pool:
@@ -86,12 +92,46 @@ class Compile(build_ext):
             self.compiler.compile = compile_at_once
             super().build_extensions()
 
+    def read_headers_less_often(self):
+        folder = Path(self.build_temp, "headers")
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True)
+        library, *loaders = self.extensions
+        library.sources = together(library.sources, folder)
+        # Each module has a tiny library that loads it, and includes nothing but Python.h. gcc reads
+        # Python.h.gch in its place if that fits its options; other compilers do not look for it.
+        source = folder / "python.c"
+        source.write_text("#include <Python.h>\n")
+        with suppress(CompileError):
+            (made,) = self.compiler.compile(
+                [str(source)],
+                output_dir=self.build_temp,
+                extra_preargs=["-x", "c-header"],
+                extra_postargs=loaders[0].extra_compile_args,
+            )
+            Path(made).rename(folder / "Python.h.gch")
+            for loader in loaders:
+                loader.include_dirs = [str(folder), *loader.include_dirs]
+
     def accepts(self, options):
         """Whether the compiler and its linker can build a library with these options."""
         with TemporaryDirectory() as folder:
             Path(folder, "probe.c").write_text("int probe(void) { return 0; }\n")
             command = [*self.compiler.linker_so, *options, "-Werror", "-fPIC", "probe.c"]
             return subprocess.run(command, cwd=folder, capture_output=True).returncode == 0
+
+
+def together(sources, folder):
+    """Replaces the C files of modules by a few in `folder` that include them. Their names do not
+    collide, since mypyc can also write them all into one file."""
+    generated = [each for each in sources if Path(each).name.startswith("__native_")]
+    result = [each for each in sources if each not in generated]
+    for start in range(0, len(generated), MODULES_TOGETHER):
+        some = generated[start : start + MODULES_TOGETHER]
+        path = folder / f"modules_{start}.c"
+        path.write_text("".join(f'#include "{Path(each).name}"\n' for each in some))
+        result.append(str(path))
+    return result
 
 
 def say(text):
