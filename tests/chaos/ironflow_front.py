@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 
+from cluster.listening import stop_listening
 from tests.chaos.ironflow_ledger import Ledger
 from tests.histories.ironflow import Line
 
@@ -33,7 +34,7 @@ class Front:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._server.close()
+        await stop_listening(self._server)
         for task in self._serving:
             task.cancel()
         await asyncio.gather(*self._serving, return_exceptions=True)

@@ -3,6 +3,8 @@
 import asyncio
 from contextlib import suppress
 
+from cluster.listening import stop_listening
+
 _CHUNK_BYTES = 1 << 16
 
 
@@ -66,7 +68,8 @@ class Link:
     async def close(self) -> None:
         """Ends everything."""
         assert self._server is not None
-        self._server.close()
+        self._refusing = True
+        await stop_listening(self._server)
         self._end_connections()
         while self._connections:
             await asyncio.wait(self._connections)
@@ -91,6 +94,7 @@ class Link:
         self._connections.add(task)
         await asyncio.wait((task,))
         self._connections.discard(task)
+        writer.transport.abort()  # The task may have been cancelled before it began.
         if not task.cancelled():
             task.result()
 

@@ -4,6 +4,8 @@ import asyncio
 from random import Random
 from types import TracebackType
 
+from cluster.listening import stop_listening
+
 _CHUNK_BYTES = 64 << 10
 _DEAF_MAX_S = 0.05
 
@@ -44,7 +46,7 @@ class CuttingProxy:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self._server.close()
+        await stop_listening(self._server)
         for task in self._serving:
             task.cancel()
         await asyncio.gather(*self._serving, return_exceptions=True)

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeAlias, cast
 
+from cluster.listening import stop_listening
 from flo.wire import messages as wire
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
 from flo.wire.status import Ran, Reason, Refusal
@@ -144,7 +145,7 @@ class FakeNode:
     async def stop(self) -> None:
         """Stops listening, and cuts every connection."""
         if self._server is not None:
-            self._server.close()
+            await stop_listening(self._server)
             self.drop_connections()
             await self._server.wait_closed()
             self._server = None
