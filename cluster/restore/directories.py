@@ -131,7 +131,8 @@ def _duplicate(source: Path, target: Path) -> None:
 
 
 def _write_log(path: Path, bases: Mapping[int, SnapshotInfo]) -> None:
-    config = WalConfig(groups_max=max(WalConfig().groups_max, len(bases) + 1))
+    # The node makes later segments in its own size.
+    config = WalConfig(segment_bytes=5 << 20, groups_max=len(bases) + 1)
     with (
         closing(DiskStorage(str(path / "wal"))) as storage,
         closing(Wal.open(storage, config, where=str(path / "wal"))) as wal,

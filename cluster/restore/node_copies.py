@@ -133,8 +133,8 @@ class NodeCopies:
                 return self._build(states, copies[0], advance)
             except BackupError as error:
                 trouble = str(error)
-            except (CorruptState, UnknownCommand) as error:
-                trouble = f"{copies[0].node.path} leads to a damaged state: {damage_of(error)}"
+            except (CorruptState, UnknownCommand) as damage:
+                trouble = f"{copies[0].node.path} leads to a damaged state: {damage_of(damage)}"
             self._troubles[number].append(trouble)
             del copies[0]
         self._refuse_missing()

@@ -20,6 +20,8 @@ from cluster.storage.wal_errors import WalDamaged
 from flo._backup.files import BackupError
 
 FOUNDING = "founding.json"
+_TAILS_BYTES = 32 << 20
+"""Of entries in memory. For the others, each partition reads the files again."""
 _SNAPSHOT = re.compile(r"(\d{1,20})-(\d{1,20})-[0-9a-f]{32}\.snapshot\Z")
 
 
@@ -65,7 +67,8 @@ class NodeFiles:
     def open_log(self) -> Wal:
         """Reads all of it. Raises BackupError."""
         folder = self.path / "wal"
-        config = WalConfig(groups_max=PARTITIONS_MAX + 1, tail_bytes=0, warn_bytes=1 << 62)
+        tail_bytes = _TAILS_BYTES // len(self.partitions or [0])
+        config = WalConfig(groups_max=PARTITIONS_MAX + 1, tail_bytes=tail_bytes, warn_bytes=1 << 62)
         try:
             wal = Wal.open(_Unchanged(folder), config, where=str(folder))
         except (WalDamaged, OSError) as error:

@@ -144,5 +144,5 @@ def _blaming(path: Path) -> Iterator[None]:
         yield
     except UnknownCommand as error:
         raise BackupError(f"{path} is damaged, or of a later release: {error}") from error
-    except CorruptState as error:
-        raise DamagedError(path, f"leads to a damaged state: {damage_of(error)}") from error
+    except CorruptState as damage:
+        raise DamagedError(path, f"leads to a damaged state: {damage_of(damage)}") from damage

@@ -128,9 +128,12 @@ class Staging:
             return
         names = set(os.listdir(self._path)) - {RESTORING, "lost+found", *self._placeholders()}
         if names:
+            is_whole = all((self._path / name / FOUNDING).exists() for name in self._folders)
             raise BackupError(
                 f"{self._path} is not empty, it has {min(names)}: a restore replaces nothing, so"
                 " choose another directory"
+                + ". If a restore has written it, that is complete"
+                * is_whole
             )
         make_folder(self._folder)
         self._remove_placeholders(but=self._folders)

@@ -1,6 +1,7 @@
 """The states of all partitions of a cluster, outside of any node."""
 
 import errno
+import resource
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -31,6 +32,10 @@ class States:
     """They are kept in `folder`, and never synced: its content is of no use after a reboot."""
 
     def __init__(self, folder: Path, partition_count: int) -> None:
+        # Each state keeps three files open.
+        with suppress(ValueError):
+            most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+            resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
         self.folder = folder
         self.partition_count = partition_count
         self.at_ms = 0
@@ -145,8 +150,8 @@ def plain_errors(folder: Path) -> Iterator[None]:
         if isinstance(error, StoreFull) or means_full(cause, folder):
             raise OSError(errno.ENOSPC, "No space left on device", str(folder)) from error
         raise OSError(errno.EIO, str(cause), str(folder)) from error
-    except (CorruptState, UnknownCommand) as error:
-        raise BackupError(f"a restored state is unusable: {damage_of(error)}") from error
+    except (CorruptState, UnknownCommand) as damage:
+        raise BackupError(f"a restored state is unusable: {damage_of(damage)}") from damage
 
 
 def damage_of(error: Exception) -> str:

@@ -13,8 +13,9 @@ from flo.cli import output
 from flo.cli.backup.reading import ADVICE
 from flo.cli.backup.restore_report import print_report
 from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures, warn
+from flo.cli.credentials import SECRET_FLAG
 from flo.cli.progress import Progress
-from flo.cli.settings import SECRET_FLAG, Settings, global_options, pass_settings
+from flo.cli.settings import Settings, global_options, pass_settings
 
 if TYPE_CHECKING:
     from cluster.addresses import Member

@@ -1,0 +1,256 @@
+"""Clusters that are restored from a backup."""
+
+import asyncio
+import json
+import shutil
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.addresses import parse_members
+from cluster.config import NodeConfig
+from cluster.control.data_directory import read_founding
+from cluster.restore.starts import client_addresses
+from flo import FloError
+from flo.functions import _secrets
+from flo.wire import run_messages as wire
+from flo.wire.messages import CallContext, KvIncr, OpenSession
+from flo.wire.routing import partition_of
+from flo.wire.run_ids import new_id
+from flo.wire.run_terms import Next
+from flo.wire.status import Reason, Refusal
+from tests.access.kit import PATIENCE_S, running, until
+from tests.backup.restore_kit import (
+    APART,
+    back_up,
+    client_of,
+    files_of,
+    fill,
+    flip,
+    flo,
+    flo_json,
+    has_all,
+    refusal,
+    restored,
+)
+
+NS = b"default"
+RUNS = [new_id(1, 0, number) for number in range(2)]
+TAKE = wire.RunTake(NS, 1, (wire.Served(b"f", None),), b"w")
+
+
+async def count_up(nodes, session, sequence):
+    context = CallContext(session, sequence, 1, deadline_ms=PATIENCE_S * 1000)
+    return await nodes.nodes[1]._connector.ask(KvIncr(NS, b"counter"), context)
+
+
+async def new_session(nodes):
+    return (await nodes.ask(OpenSession(partition_of(NS, b"counter", 2)))).session
+
+
+def completion(task):
+    return wire.RunReport(NS, task.run, task.task, 1, b"w", Next.COMPLETE)
+
+
+async def live(folder):
+    old = SimpleNamespace(folder=folder, backups=folder / "backups")
+    async with running(folder, 3) as nodes, client_of(nodes) as client:
+        await fill(client)
+        old.first_ms = await back_up(nodes, old.backups)
+        await client.kv.put("between", b"cuts")
+        await client.secrets.set("TOKEN", "sealed")
+        old.key = await nodes.create_key("web")
+        old.session = await new_session(nodes)
+        old.counted = await count_up(nodes, old.session, 1)
+        await nodes.ask(wire.FunctionDefine(NS, 1, b"f", settings=wire.Settings(lease_ms=900_000)))
+        await nodes.ask(wire.RunStart(NS, RUNS[0], b"f", b""))
+        (old.task,) = (await nodes.ask(TAKE)).tasks
+        await nodes.ask(wire.RunStart(NS, RUNS[1], b"f", b""))
+        old.last_ms = await back_up(nodes, old.backups)
+
+        await client.kv.put("key-0", b"too late")
+        old.late_version = (await client.kv.get("key-0")).version
+        old.late_session = await new_session(nodes)
+        (old.late_task,) = (await nodes.ask(TAKE)).tasks
+    return old
+
+
+@pytest.fixture(scope="module")
+def old(tmp_path_factory):
+    """Three stopped nodes, their two backups, and what clients remember."""
+    return asyncio.run(live(tmp_path_factory.mktemp("old")))
+
+
+@pytest.mark.parametrize(("count", "partitions"), [(1, 2), (3, 4), (5, 2)])
+async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, count, partitions):
+    before = files_of(old.backups)
+    async with restored([old.backups, "--partitions", partitions], tmp_path / "a", count) as nodes:
+        assert (nodes.report["at_ms"], nodes.report["replication"]) == (old.last_ms, min(3, count))
+        assert (nodes.report["objects"] is None) == (partitions == 2)
+        async with client_of(nodes) as client:
+            assert await has_all(client)
+            if count > 1:
+                await nodes.stop(1)
+            await fill(client, tag="new")
+            assert APART < (await client.kv.get("new-0")).version < APART + 1000
+        if count > 1:
+            await nodes.start(1)
+        await back_up(nodes, tmp_path / "backups")
+    assert files_of(old.backups) == before
+    async with (
+        restored([tmp_path / "backups"], tmp_path / "b") as again,
+        client_of(again) as client,
+    ):
+        assert await has_all(client)
+        assert await has_all(client, tag="new")
+        await client.kv.put("new-0", b"")
+        assert (await client.kv.get("new-0")).version > 2 * APART
+
+
+async def test_what_clients_remember_does_no_harm(old, tmp_path):
+    async with restored([old.backups], tmp_path) as nodes, client_of(nodes) as client:
+        await client.kv.put("key-0", b"other")
+        assert (await client.kv.get("key-0")).version > old.late_version
+
+        assert await count_up(nodes, old.session, 1) == old.counted
+        assert await new_session(nodes) != old.late_session
+        assert isinstance(await count_up(nodes, old.late_session, 1), Refusal)
+        assert (await client.kv.incr("counter")).value == 2
+
+        (task,) = (await nodes.ask(TAKE)).tasks
+        assert task.run == old.late_task.run
+        assert (await nodes.ask(completion(old.late_task))).reason == Reason.STALE_REPORT
+        for each in (task, old.task):
+            assert not isinstance(await nodes.ask(completion(each)), Refusal)
+
+
+async def test_keys_are_needed_while_only_one_node_runs_and_secrets_open(old, tmp_path):
+    async with restored([old.backups], tmp_path, 3, start=[2]) as nodes:
+        notes = " ".join(nodes.report["notes"])
+        assert "API keys" in notes
+        assert "--encryption-key-file" in notes
+        with pytest.raises(FloError, match=r"needs? (a|an API) key|FLO_KEY"):
+            async with client_of(nodes, key=None) as client:
+                await client.kv.get("key-1")
+        await nodes.start(1)
+        async with client_of(nodes, key=old.key) as client:
+            assert await has_all(client)
+        async with client_of(nodes) as client:
+            assert await _secrets.reveal(client.runs._gateway, ["TOKEN"]) == {"TOKEN": "sealed"}
+        await nodes.remove_key("web")
+        assert not nodes.gate(2).table.keys
+
+
+async def test_at_takes_the_last_cut_up_to_that_time(old, tmp_path):
+    def at(ms):
+        return "--at", datetime.fromtimestamp(ms / 1000, UTC).isoformat()
+
+    arguments = [old.backups, *at(old.last_ms - 1)]
+    async with restored(arguments, tmp_path / "a") as nodes, client_of(nodes, key=None) as client:
+        assert (nodes.report["at_ms"], nodes.report["notes"]) == (old.first_ms, [])
+        assert await has_all(client)
+        assert await client.kv.get("between") is None
+    new = ("--data-dir", tmp_path / "b")
+    assert "no cut before" in refusal(old.backups, *new, *at(old.first_ms - 1))
+    assert flo_json("restore", old.backups, *new, *at(old.last_ms))["at_ms"] == old.last_ms
+
+
+async def test_former_and_restored_nodes_refuse_each_other(old, tmp_path, caplog):
+    """Both are founded alike, and have the same secret."""
+    former = tmp_path / "former"
+    shutil.copytree(old.folder / "node-2", former)
+    async with restored([old.backups], tmp_path / "new", 3, start=[]) as nodes:
+        paths = [nodes.settings[1]["data_dir"], former, nodes.settings[3]["data_dir"]]
+        ids = [read_founding(each).cluster_id for each in paths]
+        assert nodes.report["cluster_id"] == ids[0] != ids[1]
+        await nodes.start(2, data_dir=former)
+        # The node with the higher id dials, so each side is the one that is asked once.
+        for node in (1, 3):
+            caplog.clear()
+            await nodes.start(node)
+            await until(lambda: "belongs to another cluster" in caplog.text)
+            assert not nodes.nodes[node]._core._network.connected(2)
+            await nodes.stop(node)
+    assert [read_founding(each).cluster_id for each in paths] == ids
+
+
+async def test_a_lost_disk_is_repaired_in_a_restored_cluster(old, tmp_path):
+    async with restored([old.backups], tmp_path, 3, start=[1, 2]) as nodes:
+        lost = nodes.settings[3]["data_dir"]
+        shutil.rmtree(lost)
+        await nodes.start(3, repair=True)
+        await until(lambda: not nodes.nodes[3]._core._data.directory.repairing)
+        assert read_founding(lost).cluster_id == nodes.report["cluster_id"]
+        await nodes.stop(1)
+        async with client_of(nodes, key=old.key) as client:
+            await fill(client, tag="new")
+            assert await has_all(client)
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        (["--replication", "2"], "replication 2 needs 2 nodes"),
+        (["--partitions", "0"], "1<=x<=1024"),
+        (["--partitions", "1025"], "1<=x<=1024"),
+        (["--cluster", "a:1,a:1"], "the same address"),
+        (["--drop-runs"], "needs --partitions"),
+        (["--allow-empty"], "a backup has all partitions"),
+        (["{folder}/node-1"], "give one backup"),
+        (["--data-dir", "{folder}/node-1/../backups/new"], "is within"),
+    ],
+)
+def test_wrong_arguments_are_refused_before_anything_is_written(old, tmp_path, options, words):
+    options = [each.format(folder=old.folder) for each in options]
+    assert words in refusal(old.backups, "--data-dir", tmp_path / "new", *options, exit_code=2)
+    assert not any(tmp_path.iterdir())
+
+
+def test_nothing_is_replaced(old, tmp_path):
+    (tmp_path / "node-1").mkdir()
+    (tmp_path / "node-1" / "mine").touch()
+    before = files_of(tmp_path)
+    assert "not empty" in refusal(old.backups, "--data-dir", tmp_path, "--cluster", "a:1")
+    assert files_of(tmp_path) == before
+
+
+def test_a_damaged_backup_leaves_nothing_behind(old, tmp_path):
+    backups = shutil.copytree(old.backups, tmp_path / "backups")
+    damaged = max(backups.glob("*/*.snapshot"))
+    flip(damaged, 5000)
+    assert damaged.name in refusal(backups, "--data-dir", tmp_path / "new", "--cluster", "a:1,b:1")
+    assert list(tmp_path.iterdir()) == [backups]
+
+
+def test_the_commands_for_other_machines_name_a_secret_and_listen_there(old, tmp_path):
+    members = "a.example:9500@x,[fd00::2]:9500@y,a.example:9501"
+    ran = flo("restore", old.backups, "--data-dir", tmp_path / "n w", "--cluster", members)
+    assert "Put the cluster's secret into /etc/flo/secret" in ran.stdout
+    assert ran.stdout.splitlines()[-2] == (
+        f"  flo node --data-dir '{tmp_path}/n w/node-2' --partitions 2 --id 2 --listen '[::]:9000'"
+        " --cluster '1=a.example:9500@x,2=[fd00::2]:9500@y,3=a.example:9501'"
+        " --secret-file /etc/flo/secret"
+    )
+    stored = json.loads((tmp_path / "n w/node-2/founding.json").read_bytes())
+    assert stored["content"]["founding"]["zones"] == {"1": "x", "2": "y", "3": ""}
+
+
+@pytest.mark.parametrize("ports", [(9500, 9000, 9123), (80, 81, 82), (9500, 9623, 9377)])
+def test_nodes_on_one_machine_get_ports_of_their_own(ports):
+    members = parse_members("localhost:{},127.0.0.1:{},[::1]:{}".format(*ports))
+    configs = [
+        NodeConfig("data", node_id=node, listen=listen, members=members, ironflow_port=None)
+        for node, listen in client_addresses(members).items()
+    ]
+    assert [each.peer_listen for each in configs] == [each.address for each in members]
+    used = {p for c in configs for p in (c.listen.port, c.peer_listen.port, c.ironflow_port)}
+    assert len(used) == 9
+
+
+async def test_an_emptied_node_cannot_take_a_restored_nodes_place(old, tmp_path, caplog):
+    async with restored([old.backups], tmp_path, 3, start=[1]) as nodes:
+        shutil.rmtree(nodes.settings[3]["data_dir"])
+        await nodes.start(3)
+        await until(lambda: "empty or different data directory" in caplog.text)
+        assert read_founding(tmp_path / "node-1").cluster_id == nodes.report["cluster_id"]
