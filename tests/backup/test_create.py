@@ -72,7 +72,7 @@ async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_sa
         asked.append((str(endpoint), body))
         return call_node(self, endpoint, body, **options)
 
-    async with cluster_of(tmp_path / "twin", 3) as twin:
+    async with cluster_of(tmp_path / "twin", 3, partition_count=1) as twin:
         await twin.put(dict.fromkeys(some("key", 60), b"of the twin"))
         with HeldPorts(1) as nowhere:
 
@@ -80,7 +80,7 @@ async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_sa
                 cluster.settings[1]["advertise"] = twin.address(1)
                 cluster.settings[2]["advertise"] = f"{HOST}:{nowhere.numbers[0]}"
 
-            async with cluster_of(tmp_path, 3, prepare=misdirect) as cluster:
+            async with cluster_of(tmp_path, 3, prepare=misdirect, partition_count=1) as cluster:
                 async with FloClient(cluster.address(1), timeout_ms=60_000) as client:
                     client._open_caller()._router.pool._stays = True
                     client._open_caller()._router.pool.set_known(())
@@ -88,12 +88,12 @@ async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_sa
                         await client.kv.put(key, value)
                 monkeypatch.setattr(Caller, "call_node", noting)
                 await cluster.create(backups, through=[1])
-                await twin.create(tmp_path / "of-twin", through=[2])
-    own, other = (read_manifest(choose(each)) for each in (backups, tmp_path / "of-twin"))
-    assert own.cluster_id == other.cluster_id
+                twins_id = twin.running[1]._data.directory.founding.cluster_id
+    assert read_manifest(choose(backups)).cluster_id == twins_id
     assert await has(backups, VALUES)
     assert checked(backups, "--replay")["compared_cuts"] == 1
-    assert any(at == cluster.address(3) and isinstance(body, SnapshotTake) for at, body in asked)
+    assert {type(body) for at, body in asked if at == twin.address(1)} == {LogRead}, "the proof"
+    assert sum(at == twin.address(1) for at, _ in asked) == 1
 
 
 @pytest.mark.parametrize("is_sample", [True, pytest.param(False, marks=pytest.mark.long)])

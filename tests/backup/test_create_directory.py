@@ -139,6 +139,7 @@ async def test_keep_leaves_the_backup_that_its_first_moment_needs(node, backups,
     assert len(list(backups.iterdir())) == 3
 
 
+@pytest.mark.long
 async def test_a_cut_in_the_future_hides_no_later_one(node, backups, monkeypatch):
     await node.create(backups)
     with monkeypatch.context() as patch:

@@ -6,12 +6,15 @@ import signal
 import sys
 import time
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 
 from flo._backup import following as module
 from flo._backup.sets import choose, finished_sets
 from flo._display import now_ms
+from flo.cli.backup import shared
+from flo.cli.progress import Progress
 from flo.exceptions import InternalServerError, UnauthorizedError
 from flo.wire.backup_messages import BackupNote, SnapshotRead, SnapshotTake
 from tests.access.kit import ROOT_KEY, SECRET, until
@@ -82,6 +85,17 @@ async def test_the_command_cuts_at_intervals_ends_with_sigterm_and_resumes(node,
         ran = await node.flo("--format", "json", "backup", "forget")
         assert json.loads(ran.stdout) == {"was_every_ms": was}
     assert node.running[1]._parts.backups.last_cut.at_ms >= first["at_ms"]
+
+
+def test_the_pause_between_cuts_shows_no_progress(monkeypatch, capsys):
+    clock = [0.0]
+    monkeypatch.setattr(shared, "Progress", partial(Progress, clock=lambda: clock[0]))
+    with shared.Meter("copied") as meter:
+        meter.restart()
+        for seconds, shown in ((3600, ""), (11, "flo: copied 2 MiB ...\n")):
+            clock[0] += seconds
+            meter.advance(1 << 20)
+            assert capsys.readouterr().err == shown
 
 
 async def test_each_cut_has_its_own_moment_also_after_a_restart(node, backups):
@@ -156,7 +170,7 @@ async def test_a_cluster_founded_anew_never_continues_a_set(node, backups, write
         await follower.step()
     first, second = follower.cuts
     assert first.cluster_id == second.cluster_id
-    assert "a new set of snapshots begins" in follower.warnings[0]
+    assert ("partition 0 has another log" if writes else "is shorter") in follower.warnings[0]
     assert await has(backups, {"former": b"9"}, first.at_ms)
     assert not await has(backups, {"former": b"9"})
     assert checked(backups, "--replay")["compared_cuts"] == 2

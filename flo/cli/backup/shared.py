@@ -95,7 +95,7 @@ class Meter:
 
     def __init__(self, what: str, total: int = 0) -> None:
         self._what = what
-        self._progress = Progress(what, things="MiB")
+        self._progress: Progress | None = Progress(what, things="MiB")
         self._of = f" of {total // _MIB:,}" * (total >= _MIB)
         self.nbytes = 0
 
@@ -107,14 +107,17 @@ class Meter:
 
     def advance(self, count: int) -> None:
         self.nbytes += count
+        self._progress = self._progress or Progress(self._what, things="MiB")
         self._progress.add(self.nbytes // _MIB - self._progress.count, self._of)
 
     def restart(self) -> None:
+        """The pause until the next `advance` does not count as work that takes long."""
         self.clear()
-        self._progress, self.nbytes = Progress(self._what, things="MiB"), 0
+        self._progress, self.nbytes = None, 0
 
     def clear(self) -> None:
-        self._progress.clear()
+        if self._progress is not None:
+            self._progress.clear()
 
 
 def warn(message: str) -> None:
