@@ -14,12 +14,9 @@ from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
 from cluster.data import INITIALIZED, snapshot_folder
 from cluster.levels import ACCESS
-from cluster.primitives.context import Context
-from cluster.primitives.table import RULES
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.states import States
-from cluster.state.machine import StateMachine, skip_numbers
-from cluster.state.store import WriteTransaction
+from cluster.state.machine import skip_numbers
 from cluster.storage.files import DiskStorage, sync_path
 from cluster.storage.records import HardState
 from cluster.storage.sealed_files import write_sealed
@@ -93,7 +90,9 @@ def _write_snapshots(states: States, number: int, paths: list[Path]) -> Snapshot
     store = states.open_store(number, folder)
     try:
         with store.write() as txn:
-            _set_apart(txn)
+            # What clients remember from after the cut must name nothing else: versions, tasks, and
+            # sessions, whose ids count in their lower half.
+            skip_numbers(txn, VERSIONS_APART, session=(1 + secrets.randbits(30)) << 32)
     finally:
         store.discard()
     snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)
@@ -106,18 +105,6 @@ def _write_snapshots(states: States, number: int, paths: list[Path]) -> Snapshot
         make_folder(other.parent)
         _duplicate(first, other)
     return info
-
-
-def _set_apart(txn: WriteTransaction) -> None:
-    """What clients remember from after the cut must name nothing else: versions, tasks and
-    sessions."""
-    skip_numbers(txn, VERSIONS_APART)
-    context = Context(0, 1)
-    machine = StateMachine(RULES, context)
-    machine.load(txn)
-    # Ids of sessions count in their lower half.
-    context.sessions.last_session = (1 + secrets.randbits(30)) << 32
-    machine.finish(txn)
 
 
 def _duplicate(source: Path, target: Path) -> None:

@@ -54,11 +54,11 @@ def read_level(txn: ReadTransaction) -> tuple[int, str]:
     return (FIRST, "") if row is None else decode_level(unseal(Table.META, LEVEL_KEY, row))
 
 
-def skip_numbers(txn: WriteTransaction, count: int) -> None:
-    """Makes the next version and the next id of a stored state higher by `count`. Only for a state
-    that a new cluster begins with, on all its replicas."""
+def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0) -> None:
+    """Makes the next version and the next id of a stored state higher by `count`; ids of sessions
+    count on from `session` if it is given. Only for a state that a new cluster begins with."""
     applied_index, stamp_ms, revision, last_session, last_id, buried = _read_state(txn)
-    numbers = (revision + count, last_session, last_id + count)
+    numbers = (revision + count, session or last_session, last_id + count)
     body = _STATE.pack(applied_index, stamp_ms, *numbers, buried)
     txn.put(Table.META, _STATE_KEY, seal(_STATE_KEY, body))
 

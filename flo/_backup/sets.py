@@ -27,6 +27,7 @@ from flo.wire.crc import crc32
 
 _ENTRY_BYTES_MAX = 1 << 30
 _STAMP_CHARS = 20
+_LOST = "-*.json"
 
 
 def names_in(folder: Path) -> list[str]:
@@ -61,6 +62,10 @@ def manifests_of(folder: Path) -> list[Path]:
     return [folder / name for name in (*filter(MANIFEST_NAME.match, names), *_lost(names))]
 
 
+def is_lost(manifest: Path) -> bool:
+    return manifest.name.endswith(_LOST)
+
+
 def logs_without_cut(names: list[str]) -> list[str]:
     """Among the sorted names of a set, the logs that are later than all manifests."""
     last = next(filter(MANIFEST_NAME.match, reversed(names)), "")[:_STAMP_CHARS]
@@ -69,7 +74,7 @@ def logs_without_cut(names: list[str]) -> list[str]:
 
 def _lost(names: list[str]) -> list[str]:
     logs = [] if NEXT_MANIFEST in names else logs_without_cut(names)
-    return [f"{name[:_STAMP_CHARS]}-*.json" for name in logs]
+    return [name[:_STAMP_CHARS] + _LOST for name in logs]
 
 
 def finished_sets(directory: Path) -> list[list[Path]]:
@@ -111,16 +116,19 @@ def choose(directory: Path, at_ms: int | None = None) -> Path:
     Raises BackupError."""
     sets = finished_sets(directory)
     check_one_cluster(sets)
-    if at_ms is None:
-        return sets[-1][-1]
-    paths = sorted((path for each in sets for path in each), key=lambda path: path.name)
-    for path in reversed(paths):
-        if time_of(path) <= at_ms:
-            return path
-    raise BackupError(
-        f"{directory} has no cut before {moment(at_ms)}: its first is of"
-        f" {moment(time_of(paths[0]))}"
-    )
+    paths = [path for each in sets for path in each]
+    if at_ms is not None:
+        first_ms = min(map(time_of, paths))
+        if at_ms < first_ms:
+            raise BackupError(
+                f"{directory} has no cut before {moment(at_ms)}: its first is of {moment(first_ms)}"
+            )
+        paths = sorted((path for path in paths if time_of(path) <= at_ms), key=time_of)
+    whole = [path for path in paths if not is_lost(path)]
+    if whole and is_lost(paths[-1]):
+        before = moment(time_of(whole[-1]))
+        raise DamagedError(paths[-1], f"is missing; the last cut with a manifest is of {before}")
+    return paths[-1]
 
 
 def chain_to(manifest: Path) -> list[Path]:

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 
 from flo._backup.addresses import Addresses
@@ -68,20 +69,25 @@ class Source:
 
     async def digests(self, marks: tuple[wire.Mark, ...], advance: Advance) -> list[str]:
         """Of the states at a cut; empty for one that its leader has given up, or lost."""
-        found: list[str] = []
-        lost: set[int] = set()
-        for mark in marks:
-            request, digest = wire.CutDigest(mark.node, mark.partition, mark.entry), b""
-            try:
-                while mark.node not in lost and not (digest := (await self.ask(request)).digest):
-                    advance(0)
-                    await asyncio.sleep(_DIGEST_POLL_S)
-            except NotFoundError:
-                pass
-            except FloError:
-                lost.add(mark.node)
-            found.append(digest.decode())
-        return found
+        found = dict.fromkeys(marks, "")
+
+        async def fetch(node: int) -> None:
+            with suppress(FloError):
+                for mark in marks:
+                    if mark.node == node:
+                        found[mark] = await self._digest(mark, advance)
+
+        # All at once, as a leader that is not asked gives up.
+        await asyncio.gather(*map(fetch, {each.node for each in marks}))
+        return list(found.values())
+
+    async def _digest(self, mark: wire.Mark, advance: Advance) -> str:
+        request, digest = wire.CutDigest(mark.node, mark.partition, mark.entry), b""
+        with suppress(NotFoundError):
+            while not (digest := (await self.ask(request)).digest):
+                advance(0)
+                await asyncio.sleep(_DIGEST_POLL_S)
+        return digest.decode()
 
     async def note(self, at_ms: int, every_ms: int | None) -> None:
         """With None, the cluster goes on expecting backups as often as before."""

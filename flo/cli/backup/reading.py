@@ -12,7 +12,7 @@ import click
 from flo._backup.checking import Checker
 from flo._backup.files import Advance, BackupError, DamagedError
 from flo._backup.manifests import time_of
-from flo._backup.sets import chain_to, choose, finished_sets
+from flo._backup.sets import chain_to, choose, finished_sets, is_lost
 from flo._display import moment
 from flo.cli import output
 from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, size, warn
@@ -36,10 +36,15 @@ def list_sets(settings: Settings, directory: Path) -> None:
     Example: flo backup list backups
     """
     with failures(settings, directory):
+        found = finished_sets(directory)
+        whole = ([path for path in each if not is_lost(path)] for each in found)
         sets = [
             (each[0].parent.name, time_of(each[0]), time_of(each[-1]), len(each), _bytes_of(each))
-            for each in finished_sets(directory)
+            for each in filter(None, whole)
         ]
+    for each in found:
+        if is_lost(each[-1]):
+            warn(f"{each[-1]} is missing, so that cut is not listed")
     if settings.output_format == "json":
         names = ("set", "first_ms", "last_ms", "cuts", "bytes")
         output.print_json({"sets": [dict(zip(names, each, strict=True)) for each in sets]})

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from cluster.restore.restoring import Report, Request
 
 _SECRET_FILE = "/etc/flo/secret"
+_NEXT = "Add your other settings, such as access and TLS. Back it up into a new directory."
 _NO_CUT = (
     "This is no cut: each partition ends where its copy does, so later writes are lost, and what"
     " one partition had sent to another, such as a step of a run, may be missing or happen again."
@@ -36,6 +37,7 @@ def print_report(
         output.print_table(header, rows, align=("<", ">", ">", ">", "<"), shorten=False)
     start = "Start it:" if len(nodes) == 1 else "Start each node, with its directory:"
     lines = [_summary(report), *notes, start, *(f"  {each['command']}" for each in nodes)]
+    lines.append(_NEXT)
     output.print_result({}, escaped("\n".join(lines), "\n"), output_format)
 
 
