@@ -55,6 +55,7 @@ class Backups:
 
     def __init__(self, topology: Topology, data: Data, devices: Devices, parts: Parts) -> None:
         self._topology = topology
+        self._directory = data.directory
         self._groups = groups = parts.groups
         self._dispatcher = parts.dispatcher
         self._rng = devices.rng
@@ -112,8 +113,9 @@ class Backups:
             for node, address in topology.client_addresses.items()
             if self._calls.reaches(node)
         ]
+        known = tuple([(n, age, name.encode()) for n, age, name in self._directory.incarnations()])
         identity = (topology.cluster_id.encode(), topology.partition_count)
-        done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last))
+        done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last, known))
 
     def _cut(self, asked: Ask, done: DoneCallback) -> None:
         replicas, has_control = self._topology.groups, CONTROL in self._groups

@@ -147,6 +147,13 @@ class DataDirectory:
         """Whether it has met no node yet that confirms the id of the cluster."""
         return all(record.get("unsure", False) for record in self._peers.values())
 
+    def incarnations(self) -> list[tuple[int, int, str]]:
+        """Node id, generation and incarnation of this directory, and of the known peers."""
+        peers = [
+            (int(at), row["generation"], row["incarnation"]) for at, row in self._peers.items()
+        ]
+        return sorted([(self.node_id, self.generation, self.incarnation), *peers])
+
     def adopt_cluster_id(self, cluster_id: str) -> None:
         """Replaces the id of a new directory; synced when this returns. Raises
         DataDirectoryError."""

@@ -8,7 +8,7 @@ from cluster.primitives.context import Context
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.runs import lanes
 from cluster.primitives.runs.functions import decode_function, function_key
-from cluster.primitives.runs.record import BEFORE, find_run, write_run
+from cluster.primitives.runs.record import BEFORE, INSIDE, PACED, QUEUED, find_run, write_run
 from cluster.restore.moving import Move
 from cluster.restore.offline import Offline
 from cluster.state.store import ReadTransaction, Table
@@ -103,15 +103,16 @@ class RunMover:
         self._define((namespace, function), target)
         move.objects += 1
         move.add_rows(target, list(enumerate(parts)))
-        if move.keeps_slots and self._is_before_lane(namespace, run):
-            move.add(target, partial(_put_before_lane, namespace, run))
+        gate = self._gate_of(namespace, run) if move.keeps_slots else 0
+        if gate in (BEFORE, PACED, QUEUED):
+            move.add(target, partial(_put_outside, namespace, run, gate))
 
-    def _is_before_lane(self, namespace: bytes, run_id: bytes) -> bool:
+    def _gate_of(self, namespace: bytes, run_id: bytes) -> int:
         old = self._move.old
         source = partition_of_slot(slot_of_id(run_id), old.partition_count)
         with old.states.replicas[source].view() as (txn, _):
             run = find_run(txn, namespace, run_id)
-        return run is not None and run.gate == BEFORE
+        return 0 if run is None else run.gate
 
     def _move_lanes(self, txn: ReadTransaction) -> None:
         """An import counts the runs of a lane, but knows nothing of its debounce and throttle."""
@@ -127,12 +128,17 @@ class RunMover:
                     self._move.add(self._move.home(*name), change)
 
 
-def _put_before_lane(namespace: bytes, run_id: bytes, context: Context) -> None:
-    """An imported run that is delayed would skip the throttle."""
+def _put_outside(namespace: bytes, run_id: bytes, gate: int, context: Context) -> None:
+    """An imported run that is delayed would skip the throttle, and a retried one the queue too."""
     run = find_run(context.txn, namespace, run_id)
-    if run is not None and run.lane:
-        run.gate = BEFORE
-        write_run(context.txn, run)
+    if run is None or not run.lane:
+        return
+    if run.gate == INSIDE:
+        lane = lanes.read_lane(context.txn, run.lane)
+        lane.inside -= 1
+        lanes.write_lane(context, lane)
+    run.gate = BEFORE if gate == BEFORE else PACED  # A queued one is due, and queues anew.
+    write_run(context.txn, run)
 
 
 def _set_lane(name: _Name, old: lanes.Lane, context: Context) -> None:

@@ -23,6 +23,7 @@ from flo._backup.files import BackupError
 from flo._caller import Caller
 from flo._export import export_objects
 from flo._export_fields import Document
+from flo.exceptions import FloError
 from flo.functions._events import CURSOR
 from flo.functions._gateway import Gateway
 from flo.wire.export import pack_place, unpack_place
@@ -52,7 +53,13 @@ class Offline:
         for number in self.partitions:
             self.apply(number)
         self._deliver_all()
-        asyncio.run(self._follow_events())
+        try:
+            asyncio.run(self._follow_events())
+        except FloError as error:
+            # Such as the library for filters, which the nodes had and this machine lacks.
+            raise BackupError(
+                f"the last events of the backup cannot be followed: {error}"
+            ) from error
         self._deliver_all()
 
     def export(

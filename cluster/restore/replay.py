@@ -40,6 +40,7 @@ def replayed(
             log.apply(cut)
             if any(part.digest for part in cut.parts):
                 _compare(states, first, compared, cut)
+            if all(part.digest for part in cut.parts):
                 on_compared(cut)
                 compared = cut
             states.at_ms = cut.at_ms

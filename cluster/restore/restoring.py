@@ -21,8 +21,9 @@ from cluster.restore.staging import Staging
 from cluster.restore.states import States, plain_errors
 from cluster.storage.files import NO_SPACE
 from flo._backup.files import Advance
-from flo._backup.manifests import read_manifest
+from flo._backup.manifests import read_manifest, time_of
 from flo._backup.sets import chain_to, choose, names_in
+from flo._display import moment
 from flo.wire.engine_terms import system_key
 from flo.wire.secret_messages import SECRETS
 
@@ -77,6 +78,7 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
         source = kind(request, stack, warn)
         staging = stack.enter_context(Staging(request.data_dir, request.folders.values()))
         stack.enter_context(plain_errors(request.data_dir))
+        stack.enter_context(_telling_how_to_go_on(source.again, warn))
         asked = [source.name, request.partitions, request.members, request.replication]
         stored = staging.finished(asked)
         if stored is None:
@@ -102,6 +104,15 @@ def _advising() -> Iterator[None]:
         raise OSError(error.errno, advice, error.filename) from error
 
 
+@contextmanager
+def _telling_how_to_go_on(again: str, warn: Callable[[str], None]) -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        warn(f"the restore is not complete: the same command{again} goes on")
+        raise
+
+
 def _check(request: Request) -> bool:
     """Returns whether the sources are directories of nodes."""
     try:
@@ -111,7 +122,7 @@ def _check(request: Request) -> bool:
     if request.drop_runs and request.partitions is None:
         raise RequestError("--drop-runs needs --partitions: otherwise all runs are restored")
     for each in request.sources:
-        if request.data_dir.resolve().is_relative_to(each.resolve()):
+        if Path(os.path.realpath(request.data_dir)).is_relative_to(os.path.realpath(each)):
             raise RequestError(f"--data-dir is within {each}, which is only read: choose another")
     backups = [each for each in request.sources if FOUNDING not in names_in(each)]
     if backups and len(request.sources) > 1:
@@ -129,6 +140,8 @@ class _Backup:
     def __init__(self, request: Request, _stack: ExitStack, warn: Callable[[str], None]) -> None:
         self._warn, self._partitions = warn, request.partitions
         self._chain = chain_to(choose(request.sources[0], request.at_ms))
+        self.again = f" with --at '{moment(time_of(self._chain[-1])).partition(' (')[0]}'"
+        """Under `flo backup follow`, or for '2h ago', the same command would take a later cut."""
         self.name = self._chain[-1].name
         """Has the digest of the manifest, which has those of all other files."""
 
@@ -149,6 +162,7 @@ class _Nodes:
         self._warn, self._partitions = warn, request.partitions
         paths = list({each.resolve(): each for each in request.sources}.values())
         self._copies = NodeCopies(paths, stack, warn, allow_empty=request.allow_empty)
+        self.again = ""
         self.name = " ".join(sorted(str(each.resolve()) for each in paths))
 
     def keyring(self) -> list[str]:

@@ -76,8 +76,8 @@ class Staging:
         was_asked, report = json.loads(self._report.read_bytes())
         if was_asked != json.loads(json.dumps(asked)):
             raise BackupError(
-                f"{self._path} has an almost finished restore with other arguments: run that"
-                " command again, or empty the directory"
+                f"{self._path} has an almost finished restore of another cut, or with other"
+                " arguments: run that command again, with --at, or empty the directory"
             )
         return list(report)
 

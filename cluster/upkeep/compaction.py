@@ -166,6 +166,7 @@ class Compaction:
         may_work = self._may_work_on(partition)
         if may_work:
             self._wanted[partition] = index
+            self._next_look = 0.0
         return may_work
 
     def _go_on(self) -> None:

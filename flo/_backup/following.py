@@ -9,7 +9,7 @@ from typing import NoReturn
 from flo._backup.files import DamagedError, in_thread
 from flo._backup.logs import GapError
 from flo._backup.manifests import Cut, read_manifest
-from flo._backup.recorder import Base, Recorder
+from flo._backup.recorder import Base, OutrunError, Recorder
 from flo._backup.sets import chain_to
 from flo._backup.source import Source
 from flo._backup.target import Target
@@ -24,6 +24,8 @@ _SETS_KEPT = 4
 """A set spans at most this share of what is kept, as only whole sets are deleted."""
 _DIGESTS_S, _DIGESTS_FACTOR = 600.0, 100
 """Cuts with digests are so far apart, and take at most a hundredth of the time."""
+_PART_BYTES = 128
+"""In a manifest. They count as log, since a restore and a restart read them all."""
 _PRUNE_S = 60.0
 _AGAIN_S, _AGAIN_MAX_S = 1.0, 30.0
 _RENEW_AGAIN_S, _RENEW_AGAIN_MAX_S = 30.0, 3600.0
@@ -43,7 +45,7 @@ class _Set:
     def add(self, cut: Cut) -> None:
         self.last = cut
         self.cuts += 1
-        self.room_bytes -= cut.log_bytes
+        self.room_bytes -= cut.log_bytes + _PART_BYTES * len(cut.parts)
 
     def is_full(self, keep_ms: int) -> bool:
         is_old = _SETS_KEPT * (self.last.at_ms - self.begun_ms) > keep_ms
@@ -91,7 +93,7 @@ class Follower:
                     again_s = _AGAIN_S
                 except (UnauthorizedError, BadRequestError):
                     raise
-                except FloError as error:
+                except (FloError, OutrunError) as error:
                     self._warn(f"{error}; trying again")
                     begun, pause_s = time.monotonic(), min(pause_s, again_s)
                     again_s = min(2 * again_s, _AGAIN_MAX_S)

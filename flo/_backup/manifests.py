@@ -60,6 +60,8 @@ class Cut(NamedTuple):
     log: str
     parts: tuple[Part, ...]
     path: Path = Path()
+    directories: tuple[str, ...] = ()
+    """Of the nodes, each as `node/generation/incarnation`."""
 
     @property
     def log_bytes(self) -> int:
@@ -132,7 +134,8 @@ def _cut_of(content: object, path: Path) -> Cut:
     if any((each.snapshot is None) != bool(previous) for each in parts):
         raise ValueError("it needs either snapshots or a previous cut")
     cluster_id, at_ms = _field(content, "cluster_id", str), _field(content, "at_ms", int)
-    return Cut(cluster_id, count, at_ms, previous, _file(content, "log"), parts, path)
+    directories = tuple(map(str, _field(content, "directories", list)))
+    return Cut(cluster_id, count, at_ms, previous, _file(content, "log"), parts, path, directories)
 
 
 def _part_of(row: object) -> Part:

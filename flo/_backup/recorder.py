@@ -11,13 +11,17 @@ from flo._backup.logs import GapError, copy_log
 from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, time_of, write_manifest
 from flo._backup.snapshots import copy_snapshots
 from flo._backup.source import Source
-from flo._backup.target import Target, new_log
+from flo._backup.target import Target, check_founding, new_log
 from flo._display import now_ms
 from flo.wire.backup_messages import Mark
 
 _TRIES = 3
 SKEW_MS = 60_000
 """A clock that is further ahead of the others is wrong."""
+
+
+class OutrunError(BackupError):
+    """The nodes compact their logs faster than the snapshots are copied."""
 
 
 class Base(NamedTuple):
@@ -53,7 +57,8 @@ class Recorder:
         self._advance = advance
         self._warn = warn
         self._cluster_id = source.cluster_id
-        target.check_cluster(self._cluster_id)
+        self._directories = source.directories
+        target.check_cluster(self._cluster_id, self._directories)
         newest = target.newest()
         self._last_ms = 0 if newest is None else time_of(newest)
         self._clocks_differ = False
@@ -67,7 +72,7 @@ class Recorder:
                 return await self.cut(await self.begin(), with_digests=True)
             except GapError as error:
                 gap = error
-        raise BackupError(
+        raise OutrunError(
             f"{gap} while the snapshots were copied, {_TRIES} times: run the backup closer to the"
             " nodes, or raise their log_bytes_max"
         )
@@ -95,7 +100,7 @@ class Recorder:
                 log = await in_thread(file.publish, stamp_of(at_ms), ".log")
                 count = source.plan.partition_count
                 cut = Cut(self._cluster_id, count, at_ms, previous, log.name, tuple(parts))
-                return write_manifest(folder, cut)
+                return write_manifest(folder, cut._replace(directories=self._directories))
         finally:
             digests.cancel()
 
@@ -145,3 +150,5 @@ class Recorder:
                 f"cluster {self._source.cluster_id} answers now in place of {self._cluster_id}:"
                 f" back it up to another directory than {self._target.path}"
             )
+        check_founding(self._directories, self._source.directories, self._target.path)
+        self._directories = self._source.directories

@@ -10,16 +10,30 @@ from flo.exceptions import FloError, UnauthorizedError, UnavailableError
 from flo.wire.backup_messages import NewestSnapshot, SnapshotRead, SnapshotTake
 
 _SUFFIX = ".snapshot"
+_AT_ONCE_MAX, _PARTITIONS_EACH = 4, 32
 _POLL_FIRST_S, _POLL_S = 0.02, 0.2
 
 
 async def copy_snapshots(source: Source, folder: Path, advance: Advance) -> dict[int, Snapshot]:
     """Goes on with what an interrupted run has left, where a node still has that snapshot. Raises
     FloError and OSError."""
-    found = {
-        each.partition: await _copy(source, each.partition, folder, advance)
-        for each in source.plan.partitions
-    }
+    found: dict[int, Snapshot] = {}
+    numbers = [each.partition for each in source.plan.partitions]
+    waiting = iter(numbers)
+
+    async def copy_some() -> None:
+        for number in waiting:
+            found[number] = await _copy(source, number, folder, advance)
+
+    # With many partitions, most of the time goes into waiting for the nodes' small snapshots.
+    count = min(_AT_ONCE_MAX, 1 + len(numbers) // _PARTITIONS_EACH)
+    tasks = [asyncio.create_task(copy_some()) for _ in range(count)]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for each in tasks:
+            each.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
     _remove_others(folder, {each.file for each in found.values()})
     return found
 

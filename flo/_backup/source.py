@@ -53,6 +53,10 @@ class Source:
     def cluster_id(self) -> str:
         return self.plan.cluster_id.decode()
 
+    @property
+    def directories(self) -> tuple[str, ...]:
+        return tuple(f"{node}/{age}/{name.decode()}" for node, age, name in self.plan.directories)
+
     async def refresh(self) -> None:
         self.plan = await self._call(wire.BackupPlan())
         self._reachable = {each.node for each in self.plan.nodes}

@@ -3,7 +3,7 @@
 import fcntl
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -16,10 +16,24 @@ from flo._backup.files import (
     sync_folder,
 )
 from flo._backup.manifests import NEXT_MANIFEST, SET_NAME, read_manifest, stamp_of, time_of
-from flo._backup.sets import logs_without_cut, manifests_of, names_in, sets_in
+from flo._backup.sets import chain_to, logs_without_cut, manifests_of, names_in, sets_in
 from flo._display import now_ms
 
 _NEXT_LOG = f"log{UNFINISHED}"
+
+
+def check_founding(former: Collection[str], present: Collection[str], backup: Path) -> None:
+    """Raises BackupError if a node has another data directory without having been repaired.
+
+    Nodes that all start empty found a cluster with the former id. Its backups would be taken for
+    the newest, and in time replace those that have the data.
+    """
+    places = {each.rpartition("/")[0] for each in former}
+    if any(each.rpartition("/")[0] in places and each not in former for each in present):
+        raise BackupError(
+            f"{backup} is of another cluster with the same settings, or this one was founded anew"
+            " on empty disks: restore that backup, or choose another directory"
+        )
 
 
 @contextmanager
@@ -60,19 +74,20 @@ class Target:
     def __exit__(self, *_: object) -> None:
         os.close(self._lock)
 
-    def check_cluster(self, cluster_id: str) -> None:
+    def check_cluster(self, cluster_id: str, directories: Collection[str]) -> None:
         """Raises BackupError if it has a backup of another cluster."""
-        for manifests in reversed(self._finished()):
+        for path in (path for each in reversed(self._finished()) for path in reversed(each)):
             try:
-                cut = read_manifest(manifests[0])
+                cut = read_manifest(path)
             except DamagedError:
                 continue
-            if cut.cluster_id == cluster_id:
-                return
-            raise BackupError(
-                f"{cut.path} is a backup of cluster {cut.cluster_id}, this one is {cluster_id}:"
-                " choose another directory"
-            )
+            if cut.cluster_id != cluster_id:
+                raise BackupError(
+                    f"{cut.path} is a backup of cluster {cut.cluster_id}, this one is {cluster_id}:"
+                    " choose another directory"
+                )
+            check_founding(cut.directories, directories, cut.path)
+            return
 
     def newest(self) -> Path | None:
         """The manifest of the cut that was made last."""
@@ -98,6 +113,11 @@ class Target:
         sets = self._finished()
         begun = [each for each in sets if time_of(each[0]) <= at_ms]
         old = [each for each in begun[:-1] if each[-1].name < begun[-1][0].name]
+        if old:
+            try:
+                chain_to(begun[-1][0])
+            except DamagedError:
+                return 0  # The set that shall replace them has lost a file.
         for manifests in old:
             # Readers see a whole set or none, whatever interrupts this.
             folder = manifests[0].parent

@@ -13,6 +13,7 @@ import click
 
 from flo._display import moment
 from flo._export_fields import Document
+from flo._names import encode_namespace, encode_prefix
 from flo.cli import export_file, output
 from flo.cli.backup.shared import DIRECTORY, at_option
 from flo.cli.connecting import with_client
@@ -24,6 +25,7 @@ from flo.cli.output import EXIT_FAILED, EXIT_OK
 from flo.cli.progress import Progress
 from flo.cli.settings import Settings, global_options, pass_settings
 from flo.client import FloClient
+from flo.exceptions import ValidationError
 
 _BLOCK_BYTES = 256 << 10
 
@@ -108,6 +110,13 @@ class _Job:
         return await self._export(_Origin(cluster_id, None, objects))
 
     def from_backup(self, directory: Path, at_ms: int | None) -> int:
+        namespace, prefix = self._scope
+        try:
+            encode_prefix(
+                b"" if namespace is None else encode_namespace(namespace), prefix, "prefix"
+            )
+        except ValidationError as error:
+            raise click.UsageError(str(error)) from error
         begun = None
         if self._resume:
             target, begun = export_file.reopen(self._file)

@@ -47,7 +47,12 @@ def number_option(
     )
 
 
-_PLAIN = {"MS": (1, "milliseconds"), "S": (1_000, "seconds"), "H": (3_600_000, "hours")}
+_PLAIN = {
+    "AGE": (1000, "seconds"),
+    "MS": (1, "milliseconds"),
+    "S": (1_000, "seconds"),
+    "H": (3_600_000, "hours"),
+}
 """The unit of a plain number, by the metavar of the option."""
 
 
@@ -58,17 +63,19 @@ def duration_option(
     metavar: str = "MS",
     least: int = 1,
     most: int = _U32_MAX,
-    default: int | None = None,
+    default: int | str | None = None,
     required: bool = False,
 ) -> Callable[[_C], _C]:
     """An option for a duration, which the command gets in milliseconds; by default at most 49
-    days."""
+    days. With the metavar AGE, a number needs its unit."""
     unit_ms, units = _PLAIN[metavar]
 
     def read(_ctx: click.Context, _param: click.Parameter, value: str | None) -> int | None:
         if value is None:
             return None
         amount = amount_of(value, unit_ms)
+        if metavar == "AGE" and (amount is None or not value.strip()[-1].isalpha()):
+            raise click.BadParameter(f"{value!r} is no age: give it with a unit, as 7d or 12h")
         if amount is None or math.isinf(amount):
             raise click.BadParameter(f"{value!r} is no duration: give {units}, or a unit, as 5m")
         ms = rounded(amount * unit_ms)

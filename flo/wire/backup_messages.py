@@ -41,6 +41,9 @@ class Sources(NamedTuple):
     at_ms: int
     every_ms: int
     """Those of the last `BackupNote`."""
+    directories: tuple[tuple[int, int, bytes], ...]
+    """Node, generation and incarnation of each data directory that the asked node knows. They
+    tell clusters apart that have the same id, as they were founded with the same settings."""
 
 
 class CutMake(NamedTuple):

@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+import os
 import shutil
+import signal
 import subprocess
 import sys
 from datetime import UTC, datetime
@@ -107,6 +109,7 @@ def test_mistakes_are_named_and_write_no_file(made, tmp_path):
         (("export", file, "--from", tmp_path), 1, "has no complete backup"),
         (("export", file, "--from", made.backup, "--at", "2001-01-01"), 1, "has no cut before"),
         (("export", file, "--at", "2h ago"), 2, "with --from"),
+        (("export", file, "--from", made.backup, "-n", "n" * 300), 2, "namespace"),
         (("import", tmp_path), 1, "has no complete backup"),
         (("import", file, "--at", "2h ago"), 2, "name its directory"),
         (("import", made.backup, "--partial"), 2, "--partial is for files"),
@@ -114,6 +117,18 @@ def test_mistakes_are_named_and_write_no_file(made, tmp_path):
         ran = flo(*words)
         assert (ran.exit_code, message in ran.stderr) == (code, True), (words, ran.stderr)
         assert not file.exists()
+
+
+def test_sigterm_leaves_no_unpacked_backup(made, tmp_path):
+    words = [sys.executable, "-m", "flo", "export", "--from", str(made.backup)]
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment) as export:
+        assert export.stdout.read(1)  # The rest does not fit into the pipe.
+        assert list(tmp_path.iterdir())
+        export.terminate()
+        export.communicate()
+    assert export.returncode == 128 + signal.SIGTERM
+    assert not list(tmp_path.iterdir())
 
 
 def test_the_commands_load_the_server_only_for_a_backup():

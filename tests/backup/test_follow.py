@@ -11,7 +11,9 @@ from functools import partial
 import pytest
 
 from flo._backup import following as module
+from flo._backup.files import BackupError
 from flo._backup.sets import choose, finished_sets
+from flo._backup.source import Source
 from flo._display import now_ms
 from flo.cli.backup import shared
 from flo.cli.progress import Progress
@@ -156,8 +158,10 @@ async def test_a_gap_in_the_log_or_a_damaged_set_begins_a_new_one(node, backups)
 
 
 @pytest.mark.parametrize("writes", [pytest.param(0, marks=pytest.mark.long), 30])
-async def test_a_cluster_founded_anew_never_continues_a_set(node, backups, writes, monkeypatch):
-    """Not even the set whose snapshots wait for their first cut."""
+async def test_another_log_never_continues_a_set(node, backups, writes, monkeypatch):
+    """As that of nodes started on old copies of their disks. Not even the set whose snapshots wait
+    for their first cut goes on."""
+    monkeypatch.setattr(Source, "directories", ())
     for number in range(10):
         await node.put({"former": b"%d" % number})
     monkeypatch.setattr(module, "CUTS_MAX", 1)
@@ -174,6 +178,26 @@ async def test_a_cluster_founded_anew_never_continues_a_set(node, backups, write
     assert await has(backups, {"former": b"9"}, first.at_ms)
     assert not await has(backups, {"former": b"9"})
     assert checked(backups, "--replay")["compared_cuts"] == 2
+
+
+async def test_a_cluster_founded_anew_adds_nothing_to_the_backups_of_the_former(node, backups):
+    await node.put({"former": b"1"})
+    async with following(node, backups) as follower:
+        await follower.step()
+        await node.found_anew()
+        with pytest.raises(BackupError, match="founded anew"):
+            await follower.step()
+    ran = await node.flo("backup", "create", backups, "--keep", "1s")
+    assert ran.exit_code == 1
+    assert f"{follower.cuts[0].path} is of another cluster" in ran.stderr
+    assert _shape(backups) == [1]
+    assert await has(backups, {"former": b"1"})
+
+
+@pytest.mark.parametrize("command", ["create", "follow"])
+async def test_keep_needs_a_unit(node, backups, command):
+    ran = await node.flo("backup", command, backups, "--keep", "7")
+    assert (ran.exit_code, "with a unit" in ran.stderr) == (2, True)
 
 
 async def test_cuts_go_on_while_the_next_set_is_copied_and_old_sets_go(node, backups):

@@ -95,7 +95,7 @@ def test_an_odd_value_in_any_field_is_refused_or_harmless(tmp_path):
             else:
                 harmless |= {key} if holder[key] != right else set()
         holder[key] = right
-    assert harmless == {"release", "cluster_id", "digest"}
+    assert harmless == {"release", "cluster_id", "digest", "directories"}
 
 
 @pytest.mark.parametrize("numbers", [[CONTROL, 0], [0, 0], [1], [], [0, CONTROL, CONTROL]])

@@ -106,8 +106,13 @@ def is_refused(path, node, members, partitions=2):
 @pytest.mark.parametrize("points", [4, pytest.param(10_000, marks=pytest.mark.long)])
 @pytest.mark.parametrize(
     ("source", "options"),
-    [("backups", ("--cluster", MEMBERS)), ("node-1", ()), ("node-1", ("--partitions", 3))],
-    ids=["backup", "node", "placed-anew"],
+    [
+        ("backups", ("--cluster", MEMBERS)),
+        ("node-1", ()),
+        ("node-1", ("--partitions", 3)),
+        pytest.param("backups", ("--partitions", 4), marks=pytest.mark.long),
+    ],
+    ids=["backup", "node", "placed-anew", "backup-placed-anew"],
 )
 @pytest.mark.usefixtures("applied")
 def test_what_a_kill_leaves_is_refused_by_nodes_and_finished(

@@ -46,8 +46,8 @@ def backup_group() -> None:
 @click.argument("directory", metavar="DIR", type=DIRECTORY)
 @duration_option(
     "--keep",
-    "Seconds after which older backups in DIR are deleted. [never]",
-    metavar="S",
+    "Delete the backups in DIR that are older, as 7d. [never]",
+    metavar="AGE",
     least=_SECOND_MS,
     most=_KEEP_MS_MAX,
 )
@@ -112,11 +112,11 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 )
 @duration_option(
     "--keep",
-    "Seconds for which cuts are kept. [30d]",
-    metavar="S",
+    "How long cuts are kept. [30d]",
+    metavar="AGE",
     least=_SECOND_MS,
     most=_KEEP_MS_MAX,
-    default=30 * 86_400,
+    default="30d",
 )
 @global_options
 @pass_settings

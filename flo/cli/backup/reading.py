@@ -1,10 +1,12 @@
 """`flo backup list` and `flo backup check`, which need no cluster."""
 
+import signal
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryDirectory, gettempdir
+from threading import current_thread, main_thread
 from typing import NoReturn
 
 import click
@@ -151,5 +153,15 @@ def _replay(manifests: list[Path], advance: Advance) -> list[int]:
 
 @contextmanager
 def scratch() -> Iterator[Path]:
-    with TemporaryDirectory(prefix="flo-backup-") as folder:
-        yield Path(folder)
+    """A folder in TMPDIR, which is removed also when a service manager or a closed terminal ends
+    the command."""
+    with ExitStack() as stack:
+        if current_thread() is main_thread():
+            for number in (signal.SIGTERM, signal.SIGHUP):
+                if signal.getsignal(number) is signal.SIG_DFL:
+                    stack.callback(signal.signal, number, signal.signal(number, _leave))
+        yield Path(stack.enter_context(TemporaryDirectory(prefix="flo-backup-")))
+
+
+def _leave(number: int, _frame: object) -> NoReturn:
+    raise SystemExit(128 + number)

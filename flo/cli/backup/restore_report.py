@@ -13,7 +13,8 @@ if TYPE_CHECKING:
     from cluster.restore.restoring import Report, Request
 
 _SECRET_FILE = "/etc/flo/secret"
-_NEXT = "Add your other settings, such as access and TLS. Back it up into a new directory."
+_NEXT = "Keep your other settings, such as access and TLS, and back up into a new directory."
+_OPEN = "Clients need no key: the data has none that is required."
 _NO_CUT = (
     "This is no cut: each partition ends where its copy does, so later writes are lost, and what"
     " one partition had sent to another, such as a step of a run, may be missing or happen again."
@@ -36,8 +37,8 @@ def print_report(
         rows = map(_row, report.copies)
         output.print_table(header, rows, align=("<", ">", ">", ">", "<"), shorten=False)
     start = "Start it:" if len(nodes) == 1 else "Start each node, with its directory:"
+    notes += [_NEXT] if report.is_closed else [_OPEN, _NEXT]
     lines = [_summary(report), *notes, start, *(f"  {each['command']}" for each in nodes)]
-    lines.append(_NEXT)
     output.print_result({}, escaped("\n".join(lines), "\n"), output_format)
 
 

@@ -10,7 +10,10 @@ _NODES = (backup.Reachable(1, b"a:9000"), backup.Reachable(2, b""))
 _MARK = backup.Mark(65_535, 2, 300, 4, 0xDEADBEEF, _AT_MS)
 
 EXAMPLES = {
-    "backup.plan": (backup.BackupPlan(), backup.Sources(b"c1", 1, _HOLDERS, _NODES, _AT_MS, 500)),
+    "backup.plan": (
+        backup.BackupPlan(),
+        backup.Sources(b"c1", 1, _HOLDERS, _NODES, _AT_MS, 500, ((1, 0, b"ab"),)),
+    ),
     "backup.cut": (backup.CutMake(True), backup.CutMade((_MARK,))),
     "backup.digest": (backup.CutDigest(2, 7, 300), backup.StateDigest(b"0f")),
     "backup.take": (backup.SnapshotTake(2, 7, 300), backup.NewestSnapshot(9, 8, 4, 500, _DIGEST)),
