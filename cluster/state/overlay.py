@@ -57,11 +57,13 @@ class Overlay(WriteTransaction):
         unchanged one, or None at the end. They let scans skip deleted rows, which a queue has at
         its front."""
 
-    def copy(self) -> Overlay:
+    def copy(self) -> ReadTransaction:
         """The same content, which later changes of this one do not reach."""
         copy = Overlay(self._below)
-        copy._changes = [each.copy() for each in self._changes]
-        copy._new = [each.copy() for each in self._new]
+        # A thousand partitions copy at once, and most tables have no changes.
+        no_changes, no_new = copy._changes[0], copy._new[0]
+        copy._changes = [each.copy() if each else no_changes for each in self._changes]
+        copy._new = [each.copy() if each else no_new for each in self._new]
         return copy
 
     def get(self, table: Table, key: bytes) -> bytes | None:
