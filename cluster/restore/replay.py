@@ -24,12 +24,14 @@ def replayed(
     folder: Path,
     advance: Advance = quiet,
     on_compared: Callable[[Cut], None] = lambda _: None,
+    on_mismatch: Callable[[str], None] | None = None,
 ) -> Iterator[States]:
     """The states at the last cut of a chain (`flo._backup.sets.chain_to`), kept in `folder`. That
     is empty, or has what a call with the same chain has left since the machine was started.
 
     Every file is verified before it is used, and the states at every cut that has digests. Raises
     BackupError, and OSError for `folder`; errors of the states in the block become these too.
+    With `on_mismatch`, a state that differs from its digest is only reported.
     """
     first = read_manifest(chain[0])
     with plain_errors(folder), States(folder, first.partition_count) as states:
@@ -39,7 +41,10 @@ def replayed(
             cut = read_manifest(path)
             log.apply(cut)
             if any(part.digest for part in cut.parts):
-                _compare(states, first, compared, cut)
+                for mismatch in _mismatches(states, first, compared, cut):
+                    if on_mismatch is None:
+                        raise mismatch
+                    on_mismatch(str(mismatch))
             if all(part.digest for part in cut.parts):
                 on_compared(cut)
                 compared = cut
@@ -120,7 +125,9 @@ class _Log:
                 batch, size = [], 0
 
 
-def _compare(states: States, first: Cut, compared: Cut | None, cut: Cut) -> None:
+def _mismatches(
+    states: States, first: Cut, compared: Cut | None, cut: Cut
+) -> Iterator[DamagedError]:
     for part, base in zip(cut.parts, first.parts, strict=True):
         assert base.snapshot is not None
         replica = states.replicas[part.partition]
@@ -132,10 +139,11 @@ def _compare(states: States, first: Cut, compared: Cut | None, cut: Cut) -> None
             is_equal = replica.digest() == part.digest
         if not is_equal:
             begin = snapshot.name if compared is None else f"the cut {compared.path.name}"
-            raise DamagedError(
+            yield DamagedError(
                 cut.path,
                 f"has another digest of partition {part.partition} than the restored state: the"
-                f" damage is between {begin} and {cut.log}",
+                f" damage is between {begin} and {cut.log}, or was in the leader's state;"
+                " `flo restore --allow-mismatch` takes the files as they are",
             )
 
 

@@ -49,6 +49,7 @@ class Request(NamedTuple):
     replication: int | None = None
     drop_runs: bool = False
     allow_empty: bool = False
+    allow_mismatch: bool = False
 
     @property
     def folders(self) -> dict[int, str]:
@@ -139,6 +140,7 @@ def _check(request: Request) -> bool:
 class _Backup:
     def __init__(self, request: Request, _stack: ExitStack, warn: Callable[[str], None]) -> None:
         self._warn, self._partitions = warn, request.partitions
+        self._on_mismatch = warn if request.allow_mismatch else None
         self._chain = chain_to(choose(request.sources[0], request.at_ms))
         self.again = f" with --at '{moment(time_of(self._chain[-1])).partition(' (')[0]}'"
         """Under `flo backup follow`, or for '2h ago', the same command would take a later cut."""
@@ -149,11 +151,12 @@ class _Backup:
         return []
 
     def build(self, staging: Staging, stack: ExitStack, stage: Stage) -> tuple[States, Report]:
-        if staging.begin([self.name, self._partitions]):
+        if staging.begin([self.name, self._partitions, self._on_mismatch is None]):
             self._warn(_GOING_ON)
         total = sum(size for path in self._chain for _, size in read_manifest(path).files)
         with stage("restored", total, "bytes") as advance:
-            states = stack.enter_context(replayed(self._chain, staging.work, advance))
+            replaying = replayed(self._chain, staging.work, advance, on_mismatch=self._on_mismatch)
+            states = stack.enter_context(replaying)
         return states, Report(manifest=str(self._chain[-1]))
 
 

@@ -63,8 +63,8 @@ def backup_group() -> None:
 def create(settings: Settings, directory: Path, keep: int | None, expect_every: int | None) -> None:
     """Add a complete backup to DIR.
 
-    The cluster stays in use; writes are held back twice, for at most 150 ms. After an interruption,
-    the same command goes on with what it has copied.
+    The cluster stays in use; writes are held back twice, for at most 150 ms. After an
+    interruption, the same command goes on with what it has copied.
 
     \b
     JSON: {"manifest", "at_ms", "bytes", "deleted_sets"}

@@ -58,6 +58,11 @@ if TYPE_CHECKING:
     is_flag=True,
     help="From nodes' directories: let a partition begin empty that none of them has intact.",
 )
+@click.option(
+    "--allow-mismatch",
+    is_flag=True,
+    help="From a backup: only warn if intact files give another state than a leader had.",
+)
 @global_options
 @pass_settings
 def restore_command(
@@ -71,6 +76,7 @@ def restore_command(
     cluster: str | None,
     replication: int | None,
     allow_empty: bool,
+    allow_mismatch: bool,
 ) -> None:
     """Make a new cluster from a backup, or from what is left of one.
 
@@ -92,7 +98,15 @@ def restore_command(
 
     members = () if cluster is None else _members(cluster)
     request = Request(
-        sources, data_dir, at, partitions, members, replication, drop_runs, allow_empty
+        sources,
+        data_dir,
+        at,
+        partitions,
+        members,
+        replication,
+        drop_runs,
+        allow_empty,
+        allow_mismatch,
     )
     with failures(settings, data_dir, advice=ADVICE):
         try:

@@ -16,7 +16,9 @@ def test_long_names_are_shortened_on_a_terminal(
     output.print_table(("QUEUE", "READY....."), rows, align=("<", ">"))
     assert name in capsys.readouterr().out
     monkeypatch.setattr(output, "is_terminal", lambda _: True)
-    monkeypatch.setattr(output.shutil, "get_terminal_size", lambda **_: os.terminal_size((columns, 24)))
+    monkeypatch.setattr(
+        output.shutil, "get_terminal_size", lambda **_: os.terminal_size((columns, 24))
+    )
     output.print_table(("QUEUE", "READY....."), rows, align=("<", ">"))
     _, first, second = capsys.readouterr().out.splitlines()
     cell = first.split()[0]
