@@ -25,8 +25,8 @@ async def copy_log(
 ) -> None:
     """Appends the entries after a snapshot's last one, or after an earlier cut. Raises GapError,
     FloError and OSError."""
-    # The last entry of the earlier cut is read again: a cluster that was founded anew with the
-    # same settings has the same id, and another log.
+    # The last entry of the earlier cut is read again: nodes that were started on old copies of
+    # their disks have the same identity, and another log.
     known = after if isinstance(after, Part) else None
     index = after.entry if isinstance(after, Part) else after + 1
     if index > mark.entry - (known is not None):

@@ -242,3 +242,20 @@ def test_a_leader_of_an_earlier_release_is_named(before_runs, tmp_path):
         ran = flo("--host", cluster_host, "--timeout", 60_000, "backup", "create", tmp_path / "b")
     assert ran.exit_code == 3
     assert "needs Flo 0.8.0 or newer on node" in ran.stderr
+
+
+async def test_snapshots_of_many_partitions_are_copied_side_by_side(tmp_path):
+    reading, overlapped = set(), asyncio.Event()
+
+    async def wait_for_another(request):
+        if isinstance(request, SnapshotRead):
+            reading.add(request.partition)
+            if len(reading) > 1:
+                overlapped.set()
+            await asyncio.wait_for(overlapped.wait(), 60)
+
+    async with cluster_of(tmp_path, partition_count=32) as cluster:
+        await cluster.put(VALUES)
+        with tapped(wait_for_another):
+            await cluster.create(tmp_path / "backups")
+    assert await has(tmp_path / "backups", VALUES)

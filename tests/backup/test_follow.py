@@ -11,7 +11,9 @@ from functools import partial
 import pytest
 
 from flo._backup import following as module
+from flo._backup import recorder
 from flo._backup.files import BackupError
+from flo._backup.logs import GapError
 from flo._backup.sets import choose, finished_sets
 from flo._backup.source import Source
 from flo._display import now_ms
@@ -192,6 +194,19 @@ async def test_a_cluster_founded_anew_adds_nothing_to_the_backups_of_the_former(
     assert f"{follower.cuts[0].path} is of another cluster" in ran.stderr
     assert _shape(backups) == [1]
     assert await has(backups, {"former": b"1"})
+
+
+async def test_it_goes_on_when_the_log_has_outrun_its_snapshots(node, backups, monkeypatch):
+    async def compacted(*_):
+        raise GapError("the log has been compacted")
+
+    async with following(node, backups) as follower, _running(follower) as next_cut:
+        with monkeypatch.context() as patch:
+            patch.setattr(recorder, "copy_log", compacted)
+            await until(lambda: follower.warnings)
+        assert "while the snapshots were copied, 3 times" in follower.warnings[0]
+        await next_cut()
+    assert checked(backups, "--replay")
 
 
 @pytest.mark.parametrize("command", ["create", "follow"])

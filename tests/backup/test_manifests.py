@@ -11,10 +11,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster import config
+from cluster.control import topology
 from flo._backup import files, target
 from flo._backup.files import BackupError, DamagedError, NewFile
 from flo._backup.manifests import (
     CONTROL,
+    PARTITIONS_MAX,
     Cut,
     Part,
     Snapshot,
@@ -179,6 +182,18 @@ def test_keep_deletes_nothing_that_a_restore_within_it_needs(sets, keep_ms):
         assert len(list(directory.iterdir())) == len(sets) - deleted
         if not any(wrong_ms for wrong_ms, _ in sets):
             assert sum(time_of(each[0]) <= since_ms for each in finished_sets(directory)) <= 1
+
+
+def test_keep_deletes_nothing_for_a_set_that_has_lost_a_file(tmp_path):
+    times = _fill(tmp_path, [(0, [1]), (0, [1])])
+    next(choose(tmp_path).parent.glob("*.snapshot")).unlink()
+    with Target(tmp_path) as writer:
+        assert writer.remove_before(times[-1]) == 0
+    assert chain_to(choose(tmp_path, times[0]))
+
+
+def test_the_client_has_the_numbers_of_the_server():
+    assert (CONTROL, PARTITIONS_MAX) == (topology.CONTROL, config.PARTITIONS_MAX)
 
 
 def test_an_interrupted_deletion_leaves_no_broken_set_and_is_finished_later(tmp_path, monkeypatch):

@@ -123,8 +123,8 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
     """Add the cluster's log to DIR as it grows, with a cut at each interval.
 
-    It runs until Ctrl-C or SIGTERM, waits for nodes that are away, and goes on where it stopped.
-    flo restore --at goes back to any of its cuts.
+    It needs a node at its start, and later waits for nodes that are away. It runs until Ctrl-C or
+    SIGTERM, and goes on where it stopped. flo restore --at goes back to any of its cuts.
 
     \b
     JSON: {"manifest", "at_ms", "bytes"} for each cut

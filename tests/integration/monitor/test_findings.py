@@ -80,7 +80,11 @@ async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> No
             "the log has its code",
             lambda: "no_leader" in [getattr(e, "fields", {}).get("code") for e in caplog.records],
         )
-        assert found["advice"].startswith("start node 2 or 3; ")
+        assert found["advice"] == (
+            "start node 2 or 3; if they are lost for good, stop the other nodes and make a new"
+            " cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup, or the data"
+            " directories that are left"
+        )
         await three.start(2)
     await three.ready()
 
