@@ -55,6 +55,7 @@ LEVELS: tuple[Level, ...] = (
         " cannot be guessed, the outcome of a transaction names its namespace, and runs of two"
         " namespaces may have the same id.",
     ),
+    Level(11, "0.9.0", "A create does not shorten the age limit of `@events`."),
 )
 """All levels that this program knows, in order."""
 
@@ -75,6 +76,9 @@ ENGINE: Final = 9
 
 ACCESS: Final = 10
 """A data directory of this level has a replica of the control partition."""
+
+HISTORY: Final = 11
+"""From this level on events can be kept for good, and runs announce and record their changes."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

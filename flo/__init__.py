@@ -111,7 +111,10 @@ from flo.export_types import ImportResult
 from flo.functions.app import App, Function
 from flo.functions.context import Context
 from flo.functions.endpoint import FunctionEndpoint
+from flo.functions.entities import EntityOperations
+from flo.functions.event_types import Event
 from flo.functions.outbox import Outbox
+from flo.functions.projections import ProjectionOperations
 from flo.functions.run import Run
 from flo.functions.run_types import Emitted, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.functions.runs import RunOperations
@@ -287,6 +290,8 @@ __all__ = [
     "Election",
     "Emitted",
     "EnqueueOptions",
+    "EntityOperations",
+    "Event",
     "FloClient",
     "FloError",
     "Function",
@@ -350,6 +355,7 @@ __all__ = [
     "PayloadTooLargeError",
     "PeekOptions",
     "PendingEntry",
+    "ProjectionOperations",
     "ProtocolError",
     "PutOptions",
     "PutResult",

@@ -27,6 +27,8 @@ from flo.argument_types import Duration
 from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
 from flo.export_types import ImportResult
 from flo.functions._client import FunctionCalls
+from flo.functions.entities import EntityOperations
+from flo.functions.projections import ProjectionOperations
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
 from flo.functions.secrets import SecretOperations
@@ -360,6 +362,8 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.runs: RunOperations = RunOperations(self._open_caller, namespace)
         self.schedules: ScheduleOperations = ScheduleOperations(self._open_caller, namespace)
         self.secrets: SecretOperations = SecretOperations(self._open_caller, namespace)
+        self.entities: EntityOperations = EntityOperations(self._open_caller, namespace)
+        self.projections: ProjectionOperations = ProjectionOperations(self._open_caller, namespace)
         self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
         self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
         self.workflow: WorkflowOperations = WorkflowOperations(self._open_caller, namespace)

@@ -43,6 +43,8 @@ CLASSES = (
     Row("flo.functions.runs", "RunOperations", "flo.sync._runs"),
     Row("flo.functions.schedules", "ScheduleOperations", "flo.sync._schedules"),
     Row("flo.functions.secrets", "SecretOperations", "flo.sync._secrets"),
+    Row("flo.functions.entities", "EntityOperations", "flo.sync._entities"),
+    Row("flo.functions.projections", "ProjectionOperations", "flo.sync._projections"),
 )
 
 WRITTEN = (Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),)

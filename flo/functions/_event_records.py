@@ -41,6 +41,14 @@ class Start(NamedTuple):
     """Filters that the emitter has left to the engine. If there are any, one must hold."""
 
 
+class Subject(NamedTuple):
+    """The entity to which an event was appended, and the version that this gave it."""
+
+    id: str
+    type: str
+    version: int
+
+
 class Event(NamedTuple):
     id: str
     name: str
@@ -55,6 +63,7 @@ class Event(NamedTuple):
     version: int = 1
     """That of its data's schema."""
     metadata: Mapping[str, object] | None = None
+    entity: Subject | None = None
 
     def head(self) -> dict[str, object]:
         fields: dict[str, object] = {"id": self.id, "name": self.name, "time_ms": self.time_ms}
@@ -66,6 +75,8 @@ class Event(NamedTuple):
             fields["version"] = self.version
         if self.metadata:
             fields["metadata"] = self.metadata
+        if self.entity is not None:
+            fields["entity"] = self.entity._asdict()
         return fields
 
     def run_id(self, slot: int, function: str) -> bytes:
@@ -196,6 +207,7 @@ def decode_event(payload: bytes) -> tuple[Event, object]:
             tuple(map(_start_of, fields.get("runs", ()))),
             _number(fields.get("version", 1), U32_MAX),
             _metadata(fields.get("metadata")),
+            _subject(fields["entity"]) if "entity" in fields else None,
         )
     except (KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError(f"{type(error).__name__}: {error}") from None
@@ -212,6 +224,10 @@ def _start_of(fields: dict[str, Any]) -> Start:
     version, when = _number(fields["version"], U32_MAX), tuple(map(str, fields.get("when", ())))
     with_head = bool(fields.get("with_head"))
     return Start(_name(fields["function"]), run, version, cancel_on, with_head, when)
+
+
+def _subject(fields: dict[str, Any]) -> Subject:
+    return Subject(_name(fields["id"]), _name(fields["type"]), _number(fields["version"], 1 << 53))
 
 
 def _metadata(value: object) -> dict[str, object] | None:

@@ -15,7 +15,7 @@ from flo.functions._event_records import Event, Start, encode_event, fits
 from flo.functions._following import Followed, end_of, entry_of, id_after, position_of, set_entry
 from flo.functions.run_types import Emitted
 from flo.wire.engine_messages import SystemChange
-from flo.wire.engine_terms import EVENTS, system_key
+from flo.wire.engine_terms import EVENTS, KEPT_S, system_key
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_ids import format_id
@@ -24,6 +24,7 @@ from flo.wire.stream_messages import (
     Retention,
     StreamAppend,
     StreamCreate,
+    StreamId,
     StreamItem,
     StreamRead,
 )
@@ -41,6 +42,7 @@ CURSOR = system_key(b"", b"events")
 in four digits, or `WHOLE`. So the values sort as the follower goes."""
 WHOLE = b"done"
 
+_KEPT = system_key(EVENTS, b"kept")
 _TRIGGERS_BYTES_MAX = 256 << 10
 """With it, the runs of a record fit beside its data."""
 _TRIGGERS_MAX = 1000
@@ -106,6 +108,7 @@ class EventLog:
         self._gateway = gateway
         self._triggers = Triggers()
         self._kept_ms: int | None = None
+        self._kept_all_ms: int | None = None
         self._followed_ms: dict[int, int] = {}
         self.has_emitted = False
         """A refused emit does not count: below level 9 no worker takes a run with a mark."""
@@ -113,6 +116,21 @@ class EventLog:
     async def end(self) -> bytes:
         """The position behind all events so far."""
         return await end_of(self._gateway, self._gateway.namespace, EVENTS)
+
+    async def keep_all(self) -> None:
+        """Lifts the age limit of the events, which projections are rebuilt from. It does so once,
+        so a limit that an operator sets later holds."""
+        gateway, slot = self._gateway, self._slot
+        if self._is_recent(self._kept_all_ms):
+            return
+        is_marked = await system.get(gateway, slot, _KEPT) is not None
+        # An empty stream may have been deleted, and its limits with it.
+        if not is_marked or await self.end() == position_of(StreamId(0, 0)):
+            create = StreamCreate(gateway.namespace, EVENTS, 1, Retention(max_age_s=KEPT_S))
+            await gateway.write(create, slot)
+        if not is_marked:
+            await system.commit(gateway, slot, {}, (SystemChange(_KEPT, b""),))
+        self._kept_all_ms = gateway.now_ms()
 
     async def follow(self, slot: int) -> None:
         """Makes sure that a partition follows the events that come from now on."""

@@ -22,10 +22,12 @@ from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.sync._action_tasks import WorkerOperations
 from flo.sync._actions import ActionOperations
 from flo.sync._election import Election
+from flo.sync._entities import EntityOperations
 from flo.sync._keys import KeyOperations
 from flo.sync._kv import KVOperations
 from flo.sync._lock import Lock
 from flo.sync._namespaces import NamespaceOperations
+from flo.sync._projections import ProjectionOperations
 from flo.sync._queue import QueueOperations
 from flo.sync._run import Run
 from flo.sync._runner import Runner
@@ -471,6 +473,10 @@ class FloClient:
         self.runs: RunOperations = RunOperations(self._wrapped.runs, runner)
         self.schedules: ScheduleOperations = ScheduleOperations(self._wrapped.schedules, runner)
         self.secrets: SecretOperations = SecretOperations(self._wrapped.secrets, runner)
+        self.entities: EntityOperations = EntityOperations(self._wrapped.entities, runner)
+        self.projections: ProjectionOperations = ProjectionOperations(
+            self._wrapped.projections, runner
+        )
         self.action: ActionOperations = ActionOperations(self._wrapped.action, runner)
         self.worker: WorkerOperations = WorkerOperations(self._wrapped.worker, runner)
         self.workflow: WorkflowOperations = WorkflowOperations(self._wrapped.workflow, runner)

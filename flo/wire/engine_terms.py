@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Final, NamedTuple
 
+from flo.wire.limits import RETENTION_AGE_S_MAX
+
 ENGINE: Final = b"flo.engine"
 """The namespace of requests and system keys that concern all namespaces."""
 WORKFLOW: Final = b"@workflow/"
@@ -14,6 +16,8 @@ DEPLOY: Final = b"@deploy"
 """The engine's function that changes workflows."""
 EVENTS: Final = b"@events"
 """The stream of a namespace's events."""
+KEPT_S: Final = RETENTION_AGE_S_MAX
+"""The age limit of `EVENTS` in a namespace that keeps all its events."""
 
 MARK: Final = b"@flo."
 """Begins a *mark*: a label that says something about its run, and asks nothing of workers."""

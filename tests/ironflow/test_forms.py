@@ -2,7 +2,10 @@
 
 import json
 from importlib import import_module
+from itertools import product
+from pathlib import Path
 
+import ironflow
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -16,6 +19,7 @@ from flo.engine.ironflow.schema import ENUMS, INTEGERS, ITEMS_MAX, MESSAGES, MET
 FORMS = [json_form, binary_form]
 EMIT, LIST_RUNS = "TriggerRequest", METHODS["IronflowService/ListRuns"][0]
 REGISTER = METHODS["IronflowService/RegisterFunction"][0]
+DUPLEX = ("WorkerService/Connect", "PubSubService/SubscribeBidirectional")
 SHAPES = sorted({shape for pair in METHODS.values() for shape in pair})
 
 quick = settings(max_examples=40, derandomize=True, database=None)
@@ -30,13 +34,21 @@ payloads = st.recursive(
 )
 
 
-def sample(shape, payload):
-    """A message in which each field that protobuf has is set, each to another value."""
+def chosen(shape, choice):
+    """The fields that protobuf has; of those that exclude each other, the one with this number."""
+    fields = [each for each in fields_of(shape).values() if each.number]
+    is_union = any(shape in METHODS[each] for each in DUPLEX)
+    rivals = fields if is_union else fields[4:] if shape == "StepYielded" else []
+    return [each for each in fields if each not in rivals or each is rivals[choice % len(rivals)]]
+
+
+def sample(shape, payload, choice=0):
+    """A message in which each of these fields is set, each to another value."""
     message = {}
-    for field in filter(lambda each: each.number, fields_of(shape).values()):
+    for field in chosen(shape, choice):
         kind, number = field.kind, field.number
         if kind in MESSAGES:
-            value = sample(kind, payload)
+            value = sample(kind, payload, choice // 10)
         elif kind in ENUMS:
             value = [*ENUMS[kind].numbers][-1]
         elif kind in INTEGERS:
@@ -47,6 +59,10 @@ def sample(shape, payload):
                 "bool": True,
                 "f64": 1.5,
                 "time": 1_800_000_000_123 + number,
+                "span": 1500 + number,
+                "mask": ["max_inflight", "pattern"],
+                "map": {"é": str(number)},
+                "json": b'{"of": %d}' % number,
                 "object": {"of": [number, None]},
             }.get(kind, payload)
         message[field.name] = [value] * 2 if field.is_list else value
@@ -55,10 +71,10 @@ def sample(shape, payload):
 
 def sdk_classes():
     """The request and the reply of each method that the SDK has."""
-    for module in ("ironflow", "pubsub"):
-        (service,) = import_module(f"ironflow._gen.{module}_pb").desc().services
-        for method in service.methods:
-            yield f"{service.name}/{method.name}", (method.input.type, method.output.type)
+    for file in Path(ironflow.__file__).with_name("_gen").glob("*_pb.py"):
+        for service in import_module(f"ironflow._gen.{file.stem}").desc().services:
+            for method in service.methods:
+                yield f"{service.name}/{method.name}", (method.input.type, method.output.type)
 
 
 @pytest.mark.parametrize("payload", [{"a": [1, 2.5, {"b": None}], "": {}}, [[], "x", False], 0])
@@ -66,8 +82,9 @@ def test_the_sdk_reads_and_writes_each_field_as_we_do(payload):
     classes = dict(sdk_classes())
     assert METHODS.keys() - classes.keys() == {"IronflowService/RetryRun"}
     for method in METHODS.keys() & classes.keys():
-        for shape, kind in zip(METHODS[method], classes[method], strict=True):
-            message = sample(shape, payload)
+        pairs = zip(METHODS[method], classes[method], strict=True)
+        for (shape, kind), choice in product(pairs, range(40 if method in DUPLEX else 1)):
+            message = sample(shape, payload, choice)
             theirs = kind.from_binary(binary_form.encode(shape, message))
             assert kind.from_json(json_form.encode(shape, message)) == theirs, method
             assert binary_form.decode(shape, theirs.to_binary()) == message, method
@@ -76,7 +93,8 @@ def test_the_sdk_reads_and_writes_each_field_as_we_do(payload):
 
 def test_enums_have_the_numbers_of_the_sdk():
     for name, enum in ENUMS.items():
-        theirs = {each.name.lower(): each.value for each in getattr(v1, name) if each.value}
+        kind = getattr(v1, name, None) or getattr(import_module("ironflow._gen.worker_pb"), name)
+        theirs = {each.name.lower(): each.value for each in kind if each.value}
         assert enum.numbers == theirs
 
 

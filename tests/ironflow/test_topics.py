@@ -12,7 +12,7 @@ from protobuf.wkt import Value
 
 from flo import StreamTrimOptions
 from flo.engine.ironflow import topic_counts
-from flo.engine.ironflow.topic_log import id_of, sequence_of
+from flo.functions._log import id_of, sequence_of
 from flo.wire.stream_messages import StreamId
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.stores_kit import exported, until, with_flo

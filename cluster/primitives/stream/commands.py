@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import HISTORY
 from cluster.primitives.group.kept import keep_settings
 from cluster.primitives.objects import forget_id, name_id, object_key
 from cluster.primitives.stream.rows import (
@@ -38,6 +39,7 @@ from cluster.primitives.stream.trim import (
 )
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
+from flo.wire.engine_terms import EVENTS, KEPT_S
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -161,6 +163,9 @@ def create(context: Context, command: CreateCommand) -> Result:
         text = f"the stream exists with another number of partitions: {stream.partitions}"
         return int(Reason.CONDITION_FAILED), text.encode()
     stream.partitions = partitions
+    if name == EVENTS and bounds[1] and context.level >= HISTORY:
+        # Every emitter, also one of an earlier release, sets the usual limit now and then.
+        bounds[1] = max(bounds[1], stream.max_age_ms // 1000)
     _set_retention(context, full, stream, bounds)
     return _DONE
 
@@ -172,6 +177,8 @@ def alter(context: Context, command: AlterCommand) -> Result:
     stream = context.streams.get(context.txn, full)
     if stream is None:
         return _NOT_FOUND
+    if name == EVENTS and bounds[1] == 0 and context.level >= HISTORY:
+        bounds[1] = KEPT_S  # A create would take no limit for one that is missing.
     _set_retention(context, full, stream, bounds)
     return _DONE
 

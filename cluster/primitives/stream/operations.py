@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range, reserved
+from cluster.levels import FIRST, HISTORY
 from cluster.primitives.operation import Operation
 from cluster.primitives.stream import commands, layouts, queries
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, key_hash_of
@@ -20,6 +21,7 @@ from cluster.state.fields import (
     Number,
 )
 from flo.wire import stream_messages as wire
+from flo.wire.engine_terms import EVENTS, KEPT_S
 from flo.wire.group_messages import GroupBody
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, STREAM_PARTITIONS_MAX, TTL_MS_MAX
 from flo.wire.messages import Deleted, Done
@@ -122,6 +124,11 @@ def _wait_ms(body: wire.StreamRead) -> int:
     return body.wait_ms
 
 
+def _level_of_create(command: Sequence[object]) -> int:
+    """Below this level the next emitter would shorten the limit again."""
+    return HISTORY if command[5] == EVENTS and command[8] == KEPT_S else FIRST
+
+
 def _topics(args: Sequence[object]) -> Topics:
     namespace, name = cast("Sequence[bytes]", args[:2])
     return (b"s" + namespace + b"\x00" + name,)
@@ -209,7 +216,7 @@ STREAM_OPERATIONS = (
         (Number(1, STREAM_PARTITIONS_MAX), *_RETENTION),
         commands.create,
         _create_arguments,
-    ),
+    )._replace(needs=_level_of_create),
     _write(layouts.STREAM_ALTER, _RETENTION, commands.alter, _alter_arguments),
     _write(layouts.STREAM_DELETE, (_YES,), commands.delete, _delete_arguments)._replace(
         answer=deleted

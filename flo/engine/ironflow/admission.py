@@ -16,7 +16,7 @@ _WITHDRAWN = Denial("unauthenticated", "the call has no valid API key any more: 
 class Admission:
     """Make it in the task of the call, and call `leave` at its end."""
 
-    __slots__ = ("_is_socket", "_need", "_task", "_visit", "ending")
+    __slots__ = ("_is_socket", "_need", "_task", "ending", "visit")
 
     def __init__(self, porter: Porter, scope: Mapping[str, Any]) -> None:
         self._task = asyncio.current_task()
@@ -24,7 +24,7 @@ class Admission:
         self._need: tuple[int, bytes | None, str] | None = None
         self.ending: ApiError | None = None
         """Why it has cancelled the call."""
-        self._visit = porter.enter(
+        self.visit = porter.enter(
             scope["client"],
             scope["server"],
             self._end,
@@ -33,7 +33,7 @@ class Admission:
 
     def check(self, target: Target, headers: Mapping[str, str], query: Mapping[str, str]) -> bytes:
         """Returns the namespace in which the call may run. Raises ApiError."""
-        visit, name = self._visit, target.name
+        visit, name = self.visit, target.name
         if name in PUBLIC:
             self._task = None
             return b"default"
@@ -61,7 +61,7 @@ class Admission:
                 raise
             finally:  # Also a call that is cancelled, or gets no answer, may have taken effect.
                 if not is_refused:
-                    self._visit.audit(action, call.gateway.namespace, call.path[part].encode())
+                    self.visit.audit(action, call.gateway.namespace, call.path[part].encode())
 
         return route._replace(handle=handle)
 
@@ -70,7 +70,7 @@ class Admission:
         has learnt that it lacks newer keys, or an unknown key has become one with fewer rights."""
         if self._need is None or self.ending is not None:
             return
-        denial = self._visit.refuse(*self._need)
+        denial = self.visit.refuse(*self._need)
         if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
             denial = Denial("deadline_exceeded", f"{denial.message}; it may have taken effect")
         if denial is not None:
@@ -78,7 +78,7 @@ class Admission:
 
     def leave(self) -> None:
         self._task = None
-        self._visit.leave()
+        self.visit.leave()
 
     def _end(self, denial: Denial = _WITHDRAWN) -> None:
         if self._task is not None and self.ending is None:

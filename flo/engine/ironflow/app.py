@@ -11,7 +11,18 @@ from typing import Any, cast
 from flo.engine.ironflow import errors
 from flo.engine.ironflow.admission import Admission
 from flo.engine.ironflow.bodies import Body, Budget, GoneError, Receive
-from flo.engine.ironflow.calls import ApiError, Call, Part, Rest, Route, Rpc, Site, Watch
+from flo.engine.ironflow.calls import (
+    ApiError,
+    Call,
+    Duplex,
+    Part,
+    Rest,
+    Route,
+    Rpc,
+    Site,
+    Socket,
+    Watch,
+)
 from flo.engine.ironflow.catalog import WEBSOCKET
 from flo.engine.ironflow.exchange import Exchange, Headers, Send
 from flo.engine.ironflow.probes import Counts
@@ -67,6 +78,9 @@ class Api:
     @property
     def is_closed(self) -> bool:
         return self.porter.is_closed
+
+    def gateway_of(self, namespace: bytes) -> Gateway:
+        return self._gateway_of(namespace)
 
     def review(self) -> None:
         """Checks the rights of the calls under way again. Call it now and then."""
@@ -129,9 +143,13 @@ class Api:
         except ApiError as error:
             await exchange.refuse_method(error)
             return
-        call = Call(self, self._gateway_of(namespace), headers, parts, query, b"")
+        call = Call(self, self._gateway_of(namespace), headers, parts, query, b"", admission.visit)
         if isinstance(route, Watch):
             await exchange.watch(route, call)
+        elif isinstance(route, Socket):
+            await exchange.socket(route, call)
+        elif isinstance(route, Duplex):
+            await exchange.duplex(route, call)
         elif isinstance(route, Rest):
             await exchange.rest(admission.audited(route, target.name), call)
         elif isinstance(route, Rpc):

@@ -34,14 +34,19 @@ _SECONDS = range(-62_135_596_800, 253_402_300_800)
 """The years 1 to 9999."""
 _STANDARD = {
     "time": "seconds:1:i64 nanos:2:i32",
+    "span": "seconds:1:i64 nanos:2:i32",
+    "mask": "paths:1:str*",
+    "entry": "key:1:str value:2:str",
     "object": "pairs:1:pair*",
     "pair": "key:1:str value:2:value",
     "list": "items:1:value*",
     "value": "null:1:i32 number:2:f64 text:3:str flag:4:bool object:5:object list:6:list",
 }
-"""Protobuf's own Timestamp, Struct, ListValue and Value."""
+"""Protobuf's own Timestamp, Duration, FieldMask, Struct, ListValue and Value, and the items of
+a map."""
 _SCALARS = {
     "str": FieldDescriptorProto.TYPE_BYTES,
+    "json": FieldDescriptorProto.TYPE_BYTES,
     "bool": FieldDescriptorProto.TYPE_BOOL,
     "f64": FieldDescriptorProto.TYPE_DOUBLE,
     "i32": FieldDescriptorProto.TYPE_INT32,
@@ -77,6 +82,8 @@ def _on_wire(shape: str) -> dict[int, Field]:
         if field.twin:
             found[field.number] = field._replace(kind="object")
             found[field.twin] = Field(f"{field.name}_value", field.twin, "value", twin=field.number)
+        elif field.kind == "map":
+            found[field.number] = field._replace(kind="entry", is_list=True)
         elif field.number:
             found[field.number] = field
     return found
@@ -114,7 +121,8 @@ class _Reader:
                 if len(given) > ITEMS_MAX:
                     raise invalid(f"{field.name} has {len(given)} items: at most {ITEMS_MAX}")
                 items = [self._field(field, each) for each in given]
-                message[field.name] = [each for each in items if each is not None]
+                kept: Any = [each for each in items if each is not None or field.kind == "value"]
+                message[field.name] = dict(kept) if field.kind == "entry" else kept
             elif field.twin and field.kind == "value":
                 message[fields[field.twin].name] = self._value(given)
             elif (read := self._field(field, given)) is not None:
@@ -138,6 +146,14 @@ class _Reader:
             if given.seconds not in _SECONDS or not 0 <= given.nanos < 10**9:
                 raise invalid(f"{field.name} must be a time in the years 1 to 9999")
             return given.seconds * 1000 + given.nanos // 10**6
+        if kind == "span":
+            if not (0 <= given.seconds < 10**9 and 0 <= given.nanos < 10**9):
+                raise invalid(f"{field.name} must be a duration from 0 to 30 years")
+            return given.seconds * 1000 + given.nanos // 10**6
+        if kind == "entry":
+            return given.key.decode(), given.value.decode()
+        if kind == "mask":
+            return [each.decode() for each in self._counted(given.paths)]
         if kind == "object":
             return self._object(given)
         return self._value(given) if kind == "value" else self.message(kind, given)
@@ -186,6 +202,9 @@ def _fill(target: Any, shape: str, message: Message) -> None:
                 getattr(target, name).extend([_scalar(kind, each) for each in value])
             else:
                 setattr(target, name, _scalar(kind, value))
+        elif kind == "map":
+            for key, text in value.items():
+                getattr(target, name).add(key=_scalar("str", key), value=_scalar("str", text))
         elif field.is_list:
             for each in value:
                 _fill_part(getattr(target, name).add(), kind, each)
@@ -205,8 +224,10 @@ def _scalar(kind: str, value: Any) -> object:
 
 def _fill_part(target: Any, kind: str, value: Any) -> None:
     target.SetInParent()
-    if kind == "time":
+    if kind in ("time", "span"):
         target.seconds, target.nanos = value // 1000, value % 1000 * 10**6
+    elif kind == "mask":
+        target.paths.extend([_scalar("str", each) for each in value])
     elif kind == "value":
         _fill_value(target, value)
     elif kind in MESSAGES:

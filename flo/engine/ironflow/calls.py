@@ -3,12 +3,14 @@
 A message of Connect is a `Message` with the field names in snake case. A field that the request
 lacks is absent, and one of a reply that is None is left out. Integers are `int`, a timestamp is
 unix milliseconds, a duration milliseconds, and an enum its short name, as `"completed"`.
+A field mask is a list of names, and bytes that hold JSON stay `bytes`, unchecked.
 A payload `x` and its twin `x_value` are the one field `x`, with any JSON value.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
+from flo.engine.porter import Visit
 from flo.functions._gateway import Gateway
 
 Message: TypeAlias = dict[str, Any]
@@ -43,6 +45,10 @@ class Site(Protocol):
         """Whether callers need a key."""
         ...
 
+    def gateway_of(self, namespace: bytes) -> Gateway:
+        """With all rights: only for a namespace that the handler has checked."""
+        ...
+
     def part(self, make: "Callable[[Site], Part]") -> Part:
         """The one object that `make` gives for this engine; for state in memory."""
         ...
@@ -65,6 +71,8 @@ class Call(NamedTuple):
     query: Mapping[str, str]
     body: bytes
     """Of a REST call, already inflated."""
+    visit: Visit | None = None
+    """The caller, for a handler that checks more than the call's right."""
 
     @property
     def environment_id(self) -> str:
@@ -90,6 +98,13 @@ class ServerStream(NamedTuple):
     handle: Callable[[Call, Message], AsyncIterator[Message]]
 
 
+class Duplex(NamedTuple):
+    """A method that streams both ways. The requests end when the client has closed its side."""
+
+    method: str
+    handle: Callable[[Call, AsyncIterator[Message]], AsyncIterator[Message]]
+
+
 class Rest(NamedTuple):
     verb: str
     pattern: str
@@ -109,5 +124,13 @@ class Watch(NamedTuple):
     handle: Callable[[Call], Awaitable[AsyncIterator[object]]]
 
 
-Route: TypeAlias = Rpc | ServerStream | Rest | Watch
+class Socket(NamedTuple):
+    """A WebSocket on which both speak. The handler gets the client's frames as they are, and each
+    of its items is sent as JSON; bytes are JSON already."""
+
+    pattern: str
+    handle: Callable[[Call, AsyncIterator[bytes]], AsyncIterator[object]]
+
+
+Route: TypeAlias = Rpc | ServerStream | Duplex | Rest | Watch | Socket
 """A module of handlers lists its own as `ROUTES`."""

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from flo.engine.ironflow.calls import Rest, Route, Watch
+from flo.engine.ironflow.calls import Rest, Route, Socket, Watch
 
 ANY = "*"
 """The verb of a whole group of REST routes."""
@@ -105,7 +105,7 @@ AREAS = (
             "SubscribeBidirectional AckEvent CreateConsumerGroup GetConsumerGroup"
             " ListConsumerGroups UpdateConsumerGroup DeleteConsumerGroup JoinConsumerGroup",
         ),
-        [f"{ANY} /ws"],
+        [f"{WEBSOCKET} /ws"],
     ),
     _area(
         "Function history, deployments",
@@ -125,7 +125,8 @@ AREAS = (
         "Time travel, audit",
         _methods("TimeTravel", "GetRunStateAt GetRunTimeline GetStepOutputAt"),
         _methods("Audit", "GetAuditTrail GetAuthAuditTrail"),
-        _groups("audit"),
+        _rest("audit", "GET"),
+        _rest("audit/settings", "GET"),
     ),
     _area(
         "Entity streams",
@@ -134,7 +135,8 @@ AREAS = (
             "AppendEvent ReadStream GetStreamInfo ListStreams GetEntityHistory CreateSnapshot"
             " GetSnapshot DeleteStream",
         ),
-        _groups("streams"),
+        _rest("streams", "GET"),
+        _rest("streams/{id}/history", "GET"),
         _rest("runs/{id}/streams", "GET"),
     ),
     _area(
@@ -150,7 +152,16 @@ AREAS = (
             " WaitProjectionCatchupStream",
         ),
         _methods("Query", "ExecuteSQL"),
-        _groups("projections"),
+        _rest("projections", "GET"),
+        _rest("projections/{name}", "GET DELETE"),
+        _rest("projections/{name}/rebuild", "GET POST"),
+        *[
+            _rest(f"projections/{{name}}/{end}", "GET")
+            for end in ("status", "partitions", "catchup")
+        ],
+        *[_rest(f"projections/{{name}}/{end}", "POST") for end in ("pause", "resume", "cancel")],
+        _rest("projections/catchup/batch", "POST"),
+        _rest("projections/wait-for-event", "POST"),
     ),
     _area(
         "Webhooks",
@@ -161,7 +172,7 @@ AREAS = (
             " RotateWebhookIngestToken TestWebhookVerifyConfig DeleteWebhookSource"
             " ListWebhookDeliveries",
         ),
-        _groups("webhooks"),
+        _rest("webhooks/{provider}", "POST"),
     ),
     _area(
         "Event schemas",
@@ -170,7 +181,10 @@ AREAS = (
             "ListSchemaHistory GetSchemaRevision RegisterSchema GetSchema ListSchemas DeleteSchema"
             " TestUpcast CheckEnforcement",
         ),
-        _groups("events/schemas events/upcast"),
+        _rest("events/schemas", "POST GET"),
+        _rest("events/schemas/{name}", "GET"),
+        _rest("events/schemas/{name}/{version}", "GET DELETE"),
+        _rest("events/upcast", "POST"),
     ),
     _area(
         "Agent tools", _methods("AgentTools", "RegisterTool InvokeTool UnregisterTool ListTools")
@@ -198,7 +212,7 @@ def call_of(route: Route) -> str:
     """As `Area.calls` has it."""
     if isinstance(route, Rest):
         return f"{route.verb} {route.pattern}"
-    return f"{WEBSOCKET} {route.pattern}" if isinstance(route, Watch) else route.method
+    return f"{WEBSOCKET} {route.pattern}" if isinstance(route, Watch | Socket) else route.method
 
 
 def missing(routes: Iterable[Route]) -> dict[str, Area]:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from flo.engine.ironflow import binary_form, json_form, values
 from flo.engine.ironflow.bodies import Body
 from flo.engine.ironflow.calls import ApiError, Message, invalid
-from flo.engine.ironflow.schema import METHODS, SHORT_ENUMS
+from flo.engine.ironflow.schema import METHODS
 
 UNARY = ("application/json", "application/proto")
 STREAMING = ("application/connect+json", "application/connect+proto")
@@ -28,7 +28,7 @@ class Codec(NamedTuple):
     def encode(self, reply: Message) -> bytes:
         shape = METHODS[self.method][1]
         if self.content_type.endswith("json"):
-            return json_form.encode(shape, reply, short_enums=self.method in SHORT_ENUMS)
+            return json_form.encode(shape, reply, json_form.skew_of(self.method))
         return binary_form.encode(shape, reply)
 
 

@@ -6,7 +6,17 @@ from typing import Any
 
 from flo.engine.ironflow import connect, errors, values
 from flo.engine.ironflow.bodies import Body, GoneError, Receive
-from flo.engine.ironflow.calls import ApiError, Call, Rest, Rpc, ServerStream, Watch
+from flo.engine.ironflow.calls import (
+    ApiError,
+    Call,
+    Duplex,
+    Message,
+    Rest,
+    Rpc,
+    ServerStream,
+    Socket,
+    Watch,
+)
 
 Send = Callable[[dict[str, Any]], Awaitable[None]]
 Headers = list[tuple[bytes, bytes]]
@@ -110,12 +120,36 @@ class Exchange:
 
     async def stream(self, route: ServerStream, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
+
+        def begin() -> AsyncIterator[Message]:
+            return route.handle(call, codec.decode(connect.unframed(data, self.headers, self.body)))
+
+        await self._stream(codec, begin)
+
+    async def duplex(self, route: Duplex, call: Call) -> None:
+        codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
+
+        async def requests() -> AsyncIterator[Message]:
+            data, has_more = bytearray(), True
+            while has_more:
+                part = await self._receive()
+                data += part.get("body", b"")
+                has_more = part.get("more_body", False)
+                while len(data) >= (size := 5 + int.from_bytes(data[1:5])):
+                    yield codec.decode(
+                        connect.unframed(bytes(data[:size]), self.headers, self.body)
+                    )
+                    del data[:size]
+
+        await self._stream(codec, lambda: route.handle(call, requests()))
+
+    async def _stream(
+        self, codec: connect.Codec, begin: Callable[[], AsyncIterator[Message]]
+    ) -> None:
         part = {"type": "http.response.body", "more_body": True}
 
         async def pass_on() -> None:
-            items = route.handle(
-                call, codec.decode(connect.unframed(data, self.headers, self.body))
-            )
+            items = begin()
             try:
                 async for item in items:
                     await self._send({**part, "body": connect.frame(codec.encode(item))})
@@ -151,6 +185,18 @@ class Exchange:
         finally:
             listening.cancel()
 
+    async def socket(self, route: Socket, call: Call) -> None:
+        async def frames() -> AsyncIterator[bytes]:
+            while (frame := await self._receive())["type"] != "websocket.disconnect":
+                if frame["type"] == "websocket.receive":
+                    yield frame.get("bytes") or (frame.get("text") or "").encode()
+
+        items = route.handle(call, frames())
+        try:
+            await self._tell(items)
+        finally:
+            await _close(items)
+
     async def _tell(self, items: AsyncIterator[object]) -> None:
         # Never the code 1000, after which the SDKs do not connect again.
         code = _GOING_AWAY
@@ -158,7 +204,8 @@ class Exchange:
         self.status = 101
         try:
             async for item in items:
-                await self._say({"type": "websocket.send", "text": values.dump(item).decode()})
+                text = item if isinstance(item, bytes) else values.dump(item)
+                await self._say({"type": "websocket.send", "text": text.decode()})
         except GoneError:
             return
         except Exception as error:

@@ -1,6 +1,10 @@
 """Messages of Connect as JSON, with the spellings that the SDKs use beside the standard ones."""
 
+import binascii
+import enum
 import re
+from base64 import b64decode, b64encode
+from contextlib import suppress
 from functools import cache
 from typing import Any
 
@@ -18,7 +22,35 @@ from flo.engine.ironflow.schema import (
 )
 
 _WHOLE = re.compile(r"-?[0-9]{1,20}")
-_EXPECTED = {"str": "text", "bool": "true or false", "f64": "a number", "time": "a time"}
+_SPAN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?s")
+_EXPECTED = {
+    "str": "text",
+    "bool": "true or false",
+    "f64": "a number",
+    "time": "a time",
+    "span": 'seconds such as "1.5s"',
+    "mask": "names with commas between",
+    "map": "an object of texts",
+    "json": "JSON as text or in base64",
+}
+
+
+class Skew(enum.Enum):
+    """What JavaScript's SDK expects of a reply beside the standard."""
+
+    NONE, SHORT_ENUMS, JSON_AS_TEXT, SNAKE_CASE = range(4)
+
+
+_SKEWS = {
+    "IronflowService/TriggerSync": Skew.SHORT_ENUMS,
+    "IronflowService/GetPausedState": Skew.JSON_AS_TEXT,
+    "IronflowService/InjectStepOutput": Skew.JSON_AS_TEXT,
+    "WebhookService": Skew.SNAKE_CASE,
+}
+
+
+def skew_of(method: str) -> Skew:
+    return _SKEWS.get(method) or _SKEWS.get(method.partition("/")[0], Skew.NONE)
 
 
 def decode(shape: str, body: bytes) -> Message:
@@ -26,8 +58,8 @@ def decode(shape: str, body: bytes) -> Message:
     return _read(shape, values.load_object(body))
 
 
-def encode(shape: str, message: Message, *, short_enums: bool = False) -> bytes:
-    return values.dump(_written(shape, message, short_enums))
+def encode(shape: str, message: Message, skew: Skew = Skew.NONE) -> bytes:
+    return values.dump(_written(shape, message, skew))
 
 
 @cache
@@ -88,7 +120,30 @@ def _value(field: Field, given: object) -> object:
         return values.time_ms(field.name, given)
     if kind == "f64" and (type(given) is float or (type(given) is int and abs(given) < 1e308)):
         return float(given)
-    raise _wrong(field, _EXPECTED.get(kind, "an object"), given)
+    return _rare_value(field, given)
+
+
+def _rare_value(field: Field, given: object) -> object:
+    match field.kind, given:
+        case "span", str(text) if _SPAN.fullmatch(text):
+            return round(1000 * float(text[:-1]))
+        case "mask", str(text):
+            return [re.sub("([A-Z])", r"_\1", name).lower() for name in text.split(",") if name]
+        case "map", dict(pairs):
+            part = field._replace(kind="str")
+            return {_value(part, name): _value(part, value) for name, value in pairs.items()}
+        case "json", str(text):
+            return _json_in(text.encode(errors="backslashreplace"))
+    raise _wrong(field, _EXPECTED.get(field.kind, "an object"), given)
+
+
+def _json_in(text: bytes) -> bytes:
+    """JavaScript's SDK sends the JSON itself where base64 belongs."""
+    with suppress(binascii.Error, ApiError):
+        decoded = b64decode(text, validate=True)
+        values.load(decoded)
+        return decoded
+    return text
 
 
 def _integer(field: Field, given: object) -> int:
@@ -102,41 +157,49 @@ def _integer(field: Field, given: object) -> int:
     return number
 
 
-def _enum(field: Field, enum: Enum, given: object) -> str | None:
-    short = given.removeprefix(enum.prefix).lower() if isinstance(given, str) else None
+def _enum(field: Field, known: Enum, given: object) -> str | None:
+    short = given.removeprefix(known.prefix).lower() if isinstance(given, str) else None
     if short in ("", "unspecified") or (type(given) is int and given == 0):
         return None
-    for name, number in enum.numbers.items():
+    for name, number in known.numbers.items():
         if name == short or (type(given) is int and given == number):
             return name
-    raise _wrong(field, f"one of {', '.join(enum.numbers)}", given)
+    raise _wrong(field, f"one of {', '.join(known.numbers)}", given)
 
 
 def _wrong(field: Field, expected: str, given: object) -> ApiError:
     return invalid(f"{field.name} must be {expected}, not {given!r:.80}")
 
 
-def _written(shape: str, message: Message, short_enums: bool) -> dict[str, object]:
+def _written(shape: str, message: Message, skew: Skew) -> dict[str, object]:
     written: dict[str, object] = {}
-    fields = fields_of(shape)
+    fields, spelled = fields_of(shape), str if skew is Skew.SNAKE_CASE else _camel
     for name, value in message.items():
         field = fields.get(name)
         if value is None or field is None:
             continue
         if field.is_list:
-            written[_camel(name)] = [_text(field.kind, each, short_enums) for each in value]
+            written[spelled(name)] = [_text(field.kind, each, skew) for each in value]
         elif field.twin and not isinstance(value, dict):
-            written[f"{_camel(name)}Value"] = value
+            written[spelled(f"{name}_value")] = value
         else:
-            written[_camel(name)] = _text(field.kind, value, short_enums)
+            written[spelled(name)] = _text(field.kind, value, skew)
     return written
 
 
-def _text(kind: str, value: Any, short_enums: bool) -> object:  # noqa: ANN401
+def _text(kind: str, value: Any, skew: Skew) -> object:  # noqa: ANN401
+    if kind == "str":
+        return value
     if kind in INTEGERS:
         return clamped(kind, value) if kind == "i32" else str(clamped(kind, value))
     if kind in MESSAGES:
-        return _written(kind, value, short_enums)
-    if kind in ENUMS and not short_enums:
+        return _written(kind, value, skew)
+    if kind in ENUMS and skew is not Skew.SHORT_ENUMS:
         return ENUMS[kind].prefix + value.upper()
+    if kind == "json":
+        return (value if skew is Skew.JSON_AS_TEXT else b64encode(value)).decode(errors="replace")
+    if kind == "span":
+        return f"{value / 1000:.3f}s"
+    if kind == "mask":
+        return ",".join(map(_camel, value))
     return values.time_text(value) if kind == "time" else value

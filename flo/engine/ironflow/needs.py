@@ -21,6 +21,7 @@ def _rest(verbs: str, paths: str) -> list[str]:
 
 _BUCKET = "kv/buckets/{bucket}"
 _KEY = _BUCKET + "/keys/{key*}"
+_PROJECTION = "projections/{name}"
 
 _READS = (
     *_methods("Ironflow", "Info GetFunction ListFunctions GetRun ListRuns GetRunSteps"),
@@ -28,6 +29,23 @@ _READS = (
     *_rest("GET", "functions runs workers config config/{name} secrets secrets/{name}"),
     *_rest("GET", f"kv/buckets {_BUCKET} {_BUCKET}/keys {_KEY}"),
     *_rest("WebSocket", f"{_BUCKET}/watch config/{{name}}/watch"),
+    "WebSocket /ws",  # A subscription with a consumer group checks `write`.
+    *_methods("PubSub", "GetConsumerGroup ListConsumerGroups"),
+    *_methods("Ironflow", "GetPausedState"),
+    *_methods("TimeTravel", "GetRunStateAt GetRunTimeline GetStepOutputAt"),
+    *_methods("Audit", "GetAuditTrail"),
+    *_rest("GET", "audit audit/settings events events/names events/{id}"),
+    *_methods("EntityStream", "ReadStream GetStreamInfo ListStreams GetEntityHistory GetSnapshot"),
+    *_rest("GET", "streams streams/{id}/history runs/{id}/streams"),
+    *_methods("Projection", "GetProjection ListProjections GetProjectionStatus GetRebuildJob"),
+    *_methods("Projection", "WaitProjectionCatchup WaitProjectionCatchupBatch WaitForEvent"),
+    *_methods("Projection", "WaitProjectionCatchupStream QuerySQLProjection"),
+    *_rest("GET", f"projections {_PROJECTION} {_PROJECTION}/status {_PROJECTION}/partitions"),
+    *_rest("GET", f"{_PROJECTION}/rebuild {_PROJECTION}/catchup"),
+    *_rest("POST", "projections/catchup/batch projections/wait-for-event events/upcast"),
+    *_methods("Webhook", "GetWebhookSource ListWebhookSources ListWebhookDeliveries"),
+    *_methods("EventSchema", "GetSchema ListSchemas TestUpcast CheckEnforcement"),
+    *_rest("GET", "events/schemas events/schemas/{name} events/schemas/{name}/{version}"),
 )
 _WRITES = (
     *_methods("Ironflow", "RegisterFunction DeleteFunction InvokeFunction InvokeFunctionSync"),
@@ -41,6 +59,23 @@ _WRITES = (
     *_rest("PUT DELETE", _KEY),
     *_rest("POST PATCH DELETE", "config/{name}"),
     *_rest("PUT PATCH DELETE", "secrets/{name}"),
+    *_methods("Ironflow", "PauseRun InjectStepOutput UpdateFunctionStatus DeleteRun DeleteRuns"),
+    *_methods("Worker", "Connect"),
+    *_methods("PubSub", "SubscribeBidirectional JoinConsumerGroup AckEvent"),
+    *_methods("PubSub", "CreateConsumerGroup UpdateConsumerGroup DeleteConsumerGroup"),
+    *_methods("EntityStream", "AppendEvent CreateSnapshot DeleteStream"),
+    *_methods("Projection", "RegisterProjection UnregisterProjection CreateSQLProjection"),
+    *_methods("Projection", "AcquireProjectionLease RenewProjectionLease ReleaseProjectionLease"),
+    *_methods("Projection", "PollProjectionEvents StreamProjectionEvents"),
+    *_methods("Projection", "SaveProjectionState AckProjectionEvents"),
+    *_methods("Projection", "RebuildProjection CancelRebuild PauseProjection ResumeProjection"),
+    *_rest("DELETE", f"{_PROJECTION} events/schemas/{{name}}/{{version}}"),
+    *_rest("POST", f"{_PROJECTION}/rebuild {_PROJECTION}/cancel events/schemas"),
+    *_rest("POST", f"{_PROJECTION}/pause {_PROJECTION}/resume"),
+    *_methods("Webhook", "CreateWebhookSource UpdateWebhookSource DeleteWebhookSource"),
+    *_methods("Webhook", "RotateWebhookSecret ExpireWebhookSecretPrev RotateWebhookIngestToken"),
+    *_methods("Webhook", "DisableWebhookSignatureVerification TestWebhookVerifyConfig"),
+    *_methods("EventSchema", "RegisterSchema DeleteSchema"),
 )
 
 AUDITED = {f"DELETE /api/v1/{_BUCKET}": ("bucket_delete", "bucket")}

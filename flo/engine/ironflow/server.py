@@ -27,8 +27,8 @@ STALL_S = 30
 FINISH_S = 0.3
 """At a stop, calls get so long to finish, and the rest as long again to be cancelled."""
 _ACCEPTS_PER_TURN = 64
-_FRAME_BYTES_MAX = 4_096
-"""A client has nothing to say on a watch."""
+_FRAME_BYTES_MAX = 64 << 10
+"""Of what a client sends on a WebSocket."""
 
 
 async def serve(

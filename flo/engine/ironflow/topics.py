@@ -5,11 +5,12 @@ from contextlib import suppress
 
 from flo.engine.ironflow.calls import Call, Message, Route, Rpc, invalid
 from flo.engine.ironflow.topic_counts import Tallies, subscribers
-from flo.engine.ironflow.topic_log import KEEP_MS, Log, sequence_of
+from flo.engine.ironflow.topic_log import KEEP_MS, SharedLog
 from flo.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
 from flo.functions import _system as system
 from flo.functions._event_records import EVENT_BYTES_MAX, Event
+from flo.functions._log import Log, sequence_of
 from flo.functions._topics import PUBLISHED, TOPICS, append_of, new_message
 from flo.wire.engine_messages import SystemChange
 from flo.wire.engine_terms import system_key
@@ -33,7 +34,7 @@ async def publish(call: Call, request: Message) -> Message:
             f"the data has {len(data)} bytes: at most {EVENT_BYTES_MAX}. Store it elsewhere, and"
             " publish its key"
         )
-    run, log = call.headers.get("x-ironflow-run-id", ""), Log(call)
+    run, log = call.headers.get("x-ironflow-run-id", ""), SharedLog(call)
     source = run if _is_word(run, NAME_BYTES_MAX) else ""
     message = new_message(PUBLISHED + topic, data, call.gateway.now_ms(), source)
     await log.keep()
@@ -58,21 +59,13 @@ async def _publish_once(log: Log, message: Event, key: bytes) -> Message:
             known = json.loads(row.value)
             first, after = known["id"], StreamId(*known["after"])
             break
-    sequence = await _find(log, first, after)
+    record = await log.find(first, after)  # Somebody may have trimmed it from the stream.
+    sequence = 0 if record is None else sequence_of(record.id)
     return {"event_id": first, "sequence": sequence, "duplicate": first != message.id}
 
 
-async def _find(log: Log, message_id: str, after: StreamId) -> int:
-    """0 if somebody has trimmed it from the stream."""
-    head = b'{"id":"%b"' % message_id.encode()
-    async for record in log.between(after):
-        if record.payload.startswith(head):
-            return sequence_of(record.id)
-    return 0
-
-
 async def list_topics(call: Call, _request: Message) -> Message:
-    log = Log(call)
+    log = SharedLog(call)
     counts = await call.site.part(Tallies).of(call.gateway.namespace).counts(log)
     patterns = [pattern for pattern, _ in await subscribers(log)]
     topics = [
@@ -90,7 +83,7 @@ async def list_topics(call: Call, _request: Message) -> Message:
 
 
 async def get_topic_stats(call: Call, request: Message) -> Message:
-    topic, log = _topic_of(request), Log(call)
+    topic, log = _topic_of(request), SharedLog(call)
     tally = call.site.part(Tallies).of(call.gateway.namespace)
     positions = [position for pattern, position in await subscribers(log) if pattern.fits(topic)]
     stats: Message = {"name": topic, "consumer_count": len(positions)}

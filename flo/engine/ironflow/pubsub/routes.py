@@ -8,9 +8,10 @@ from typing import NamedTuple
 
 from flo.engine.ironflow.calls import ApiError, Call, Message, Route, ServerStream, invalid
 from flo.engine.ironflow.topic_counts import Subscriber, present
-from flo.engine.ironflow.topic_log import Log, before, id_of, name_in, sequence_of
+from flo.engine.ironflow.topic_log import SharedLog
 from flo.engine.ironflow.values import stored
 from flo.engine.ironflow.wildcards import Pattern
+from flo.functions._log import Log, before, id_of, name_in, sequence_of
 from flo.functions._topics import PUBLISHED, TOPICS
 from flo.wire.engine_terms import EVENTS
 from flo.wire.stream_messages import StreamId, StreamRecord
@@ -43,7 +44,7 @@ async def subscribe(call: Call, request: Message) -> AsyncIterator[Message]:
     options: Message = request.get("options") or {}
     _check(options)
     choice = _choice_of(request.get("pattern", ""))
-    log, subscription_id = Log(call, choice.stream), "sub_" + urandom(8).hex()
+    log, subscription_id = SharedLog(call, choice.stream), "sub_" + urandom(8).hex()
     if choice.stream == TOPICS:
         await log.keep()
     subscriber = Subscriber(choice.rest, await _start(log, choice, options))

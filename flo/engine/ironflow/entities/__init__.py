@@ -1,0 +1,1 @@
+"""Entity streams, and the listing of events."""

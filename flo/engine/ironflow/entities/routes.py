@@ -1,0 +1,5 @@
+"""Entity streams, and the listing of events: the calls."""
+
+from flo.engine.ironflow.calls import Route
+
+ROUTES: tuple[Route, ...] = ()

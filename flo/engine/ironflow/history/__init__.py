@@ -1,0 +1,1 @@
+"""Pauses, edits, time travel and the audit trail of runs."""

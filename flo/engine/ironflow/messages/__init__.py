@@ -1,0 +1,1 @@
+"""The fields of the Connect methods, by service. `flo.engine.ironflow.schema` reads them."""

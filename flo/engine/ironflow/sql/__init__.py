@@ -1,0 +1,1 @@
+"""SQL projections, which each engine keeps in a store of its own."""

@@ -1,0 +1,1 @@
+"""Workers that take their jobs over one stream."""

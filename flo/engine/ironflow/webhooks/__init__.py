@@ -1,0 +1,1 @@
+"""Sources of webhooks, and their deliveries."""
