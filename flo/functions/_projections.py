@@ -52,7 +52,7 @@ class Projections:
         if stored is None:
             raise NotFoundError(
                 f"projection not found: {name!r} is not defined in namespace"
-                f" {self.gateway.namespace.decode()!r}. Check the name, or start a worker that has it",
+                f" {self.gateway.namespace.decode()!r}. Check the name, or start its worker",
                 reason=Reason.NOT_FOUND,
                 ran=Ran.NO,
             )
