@@ -7,8 +7,12 @@ that is not listed here needs every right.
 from flo.wire.access_messages import ADMIN, READ, WRITE
 
 ANY_KEY = 0
-PUBLIC = frozenset(("GET /health", "GET /ready", "GET /metrics", "GET /api/v1/capabilities"))
-"""They need no key, and tell nothing of any environment."""
+PROBES = frozenset(("GET /health", "GET /ready", "GET /metrics", "GET /api/v1/capabilities"))
+"""They tell nothing of any environment."""
+INGEST = "POST /api/v1/webhooks/{provider}"
+"""Its handler checks the sender by the source's own token or signature."""
+PUBLIC = PROBES | {INGEST}
+"""They need no key, and ignore one. Their handlers get the gateway of `default`."""
 
 
 def _methods(service: str, names: str) -> list[str]:
