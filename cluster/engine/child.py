@@ -187,6 +187,7 @@ def _command(site: "Site") -> list[str]:
     settings = {
         "tls": [str(each) for each in files if each is not None],
         "worker": site.worker,
+        "folder": str(site.folder),
         "parent": os.getpid(),
         "as_json": is_json(),
         "origins": site.config.http.origins,

@@ -72,7 +72,8 @@ class InlineEngine:
         if duty.serves_api and not self._serves_api and listener is not None:
             self._serves_api = True
             porter = GatePorter(self._site.access.gate, self._site.tls)
-            self._engine.serve_api(listener, porter, config.http.origins, config.host_names)
+            origins, hosts = config.http.origins, config.host_names
+            self._engine.serve_api(listener, porter, origins, hosts, self._site.folder)
 
     def was_heard(self) -> bool:
         return self._engine is not None

@@ -141,7 +141,8 @@ async def _serve_api(
     listener = await lent
     certificates = await _certificates(TlsConfig(*settings["tls"])) if settings["tls"] else None
     porter = GatePorter(gate, None if certificates is None else certificates.context)
-    engine.serve_api(listener, porter, settings["origins"], settings["hosts"])
+    folder = Path(settings["folder"])
+    engine.serve_api(listener, porter, settings["origins"], settings["hosts"], folder)
     while True:
         gate.tick()
         if certificates is not None:

@@ -32,3 +32,5 @@ class Site:
         self.tls = tls
         self.worker = f"engine-{config.node_id}"
         """The name that runs show as their holder."""
+        self.folder = config.data_dir.absolute() / "engine"
+        """For files that the engine can build again, so no backup has them."""

@@ -7,6 +7,7 @@ import socket
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
+from pathlib import Path
 from typing import Any
 
 from flo._persistence import PAUSES
@@ -72,14 +73,19 @@ class Engine:
             self._suspects = self._spawn(self._serve_suspects())
 
     def serve_api(
-        self, listener: socket.socket, porter: Porter, origins: Sequence[str], hosts: Sequence[str]
+        self,
+        listener: socket.socket,
+        porter: Porter,
+        origins: Sequence[str],
+        hosts: Sequence[str],
+        folder: Path,
     ) -> None:
         """Serves Ironflow's API from now on. Call it once; the socket stays the caller's."""
 
         async def serve() -> None:
             # In a thread: on a slow machine this takes longer than an election timeout.
             server = await asyncio.to_thread(importlib.import_module, "flo.engine.ironflow.server")
-            await server.serve(listener, self._gateway_of, porter, origins, hosts)
+            await server.serve(listener, self._gateway_of, porter, origins, hosts, folder=folder)
 
         if not self._is_stopping:
             self._spawn(serve())

@@ -5,6 +5,7 @@ import logging
 import re
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from time import perf_counter
 from typing import Any, cast
 
@@ -62,7 +63,10 @@ class Api:
         porter: Porter,
         origins: Sequence[str] = (),
         hosts: Iterable[str] = (),
+        *,
+        folder: Path | None = None,
     ) -> None:
+        self.folder = folder
         self._router = Router(routes)
         self._gateway_of = gateway_of
         self.porter = porter

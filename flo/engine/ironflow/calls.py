@@ -8,6 +8,7 @@ A payload `x` and its twin `x_value` are the one field `x`, with any JSON value.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from flo.engine.porter import Visit
@@ -39,6 +40,9 @@ def not_found(message: str) -> ApiError:
 
 class Site(Protocol):
     """What all calls of one engine share."""
+
+    folder: Path | None
+    """In the node's data directory, for files that can be built again. It may not exist yet."""
 
     @property
     def is_closed(self) -> bool:

@@ -8,6 +8,7 @@ import asyncio
 import resource
 import socket
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Any
 
 from uvicorn.config import Config
@@ -37,9 +38,11 @@ async def serve(
     porter: Porter,
     origins: Sequence[str],
     hosts: Sequence[str],
+    *,
+    folder: Path | None = None,
 ) -> None:
     """Runs until it is cancelled. The socket stays open."""
-    await Server(Api(ROUTES, gateway_of, porter, origins, hosts), listener).run()
+    await Server(Api(ROUTES, gateway_of, porter, origins, hosts, folder=folder), listener).run()
 
 
 class Server:
