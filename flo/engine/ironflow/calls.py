@@ -7,7 +7,7 @@ A field mask is a list of names, and bytes that hold JSON stay `bytes`, unchecke
 A payload `x` and its twin `x_value` are the one field `x`, with any JSON value.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
@@ -91,6 +91,17 @@ class Reply(NamedTuple):
     headers: tuple[tuple[str, str], ...] = ()
 
 
+class Batch:
+    """One or more items of a stream or a WebSocket, for one write. Calls that yield the same batch
+    share the work of encoding it."""
+
+    __slots__ = ("encoded", "items")
+
+    def __init__(self, items: Sequence[Message]) -> None:
+        self.items = items
+        self.encoded: dict[object, Any] = {}
+
+
 class Rpc(NamedTuple):
     method: str
     """Such as "IronflowService/GetRun"."""
@@ -99,14 +110,14 @@ class Rpc(NamedTuple):
 
 class ServerStream(NamedTuple):
     method: str
-    handle: Callable[[Call, Message], AsyncIterator[Message]]
+    handle: Callable[[Call, Message], AsyncIterator[Message | Batch]]
 
 
 class Duplex(NamedTuple):
     """A method that streams both ways. The requests end when the client has closed its side."""
 
     method: str
-    handle: Callable[[Call, AsyncIterator[Message]], AsyncIterator[Message]]
+    handle: Callable[[Call, AsyncIterator[Message]], AsyncIterator[Message | Batch]]
 
 
 class Rest(NamedTuple):

@@ -2,12 +2,15 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from typing import Any
+from typing import Any, cast
+
+from websockets.frames import Frame, Opcode
 
 from flo.engine.ironflow import connect, errors, values
 from flo.engine.ironflow.bodies import Body, GoneError, Receive
 from flo.engine.ironflow.calls import (
     ApiError,
+    Batch,
     Call,
     Duplex,
     Message,
@@ -121,7 +124,7 @@ class Exchange:
     async def stream(self, route: ServerStream, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
 
-        def begin() -> AsyncIterator[Message]:
+        def begin() -> AsyncIterator[Message | Batch]:
             return route.handle(call, codec.decode(connect.unframed(data, self.headers, self.body)))
 
         await self._stream(codec, begin)
@@ -144,7 +147,7 @@ class Exchange:
         await self._stream(codec, lambda: route.handle(call, requests()))
 
     async def _stream(
-        self, codec: connect.Codec, begin: Callable[[], AsyncIterator[Message]]
+        self, codec: connect.Codec, begin: Callable[[], AsyncIterator[Message | Batch]]
     ) -> None:
         part = {"type": "http.response.body", "more_body": True}
 
@@ -152,7 +155,7 @@ class Exchange:
             items = begin()
             try:
                 async for item in items:
-                    await self._send({**part, "body": connect.frame(codec.encode(item))})
+                    await self._send({**part, "body": _framed(codec, item)})
             finally:
                 await _close(items)
 
@@ -204,6 +207,9 @@ class Exchange:
         self.status = 101
         try:
             async for item in items:
+                if isinstance(item, Batch):
+                    await self._say_all(item)
+                    continue
                 text = item if isinstance(item, bytes) else values.dump(item)
                 await self._say({"type": "websocket.send", "text": text.decode()})
         except GoneError:
@@ -213,6 +219,19 @@ class Exchange:
             await self._say({"type": "websocket.send", "text": values.dump(told).decode()})
             code = _FAILED
         await self._say({"type": "websocket.close", "code": code})
+
+    async def _say_all(self, batch: Batch) -> None:
+        """ASGI sends one frame a call. So the first goes that way, which waits for a slow client
+        and notices a closed connection, and the others go straight to uvicorn's transport."""
+        if Socket not in batch.encoded:
+            first, *others = map(values.dump, batch.items)
+            frames = [Frame(Opcode.TEXT, each).serialize(mask=False) for each in others]
+            batch.encoded[Socket] = first.decode(), b"".join(frames)
+        text, rest = batch.encoded[Socket]
+        await self._say({"type": "websocket.send", "text": text})
+        transport = cast(Any, self._send).__self__.transport
+        if rest and not transport.is_closing():
+            transport.write(rest)
 
     async def _say(self, message: dict[str, Any]) -> None:
         try:
@@ -237,6 +256,14 @@ class Exchange:
                 raise
         message = f"the call's {seconds:g} s are over; it may have taken effect"
         raise ApiError("deadline_exceeded", message)
+
+
+def _framed(codec: connect.Codec, item: Message | Batch) -> bytes:
+    if not isinstance(item, Batch):
+        return connect.frame(codec.encode(item))
+    if codec not in item.encoded:
+        item.encoded[codec] = b"".join([connect.frame(codec.encode(each)) for each in item.items])
+    return cast(bytes, item.encoded[codec])
 
 
 def _headers(pairs: Headers) -> dict[str, str]:
