@@ -11,6 +11,7 @@ from flo.wire.export_messages import Field as Value
 from flo.wire.export_messages import Kind, Row
 from flo.wire.export_runs import COUNT_MAX, KEPT_MESSAGES_MAX, SEQ_MAX, TIME_MS_MAX, WholeRun
 from flo.wire.limits import NAMESPACE_BYTES_MAX, TTL_MS_MAX, U8_MAX, U32_MAX
+from flo.wire.run_edits import EDITED_BYTES_MAX
 from flo.wire.run_ids import format_id, parse_id
 from flo.wire.run_messages import Settings
 from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, RunState
@@ -188,7 +189,7 @@ _STEP: tuple[Field, ...] = (
     *_numbers(1, "pooled"),
 )
 _MESSAGE = (_Name("name"), Text("data", DATA_BYTES_MAX))
-_NOTE = (_Name("kind"), _text("detail", TEXT_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
+_NOTE = (_Name("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
 _LISTS = {
     int(Kind.RUN_MESSAGE): _List("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
     int(Kind.RUN_NOTE): _List("notes", terms.HISTORY_MAX, *_NOTE),

@@ -57,6 +57,7 @@ class NotePage(NamedTuple):
     first: int
     """The number of the first note here: higher than asked if the older ones are gone."""
     notes: tuple[Note, ...]
+    """Their numbers have no gap, so the next page begins at `first + len(notes)`."""
     more: bool
 
 

@@ -16,6 +16,8 @@ DEPLOY: Final = b"@deploy"
 """The engine's function that changes workflows."""
 EVENTS: Final = b"@events"
 """The stream of a namespace's events."""
+TOPICS: Final = b"@topics"
+"""The stream of a namespace's published and system messages."""
 KEPT_S: Final = RETENTION_AGE_S_MAX
 """The age limit of `EVENTS` in a namespace that keeps all its events."""
 
@@ -57,6 +59,10 @@ def home_of(key: bytes) -> bytes | None:
     home, end, _ = key.partition(_HOME_END)
     return home if end else None
 
+
+ANNOUNCE: Final = system_key(b"", b"announce")
+"""While a partition has this system key of a namespace, it tells `TOPICS` what the runs of that
+namespace do. Subscribers write it into each partition, with a time to live."""
 
 REGISTRY: Final = _HOME_END + b"follow/"
 """Begins the system keys of `ENGINE` that say what a partition follows: its *entries*, which

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from flo.wire import run_terms as terms
 from flo.wire.export_messages import Kind
+from flo.wire.run_edits import EDITED
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -53,6 +54,13 @@ def needs_engine(row: tuple[Any, ...], number: int = 0) -> bool:
         return len(row) > RULES_AT
     is_event = row[0] == Kind.RUN_STEP and row[7] == StepKind.EVENT
     return bool(row[0] == Kind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
+
+
+def needs_history(row: tuple[Any, ...]) -> bool:
+    """Whether only releases from 0.9.0 on know a row."""
+    if row[0] == Kind.RUN_NOTE:
+        return bool(row[5] == EDITED or len(row[6]) > terms.TEXT_BYTES_MAX)
+    return False
 
 
 class Head(NamedTuple):
@@ -138,4 +146,6 @@ class WholeRun:
             return f"{found}: at most {terms.STEPS_MAX} and {terms.WAITS_MAX}"
         if any(step.kind == StepKind.CALL and not step.child for step in waits):
             return "an open call needs 'child'"
+        if any(len(note[1]) > terms.TEXT_BYTES_MAX and note[0] != EDITED for note in self.notes):
+            return f"only a note of the kind 'edited' may have over {terms.TEXT_BYTES_MAX} bytes"
         return ""

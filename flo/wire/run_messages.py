@@ -168,7 +168,7 @@ class NewStep(NamedTuple):
 
 class Note(NamedTuple):
     """A line of a run's history. The server writes the kinds `failed`, `lost`, `cancelled`,
-    `paused`, `resumed`, `retried` and `patched`."""
+    `paused`, `resumed`, `retried`, `patched` and `edited`."""
 
     kind: bytes
     detail: bytes
@@ -309,7 +309,7 @@ class RunDetails(NamedTuple):
     labels: tuple[bytes, ...] = ()
     parent: bytes = b""
     notes: tuple[Note, ...] = ()
-    """The latest ones; `RunNotes` reads all."""
+    """The latest ones, with edits cut; `RunNotes` reads all."""
     memo: bytes = b""
 
 

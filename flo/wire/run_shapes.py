@@ -99,7 +99,7 @@ _LEASES = Many(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
 TOUCH: Final = Record(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
 SEND: Final = Record(run.RunSend, _NAMESPACE, RUN, _NAME, DATA)
 ORDER: Final = Record(
-    run.RunOrder, _NAMESPACE, RUN, Int(0, terms.Order.PATCH.value), Maybe(STEP_NUMBER), DATA
+    run.RunOrder, _NAMESPACE, RUN, Int(0, terms.Order.DELETE.value), Maybe(STEP_NUMBER), DATA
 )
 GET: Final = Record(run.RunGet, _NAMESPACE, RUN, Maybe(STEP_NUMBER), FLAG, Maybe(_U64), _WAIT)
 AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)

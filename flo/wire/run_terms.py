@@ -23,7 +23,9 @@ WAITS_MAX: Final = 1000
 MESSAGES_MAX: Final = 1000
 """Messages of a run that no wait has taken."""
 NOTES_MAX: Final = 100
-"""A run keeps its latest notes."""
+"""A run keeps its latest notes whole."""
+TIMELINE_MAX: Final = 1000
+"""From level 11 on it keeps so many, the older ones cut to `HISTORY_BYTES_MAX`, and all edits."""
 ITEMS_MAX: Final = 1000
 """Steps or posts of one report, leases of one touch, rows of one page."""
 TAKE_MAX: Final = 256
@@ -123,6 +125,10 @@ class Order(IntEnum):
     the run went on after them. A completed run needs `step`."""
     PATCH = 4
     """Makes `step` a success with `data` as its output, unless a worker holds the run."""
+    EDIT = 5
+    """A patch that keeps the former output in a note; `run_edits` has the forms. Level 11."""
+    DELETE = 6
+    """Removes an ended run at once. Level 11."""
 
 
 class Suspects(IntEnum):

@@ -16,6 +16,7 @@ from cluster.primitives.runs.record import (
     LATE_LEASE,
     LATE_WORK,
     READY,
+    RUN_TIMER,
     TIMED_OUT,
     Run,
     read_run,
@@ -44,7 +45,7 @@ def run_due(context: Context, key: bytes) -> None:
     now_ms, before = context.stamp_ms, (run.state, run.order)
     if run.has_ended:
         if not run.callers:
-            _remove(context, run)
+            remove(context, run)
             return
         answer_callers(context, run)
     elif run.waits and context.posts.room <= 0:
@@ -95,8 +96,11 @@ def _take_back(context: Context, run: Run) -> None:
         finish(context, run, TIMED_OUT, error)
 
 
-def _remove(context: Context, run: Run) -> None:
+def remove(context: Context, run: Run) -> None:
+    """Removes an ended run that has no callers."""
     txn, function = context.txn, function_of(context, run)
+    if run.at_ms:
+        context.timers.remove(txn, run.at_ms, RUN_TIMER, run.key)
     withdraw(context, function, run)
     txn.delete(Table.RUNS, run.key)
     txn.delete(Table.LISTED, function.listed_key(run.number))

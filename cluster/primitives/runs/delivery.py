@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
-from cluster.levels import ENGINE, RUNS
+from cluster.levels import ENGINE, HISTORY, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
@@ -21,7 +21,7 @@ from flo.wire.engine_messages import FunctionRule
 from flo.wire.engine_terms import MARK
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.run_messages import RunOrder
-from flo.wire.run_terms import ITEMS_MAX, StepStatus
+from flo.wire.run_terms import ITEMS_MAX, Order, StepStatus
 from flo.wire.shapes import Maybe
 
 if TYPE_CHECKING:
@@ -119,10 +119,17 @@ def to_posts(requests: tuple[Any, ...]) -> tuple[Fields, ...]:
 
 def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
+    level = RUNS
     for post in command[-1]:
+        if post[0] == run_ops.ORDER and post[3] > Order.PATCH:
+            return HISTORY
         if post[0] in _OF_ENGINE or (post[0] in _STARTS and _has_marks(post[7])):
-            return ENGINE
-    return RUNS
+            level = ENGINE
+    return level
+
+
+def level_of_order(command: Fields) -> int:
+    return HISTORY if command[6] > Order.PATCH else RUNS
 
 
 def level_of_start(command: Fields) -> int:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import HISTORY
 from cluster.primitives.runs import rows
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
@@ -19,7 +20,14 @@ from cluster.primitives.runs.record import READY, RUN_TIMER, Run, write_run
 from cluster.state.checksum import corrupt, seal
 from cluster.state.store import Table
 from cluster.state.timers import SOON, SOON_MS
-from flo.wire.run_terms import HISTORY_BYTES_MAX, HISTORY_MAX, NOTES_MAX, TEXT_BYTES_MAX
+from flo.wire.run_edits import EDITED
+from flo.wire.run_terms import (
+    HISTORY_BYTES_MAX,
+    HISTORY_MAX,
+    NOTES_MAX,
+    TEXT_BYTES_MAX,
+    TIMELINE_MAX,
+)
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -93,12 +101,32 @@ def lease(context: Context, run: Run, lease_ms: int) -> None:
 
 def note(context: Context, run: Run, kind: bytes, detail: bytes = b"") -> None:
     """Adds a line to the history of a run, in place of the oldest if there are too many."""
+    most = HISTORY_BYTES_MAX if run.by_engine else TEXT_BYTES_MAX
+    note_whole(context, run, kind, detail[:most])
+
+
+def note_whole(context: Context, run: Run, kind: bytes, detail: bytes) -> None:
     kept = HISTORY_MAX if run.by_engine else NOTES_MAX
     if run.notes >= kept:
-        rows.delete(context.txn, run, rows.note_place(run.notes - kept))
-    row = (kind, detail[: HISTORY_BYTES_MAX if run.by_engine else TEXT_BYTES_MAX], context.stamp_ms)
-    rows.put(context.txn, run, rows.note_place(run.notes), row)
+        if run.by_engine or context.level < HISTORY:
+            rows.delete(context.txn, run, rows.note_place(run.notes - kept))
+        else:
+            _age_notes(context, run)
+    rows.put(context.txn, run, rows.note_place(run.notes), (kind, detail, context.stamp_ms))
     run.notes += 1
+
+
+def _age_notes(context: Context, run: Run) -> None:
+    """Cuts the note that leaves the latest ones, and deletes the oldest. Edits stay whole."""
+    txn, place = context.txn, rows.note_place(run.notes - NOTES_MAX)
+    row = rows.get(txn, run, place)
+    if row is not None and row[0] != EDITED and len(row[1]) > HISTORY_BYTES_MAX:
+        rows.put(txn, run, place, (row[0], row[1][:HISTORY_BYTES_MAX], row[2]))
+    if run.notes >= TIMELINE_MAX:
+        place = rows.note_place(run.notes - TIMELINE_MAX)
+        row = rows.get(txn, run, place)
+        if row is not None and row[0] != EDITED:
+            rows.delete(txn, run, place)
 
 
 def save(context: Context, run: Run, *, is_news: bool = True) -> None:

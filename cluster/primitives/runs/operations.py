@@ -35,6 +35,7 @@ from flo.wire import workflow_ops
 from flo.wire.engine_terms import WORKFLOW
 from flo.wire.errors import ProtocolError
 from flo.wire.registry import OPS
+from flo.wire.run_edits import EDITED
 from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, Next
 
@@ -155,6 +156,9 @@ def _refuse_report(body: wire.RunReport) -> Refusal | None:
     for step in body.steps:
         if step.kind == CALL and step.status == OPEN and not step.child:
             return malformed("a call needs the id of its child")
+    for note in body.notes:
+        if note.kind == EDITED:
+            return malformed("only an edit makes a note of the kind 'edited': choose another kind")
     return delivery.refuse_posts(body.posts) if body.posts else None
 
 
@@ -165,8 +169,12 @@ def _report_arguments(body: wire.RunReport) -> Arguments:
 
 def _level_of_report(command: Fields) -> int:
     if command[9] > Next.FAIL or any(step[2] == EVENT for step in command[13]):
-        return ENGINE
+        return _level_of_engine_posts(command)
     return delivery.level_of_posts(command)
+
+
+def _level_of_engine_posts(command: Fields) -> int:
+    return max(ENGINE, delivery.level_of_posts(command))
 
 
 def _engine_topics(args: Sequence[Any]) -> Topics:
@@ -207,7 +215,9 @@ RUN_OPERATIONS = (
     ),
     _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, taking.touch)._replace(rows_at=6),
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
-    _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(cost_bytes=_ORDER_COST),
+    _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(
+        cost_bytes=_ORDER_COST, needs=delivery.level_of_order
+    ),
     Operation(
         DELIVER,
         "write",
@@ -251,6 +261,7 @@ _OF_ENGINE = (
         layout=(shapes.SYSTEM_COMMIT.shapes[0], *shapes.SYSTEM_COMMIT.shapes[2:4], delivery.POSTS),
         arguments=_system_arguments,
         early=_refuse_system,
+        needs=_level_of_engine_posts,
         rows_at=5,
         lists_at=(6, 7),
     ),

@@ -4,10 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import lanes, listens, refusals, rows, steps
+from cluster.primitives.runs import clock, lanes, listens, refusals, rows, steps
 from cluster.primitives.runs.ending import abort
-from cluster.primitives.runs.moves import enlist, fence, function_of, move, note, save, withdraw
+from cluster.primitives.runs.moves import (
+    enlist,
+    fence,
+    function_of,
+    move,
+    note,
+    note_whole,
+    save,
+    withdraw,
+)
 from cluster.primitives.runs.record import CANCELLED, COMPLETED, HELD, PACED, READY, Run, find_run
+from flo.wire.run_edits import EDITED, HEAD_BYTES_MAX, Edited, bytes_of_edited, encode_edited
 from flo.wire.run_terms import Order, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -25,6 +35,10 @@ def order(context: Context, command: Fields) -> Result:
         return _retry(context, run, number)
     if what == Order.PATCH:
         return _patch(context, run, number, data)
+    if what == Order.EDIT:
+        return _edit(context, run, number, data)
+    if what == Order.DELETE:
+        return _delete(context, run)
     if run.has_ended or (what != Order.CANCEL and run.paused == (what == Order.PAUSE)):
         return 0, False, run.state
     if what == Order.CANCEL:
@@ -40,11 +54,26 @@ def order(context: Context, command: Fields) -> Result:
     return 0, True, run.state
 
 
-def _retry(context: Context, run: Run, first: int | None) -> Result:
+def _refuse_unsettled(run: Run) -> Result | None:
     if not run.has_ended:
         return refusals.not_now(run, b"cancel it first, or wait for its end")
     if run.callers:
         return refusals.not_now(run, b"its callers are being told, try again in a moment")
+    return None
+
+
+def _delete(context: Context, run: Run) -> Result:
+    refusal = _refuse_unsettled(run)
+    if refusal is not None:
+        return refusal
+    clock.remove(context, run)
+    return 0, True, run.state
+
+
+def _retry(context: Context, run: Run, first: int | None) -> Result:
+    refusal = _refuse_unsettled(run)
+    if refusal is not None:
+        return refusal
     if run.state == COMPLETED and first is None:
         return refusals.not_now(run, b"name the step from which it shall run again, 0 for all")
     if first and first >= run.steps:
@@ -98,7 +127,19 @@ def _drop_steps(context: Context, run: Run, first: int) -> None:
             step.write(context.txn, run)
 
 
-def _patch(context: Context, run: Run, number: int | None, output: bytes) -> Result:
+def _edit(context: Context, run: Run, number: int | None, data: bytes) -> Result:
+    if run.by_engine:
+        return refusals.NO_EDITS
+    head, newline, output = data.partition(b"\n")
+    if not newline or len(head) > HEAD_BYTES_MAX:
+        return refusals.NO_HEAD
+    return _patch(context, run, number, output, head)
+
+
+def _patch(
+    context: Context, run: Run, number: int | None, output: bytes, head: bytes | None = None
+) -> Result:
+    """With a head it is an edit."""
     if run.state == HELD:
         return refusals.not_now(run, b"pause it, and wait for the end of its task")
     if number is None or number >= run.steps:
@@ -106,10 +147,18 @@ def _patch(context: Context, run: Run, number: int | None, output: bytes) -> Res
     step = steps.read_step(context.txn, run, number)
     if step.status in (StepStatus.DROPPED, StepStatus.ABANDONED):
         return refusals.out_of_range(b"the run no longer uses step %d: name another one" % number)
-    error = refusals.excess(run, len(output) - len(step.output))
+    edited, kept = b"", 0
+    if head is not None:
+        edited = encode_edited(Edited(number, step.status, step.ended_ms, head, step.output))
+        kept = bytes_of_edited(edited)
+    error = refusals.excess(run, kept + len(output) - len(step.output))
     if error:
         return refusals.out_of_range(error)
-    note(context, run, b"patched", b"step %d was: %b" % (number, step.output))
+    if edited:
+        note_whole(context, run, EDITED, edited)
+        run.nbytes += kept
+    else:
+        note(context, run, b"patched", b"step %d was: %b" % (number, step.output))
     step.set_output(run, output)
     if step.status == steps.OPEN:
         steps.end_wait(context, run, step, steps.DONE)

@@ -18,7 +18,7 @@ from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
-from flo.wire.run_terms import NOTES_MAX
+from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -94,7 +94,10 @@ def get(view: View, args: Sequence[Any]) -> Result:
         return 0, summary_of(run), steps, *rows.NO_END, b"", (), b"", ()
     data, labels, _, parent, _ = rows.need(txn, run, rows.BIRTH)
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
-    notes = [row for _, row in rows.scan(txn, run, rows.NOTE, latest)] if run.notes else []
+    notes: list[rows.Row] = []
+    if run.notes:
+        for _, row in rows.scan(txn, run, rows.NOTE, latest):
+            notes.append((row[0], row[1][:TEXT_BYTES_MAX], row[2]))
     memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
     return 0, summary_of(run), steps, *end, data, labels, parent, notes, memo
@@ -108,12 +111,13 @@ def get_notes(view: View, args: Sequence[Any]) -> Result:
     notes: list[rows.Row] = []
     room = PAGE_BYTES
     for place, row in rows.scan(view.txn, run, rows.NOTE, rows.note_place(first)):
-        if len(notes) == limit or room < 0:
-            return 0, first, notes, True
-        if not notes:
-            first = int.from_bytes(place[1:], "big")
-        notes.append(row)
+        number = int.from_bytes(place[1:], "big")
         room -= len(row[0]) + len(row[1])
+        if not notes:
+            first = number
+        elif len(notes) == limit or room < 0 or number != first + len(notes):
+            return 0, first, notes, True
+        notes.append(row)
     return 0, first, notes, False
 
 

@@ -94,7 +94,7 @@ class Run:
         self.notes: int = row[33]
         self.memo_bytes: int = row[34]
         self.nbytes: int = row[35]
-        """The size of input, steps and messages."""
+        """The size of input, steps, messages and edits."""
         ruled: tuple[Any, ...] = row[36:] or _NO_RULES
         self.by_engine: bool = ruled[0]
         self.lane: bytes = ruled[1]

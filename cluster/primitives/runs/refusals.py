@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from flo.wire import run_terms as terms
+from flo.wire.run_edits import HEAD_BYTES_MAX
 from flo.wire.run_ids import format_id
 from flo.wire.status import Reason
 
@@ -33,6 +34,14 @@ OTHER_SERVER: Final[Result] = (
     int(Reason.CONDITION_FAILED),
     b"an action and a workflow or schedule cannot have one name: choose another one, or use"
     b" `flo workflow` or `flo schedule`",
+)
+NO_EDITS: Final[Result] = (
+    int(Reason.CONDITION_FAILED),
+    b"the steps of a workflow or schedule cannot be edited: cancel the run, and start another one",
+)
+NO_HEAD: Final[Result] = (
+    int(Reason.OUT_OF_RANGE),
+    b"the data of an edit must begin with a line of at most %d bytes" % HEAD_BYTES_MAX,
 )
 
 

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import HISTORY
 from cluster.primitives.runs import lanes, listens, rows, steps
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
-from flo.wire.run_terms import NOTES_MAX
+from flo.wire.run_edits import EDITED, bytes_of_edited
+from flo.wire.run_terms import HISTORY_MAX, NOTES_MAX, TIMELINE_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -48,9 +50,7 @@ def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
     if run.has_ended or head.error:
         error = head.error.decode(errors="ignore").encode()
         rows.put(txn, run, rows.END, (head.output, head.outcome, error))
-    for note in whole.notes if run.by_engine else whole.notes[-NOTES_MAX:]:
-        rows.put(txn, run, rows.note_place(run.notes), note)
-        run.notes += 1
+    _write_notes(context, run, whole)
     if not run.has_ended:
         listens.add_cancellers(txn, run, function.rules, whole.input, labels)
         if function.rules.has_lanes:
@@ -75,6 +75,18 @@ def _record_of(whole: WholeRun, key: bytes) -> Run:
     run.steps = len(whole.steps)
     run.nbytes, run.memo_bytes = len(whole.input), len(head.memo)
     return run
+
+
+def _write_notes(context: Context, run: Run, whole: WholeRun) -> None:
+    has_edits = context.level >= HISTORY and not run.by_engine
+    kept = HISTORY_MAX if run.by_engine else TIMELINE_MAX if has_edits else NOTES_MAX
+    for number, note in enumerate(whole.notes):
+        if has_edits and note[0] == EDITED:
+            run.nbytes += bytes_of_edited(note[1])
+        elif number < len(whole.notes) - kept:
+            continue
+        rows.put(context.txn, run, rows.note_place(run.notes), note)
+        run.notes += 1
 
 
 def _write_steps(context: Context, run: Run, whole: WholeRun) -> None:

@@ -10,6 +10,7 @@ from flo.wire import run_terms as terms
 from flo.wire.export_messages import IMPORT_REPLACE, Kind
 from flo.wire.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
+from flo.wire.run_edits import EDITED_BYTES_MAX
 from flo.wire.run_shapes import (
     ANY_NAME,
     ANY_RUN,
@@ -38,7 +39,7 @@ _ROWS: dict[object, Layout] = {
         *(Bytes(terms.MEMO_BYTES_MAX), DATA, ANY_NAME, _TEXT),
     ),
     int(Kind.RUN_MESSAGE): (*_PART, _NAME, DATA),
-    int(Kind.RUN_NOTE): (*_PART, _NAME, _TEXT, _TIME),
+    int(Kind.RUN_NOTE): (*_PART, _NAME, Bytes(EDITED_BYTES_MAX), _TIME),
     int(Kind.RUN_STEP): (
         *(*_PART, Bytes(terms.STEP_ID_BYTES_MAX), ANY_NAME, Number(0, int(terms.StepKind.EVENT))),
         *(Number(0, int(terms.StepStatus.DROPPED)), DATA, ANY_RUN, ANY_NAME, STEP_NUMBER),

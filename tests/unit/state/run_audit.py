@@ -22,6 +22,7 @@ from cluster.primitives.runs.record import (
     read_run,
 )
 from cluster.state.store import Table
+from flo.wire.run_edits import EDITED, bytes_of_edited
 
 
 def keys_of(txn, table):
@@ -114,6 +115,8 @@ def _audit_run(txn, run):
     assert run.wake_ms == min((step.ended_ms for step in waits if step.ended_ms), default=0)
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
     data = len(rows.need(txn, run, rows.BIRTH)[0]) + sum(len(data) for _, data in messages)
+    edits = [detail for kind, detail, _ in found(rows.NOTE).values() if kind == EDITED]
+    data += sum(map(bytes_of_edited, edits))
     assert run.nbytes == data + sum(map(steps.bytes_of_step, stored.values()))
     assert run.at_ms == run.next_ms()
     assert not (run.has_ended and waits)
