@@ -3,132 +3,26 @@
 import asyncio
 import gzip
 import json
-import logging
-import socket
-from contextlib import asynccontextmanager
 from functools import partial
-from types import SimpleNamespace
 
-import httpx
 import ironflow
-import pyqwest
 import pytest
 from ironflow.rpc import v1
-from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from cluster.engine.porter import GatePorter
-from cluster.gate.gate import Gate
-from cluster.gate.grants import ApiKey, KeyTable
 from flo import exceptions
-from flo._keys import digest_of
 from flo.engine.ironflow import app, bodies, connections, probes, server
-from flo.engine.ironflow.calls import ApiError, Reply, Rest, Rpc, ServerStream, Watch, not_found
+from flo.engine.ironflow.calls import ApiError
 from flo.engine.ironflow.connect import frame
 from flo.wire.access_messages import ADMIN, READ, WRITE
 from flo.wire.status import Ran
-
-PATIENCE_S = 60
-SYNC = "/ironflow.v1.IronflowService/TriggerSync"
-SUBSCRIBE = "/ironflow.v1.PubSubService/Subscribe"
-SHOP = "https://shop.example"
-
-
-async def until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
-
-
-class Door:
-    """Each of its handlers does what the word in its request says."""
-
-    def __init__(self):
-        self.gate = Gate()
-        self.waiting = 0
-        self.error = not_found("no such thing")
-        self.routes = [
-            *probes.ROUTES,
-            Rest("POST", "/echo/{word}/{rest*}", self.echo),
-            Rest("GET", "/do/{word}", self.echo),
-            Rpc("IronflowService/TriggerSync", self.sync),
-            ServerStream("PubSubService/Subscribe", lambda _, asked: self.items(asked["pattern"])),
-            Watch("/watch/{word}", self.watch),
-        ]
-
-    async def do(self, word):
-        if word == "fail":
-            raise self.error
-        if word == "wait":
-            self.waiting += 1
-            try:
-                await asyncio.Event().wait()
-            finally:
-                self.waiting -= 1
-
-    async def echo(self, call):
-        await self.do(call.path["word"])
-        seen = {"in": call.environment_id, "bytes": len(call.body), **call.path, **call.query}
-        return Reply(seen, 201, (("etag", "1"),))
-
-    async def sync(self, call, request):
-        await self.do(request.get("event"))
-        return {"results": [{"status": "failed", "output": request.get("data")}]}
-
-    async def items(self, word):
-        yield {"topic": "first"}
-        await self.do(word)
-        while word == "flood":
-            yield {"topic": "x" * 2**20}
-        yield {"topic": "last"}
-
-    async def watch(self, call):
-        await self.do(call.query.get("before"))
-        return self.items(call.path["word"])
-
-    async def ask(self, body, slot):
-        if slot:
-            raise exceptions.UnavailableError("no leader")
-
-    def gateway(self, namespace):
-        return SimpleNamespace(namespace=namespace, partition_count=2, ask=self.ask, now_ms=int)
-
-    @asynccontextmanager
-    async def raw(self, data):
-        reader, writer = await asyncio.open_connection(*self.address)
-        try:
-            writer.write(data)
-            async with asyncio.timeout(PATIENCE_S):
-                yield reader
-        finally:
-            writer.transport.abort()
-
-    def socket(self, path, **options):
-        url = self.url.replace("http", "ws") + path
-        return connect(url, proxy=None, open_timeout=PATIENCE_S, **options)
+from tests.ironflow.door import PATIENCE_S, SHOP, SUBSCRIBE, SYNC, Door, keys, opened, until
 
 
 @pytest.fixture
 async def door(caplog):
-    door = Door()
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        listener.setblocking(False)
-        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        door.address = listener.getsockname()
-        door.url = "http://{}:{}".format(*door.address)
-        door.api = app.Api(
-            door.routes, door.gateway, GatePorter(door.gate), [SHOP], ["flo.example"]
-        )
-        door.server = server.Server(door.api, listener)
-        door.serving = asyncio.create_task(door.server.run())
-        options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
-        async with httpx.AsyncClient(base_url=door.url, **options) as door.http:
-            yield door
-        door.serving.cancel()
-        await asyncio.wait([door.serving])
-    assert door.serving.cancelled()
-    logged = [each for each in caplog.get_records("call") if each.levelno >= logging.WARNING]
-    assert [each.message for each in logged if each.name.startswith(("flo.engine.", "uvi"))] == []
+    async with opened(Door(), caplog) as door:
+        yield door
 
 
 def get(path):
@@ -250,10 +144,6 @@ async def test_pages_of_other_sites_are_kept_away(door):
     assert allowed["access-control-allow-origin"] == SHOP
 
 
-def keys(right, scope=b""):
-    return KeyTable(1, True, (ApiKey("k", digest_of(b"k"), right, scope),))
-
-
 async def test_a_handler_without_a_stated_right_needs_them_all(door):
     for table, status in ((keys(ADMIN, b"a"), 403), (keys(WRITE), 403), (keys(ADMIN), 201)):
         door.gate.set_table(table)
@@ -360,13 +250,6 @@ async def test_a_client_that_sends_all_before_it_reads_learns_of_the_limit(door)
     client = ironflow.IronflowClient(door.url, timeout=PATIENCE_S)
     with pytest.raises(ironflow.PayloadTooLargeError, match="at most 8388608 bytes"):
         await asyncio.to_thread(client.request, "POST", "/echo/x/x", body="x" * (9 << 20))
-
-
-async def test_a_client_of_http_2_is_told_what_is_missing(door):
-    async with pyqwest.HTTPTransport(http_version=pyqwest.HTTPVersion.HTTP2) as transport:
-        answer = await pyqwest.Client(transport).post(f"{door.url}/x", content=b"x")
-    assert answer.status == 501
-    assert b"WorkerService/Connect" in answer.content
 
 
 async def test_slow_and_idle_clients_are_disconnected_but_not_those_that_wait(door):

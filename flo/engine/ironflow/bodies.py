@@ -49,7 +49,7 @@ class Body:
                 raise GoneError
             part: bytes = message.get("body", b"")
             self._has_ended = not message.get("more_body")
-            self._grow(len(collected) + len(part), "the body")
+            self.hold(len(collected) + len(part), "the body")
             if self._has_ended:
                 whole = bytes(collected + part) if collected else part
                 return self.inflated(whole, headers.get("content-encoding", ""))
@@ -73,7 +73,7 @@ class Body:
             plain = inflater.decompress(data, self.most + 1)
         except zlib.error as error:
             raise invalid(f"the body is no gzip: {error}") from None
-        self._grow(len(plain), "the inflated body")
+        self.hold(len(plain), "the inflated body")
         if not inflater.eof or inflater.unused_data:
             raise invalid("the body is not exactly one gzip stream")
         return plain
@@ -82,7 +82,8 @@ class Body:
         self._budget.taken -= self._size
         self._size = 0
 
-    def _grow(self, size: int, what: str) -> None:
+    def hold(self, size: int, what: str) -> None:
+        """Counts it with this size from now on. Raises ApiError."""
         if size > self.most:
             raise _too_long(what, self.most)
         more = size - self._size

@@ -1,11 +1,12 @@
 """The Connect protocol: content types, deadlines and the frames of streams."""
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from typing import NamedTuple
 
 from flo.engine.ironflow import binary_form, json_form, values
-from flo.engine.ironflow.bodies import Body
+from flo.engine.ironflow.bodies import Body, GoneError, Receive
 from flo.engine.ironflow.calls import ApiError, Message, invalid
+from flo.engine.ironflow.errors import too_large
 from flo.engine.ironflow.schema import METHODS
 
 UNARY = ("application/json", "application/proto")
@@ -56,7 +57,7 @@ def timeout_s(headers: Mapping[str, str]) -> float | None:
 
 
 def unframed(data: bytes, headers: Mapping[str, str], body: Body) -> bytes:
-    """The one message that opens a server stream. Raises ApiError."""
+    """The message of exactly one frame. Raises ApiError."""
     length = int.from_bytes(data[1:_HEAD_BYTES])
     if len(data) != _HEAD_BYTES + length or data[0] not in (0, _COMPRESSED):
         raise invalid("the body must be one frame: a flag, a length of 4 bytes, and the message")
@@ -64,6 +65,36 @@ def unframed(data: bytes, headers: Mapping[str, str], body: Body) -> bytes:
     if data[0] and encoding in ("", "identity"):
         raise invalid("the frame is compressed: say how in connect-content-encoding")
     return body.inflated(data[_HEAD_BYTES:], encoding if data[0] else "")
+
+
+async def messages(
+    receive: Receive, headers: Mapping[str, str], body: Body
+) -> AsyncIterator[bytes]:
+    """Of a request that streams. Each has the limit of a body, and counts in the budget until the
+    next is asked for. Raises ApiError and GoneError."""
+    data, has_more = bytearray(), True
+    while has_more:
+        part = await receive()
+        if part["type"] != "http.request":
+            raise GoneError
+        data += part.get("body", b"")
+        has_more = part.get("more_body", False)
+        while len(data) >= _HEAD_BYTES:
+            if data[0] not in (0, _COMPRESSED):
+                raise invalid(f"a frame has the flag {data[0]}: give 0, or 1 if it is compressed")
+            length = int.from_bytes(data[1:_HEAD_BYTES])
+            if length > body.most:
+                raise too_large(f"a message is too long: at most {body.most} bytes")
+            size = _HEAD_BYTES + length
+            body.hold(min(len(data) - _HEAD_BYTES, length), "a message")
+            if len(data) < size:
+                break
+            message = unframed(bytes(data[:size]), headers, body)
+            del data[:size]
+            yield message
+            body.release()
+    if data:
+        raise invalid(f"the request ends {len(data)} bytes into a frame")
 
 
 def frame(message: bytes, flag: int = 0) -> bytes:

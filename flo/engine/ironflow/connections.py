@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any, cast
 
@@ -10,7 +11,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 from uvicorn.server import ServerState
 
-from flo.engine.ironflow import errors, http_2, values
+from flo.engine.ironflow import errors, values
 from flo.engine.ironflow.app import ON_START
 from flo.engine.ironflow.calls import ApiError, invalid
 
@@ -19,10 +20,12 @@ HEAD_S = 10
 BODY_S = 60
 IDLE_S = 120
 """Longer than the 90 s of the SDKs' pools, so the client is the one that closes."""
+STALL_S = 30
+"""A client that reads nothing of its answers for so long is disconnected."""
 _FRAMING_BYTES_MAX = 1 << 20
 """Of the chunk sizes and trailers of a body."""
-_HTTP_2_BYTES_MAX = 1_024
-"""Before the first request."""
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+"""With which a client of HTTP/2 begins."""
 
 _logger = logging.getLogger("flo.engine.http")
 _logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
@@ -59,9 +62,14 @@ class WholeAnswer:
 
 
 class HttpConnection(HttpToolsProtocol):
-    """Call `look` once a second. Time counts in looks, so a host that stalls ends no request."""
+    """Call `look` once a second. Time counts in looks, so a host that stalls ends no request.
 
-    def __init__(self, config: Config, state: ServerState) -> None:
+    `http_2` makes the protocol that takes over if the client begins with `PREFACE`.
+    """
+
+    def __init__(
+        self, config: Config, state: ServerState, http_2: Callable[[], asyncio.Protocol]
+    ) -> None:
         super().__init__(config, state, {ON_START: self._started})
         self.logger, self.access_log = _logger, False
         self._task: asyncio.Task[Any] | None = None
@@ -75,7 +83,9 @@ class HttpConnection(HttpToolsProtocol):
         """Received for this request, and not of its body."""
         self._objection: ApiError | None = None
         self._is_lost = False
-        self._http_2 = b""
+        self._http_2 = http_2
+        self._opening: bytes | None = b""
+        """The first bytes, until they tell the version."""
 
     def look(self) -> None:
         if self._is_lost:
@@ -87,24 +97,26 @@ class HttpConnection(HttpToolsProtocol):
         self._looks = 0 if is_serving and self._part != "body" else self._looks + 1
         most = {"head": HEAD_S, "body": BODY_S}.get(self._part, IDLE_S)
         if self._looks > most and self._part:
-            message = f"the {self._part} of the request took more than {most} s"
-            self._refuse(ApiError("deadline_exceeded", message, status=408))
+            self._refuse(too_slow(self._part, most))
         elif self._looks > most:
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
         if self._is_lost:
             return
-        if self._http_2 or (data.startswith(http_2.PREFACE) and not self.scope):
-            self._http_2 += data
-            if (answer := http_2.answer(self._http_2)) or len(self._http_2) > _HTTP_2_BYTES_MAX:
-                self._end(answer or b"")
-            return
+        if self._opening is not None:
+            data, self._opening = self._opening + data, None
+            if data.startswith(PREFACE):
+                self._hand_over(data)
+                return
+            if PREFACE.startswith(data):
+                self._opening, self._part = data, "head"
+                return
         self._other_bytes += len(data)
         super().data_received(data)
         most = _FRAMING_BYTES_MAX if self._part == "body" else HEAD_BYTES_MAX
         if self._other_bytes > most:
-            self._refuse(_long_head())
+            self._refuse(long_head())
 
     def on_message_begin(self) -> None:
         super().on_message_begin()
@@ -112,7 +124,7 @@ class HttpConnection(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         if len(self.url) + sum([len(n) + len(v) + 4 for n, v in self.headers]) > HEAD_BYTES_MAX:
-            self._objection = _long_head()
+            self._objection = long_head()
             raise self._objection  # The parser stops, and `send_400_response` follows.
         if self._is_serving():
             self._earlier.append(self.cycle)
@@ -145,6 +157,14 @@ class HttpConnection(HttpToolsProtocol):
         self.app_state.clear()
         self._abandon()
 
+    def _hand_over(self, data: bytes) -> None:
+        self.connections.discard(self)
+        self.app_state.clear()
+        successor = self._http_2()
+        self.transport.set_protocol(successor)
+        successor.connection_made(self.transport)
+        successor.data_received(data)
+
     def _is_serving(self) -> bool:
         cycle: RequestResponseCycle | None = self.cycle
         return cycle is not None and not cycle.response_complete
@@ -175,7 +195,7 @@ class HttpConnection(HttpToolsProtocol):
             self._looks = 0
             self._abandon()
             self.transport.write(last)
-            if not self._http_2 and self.transport.can_write_eof():
+            if self.transport.can_write_eof():
                 self.transport.write_eof()
             self.flow.resume_reading()
 
@@ -186,7 +206,12 @@ class WebSocketConnection(WebSocketsSansIOProtocol):
         self.logger = self.conn.logger = _logger
 
 
-def _long_head() -> ApiError:
+def too_slow(part: str, seconds: int) -> ApiError:
+    message = f"the {part} of the request took more than {seconds} s"
+    return ApiError("deadline_exceeded", message, status=408)
+
+
+def long_head() -> ApiError:
     message = f"the head of the request is too long: at most {HEAD_BYTES_MAX} bytes"
     return ApiError("invalid_argument", message, status=431)
 

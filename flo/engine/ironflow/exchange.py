@@ -36,6 +36,7 @@ class Exchange:
     """`common` are the headers of every answer."""
 
     __slots__ = (
+        "_is_http_2",
         "_is_streaming",
         "_kind",
         "_receive",
@@ -51,6 +52,7 @@ class Exchange:
         self._kind = "http" if scope["type"] == "http" else "websocket.http"
         self._receive = receive
         self._send = send
+        self._is_http_2 = scope.get("http_version") == "2"
         self._is_streaming = False
         self.body = body
         self.headers = _headers(scope["headers"])
@@ -132,17 +134,17 @@ class Exchange:
     async def duplex(self, route: Duplex, call: Call) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
 
+        if not self._is_http_2:
+            message = (
+                f"{route.method} streams both ways, which needs HTTP/2: turn it on in the client"
+                " and in each proxy, or use a polling worker"
+            )
+            await self.refuse_method(ApiError("unimplemented", message, status=505))
+            return
+
         async def requests() -> AsyncIterator[Message]:
-            data, has_more = bytearray(), True
-            while has_more:
-                part = await self._receive()
-                data += part.get("body", b"")
-                has_more = part.get("more_body", False)
-                while len(data) >= (size := 5 + int.from_bytes(data[1:5])):
-                    yield codec.decode(
-                        connect.unframed(bytes(data[:size]), self.headers, self.body)
-                    )
-                    del data[:size]
+            async for data in connect.messages(self._receive, self.headers, self.body):
+                yield codec.decode(data)
 
         await self._stream(codec, lambda: route.handle(call, requests()))
 
@@ -163,6 +165,8 @@ class Exchange:
         self._is_streaming, refusal = True, None
         try:
             await self._in_time(pass_on)
+        except GoneError:
+            raise
         except Exception as error:
             refusal = errors.refusal_of(error, self.name)
             self.status = errors.status_of(refusal)

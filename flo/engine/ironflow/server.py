@@ -15,7 +15,14 @@ from uvicorn.config import Config
 from uvicorn.server import ServerState
 
 from flo.engine.ironflow.app import Api
-from flo.engine.ironflow.connections import HEAD_S, IDLE_S, HttpConnection, WebSocketConnection
+from flo.engine.ironflow.connections import (
+    HEAD_S,
+    IDLE_S,
+    STALL_S,
+    HttpConnection,
+    WebSocketConnection,
+)
+from flo.engine.ironflow.http_2 import ALPN, Http2Connection
 from flo.engine.ironflow.routes import ROUTES
 from flo.engine.porter import Porter
 from flo.functions._gateway import Gateway
@@ -23,8 +30,6 @@ from flo.functions._gateway import Gateway
 CONNECTIONS_MAX = 8_192
 """Or half of the files that the process may open. Further ones wait in the backlog."""
 LOOK_S = 1.0
-STALL_S = 30
-"""A client that reads nothing of its answers for so long is disconnected."""
 FINISH_S = 0.3
 """At a stop, calls get so long to finish, and the rest as long again to be cancelled."""
 _ACCEPTS_PER_TURN = 64
@@ -65,6 +70,8 @@ class Server:
             timeout_keep_alive=IDLE_S,
         )
         self._config.load()
+        if api.porter.tls is not None:
+            api.porter.tls.set_alpn_protocols(ALPN)
         files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
         self._most = min(CONNECTIONS_MAX, files // 2) if files > 0 else CONNECTIONS_MAX
         self._opening: set[asyncio.Task[Any]] = set()
@@ -102,13 +109,16 @@ class Server:
         tls = self._api.porter.tls
         try:
             await self._loop.connect_accepted_socket(
-                lambda: HttpConnection(self._config, self._state),
+                lambda: HttpConnection(self._config, self._state, self._http_2),
                 accepted,
                 ssl=tls,
                 ssl_handshake_timeout=None if tls is None else HEAD_S,
             )
         except OSError:
             accepted.close()
+
+    def _http_2(self) -> Http2Connection:
+        return Http2Connection(self._api, self._state)
 
     def _look(self) -> None:
         self._api.review()
@@ -119,7 +129,7 @@ class Server:
                 self._stalled[connection] = unsent, looks + 1 if unsent >= earlier else 0
                 if looks >= STALL_S:
                     connection.transport.abort()
-            if isinstance(connection, HttpConnection):
+            if isinstance(connection, HttpConnection | Http2Connection):
                 connection.look()
 
     async def _stop(self) -> None:
