@@ -117,6 +117,16 @@ def new_event(name: str, data: object, now_ms: int, key: str | None = None) -> E
     return Event(new_event_id(now_ms), name, now_ms, encoded, key=key)
 
 
+def checked_metadata(metadata: object) -> dict[str, object]:
+    """As it will be read back."""
+    if not isinstance(metadata, Mapping):
+        raise ValidationError("metadata must be an object")
+    encoded = codec_of(Any).encode(dict(metadata), "metadata") if metadata else b"{}"
+    if len(encoded) > METADATA_BYTES_MAX:
+        raise ValidationError(f"metadata of {len(encoded)} bytes: at most {METADATA_BYTES_MAX}")
+    return dict(json.loads(encoded))
+
+
 def new_event_id(now_ms: int) -> str:
     return "e" + format_id(new_id(0, now_ms, int.from_bytes(urandom(8))))[1:]
 

@@ -171,28 +171,46 @@ class EventLog:
         `sift` decides the starts that have filters. Without it the engine does so later, and the
         answer leaves them out.
         """
-        gateway, slot = self._gateway, self._slot
-        triggers = self._triggers if self._is_recent(self._kept_ms) else await self.triggers()
         key = system_key(EVENTS, f"key/{event.name} {event.key}".encode())
+
+        def remember(started: Event) -> tuple[SystemChange, ...]:
+            if event.key is None:
+                return ()
+            answer = json.dumps([event.id, runs_of(started)], ensure_ascii=False).encode()
+            return (SystemChange(key, answer, KEY_KEEP_MS),)
+
+        expected = {} if event.key is None else {key: 0}
         while True:
-            event = self.with_starts(event, triggers)
-            event = sift(event) if sift else event
-            sure = {each.function: format_id(each.run) for each in event.starts if not each.when}
-            emitted = Emitted(event.id, sure)
-            expected = {TRIGGERS: triggers.version}
-            writes: tuple[SystemChange, ...] = ()
-            if event.key is not None:
-                answer = json.dumps([emitted.id, emitted.runs], ensure_ascii=False).encode()
-                expected[key], writes = 0, (SystemChange(key, answer, KEY_KEEP_MS),)
             with suppress(ConflictError):
-                await system.commit(gateway, slot, expected, writes, (self.append_of(event),))
-                self.has_emitted = True
-                return emitted
-            if event.key is not None and (row := await system.get(gateway, slot, key)):
+                return Emitted(event.id, runs_of(await self.post(event, sift, expected, remember)))
+            if event.key is not None and (row := await system.get(self._gateway, self._slot, key)):
                 first, runs = json.loads(row.value)
                 self.has_emitted = True
                 return Emitted(first, runs, existed=True)
-            triggers = await self._read_triggers()
+
+    async def post(
+        self,
+        event: Event,
+        sift: Callable[[Event], Event] | None,
+        expected: Mapping[bytes, int],
+        writes_of: Callable[[Event], tuple[SystemChange, ...]],
+    ) -> Event:
+        """Appends an event and changes system keys of its home, in one commit. `writes_of` gets the
+        event with its starts, which is also the result. Raises ConflictError."""
+        triggers = self._triggers if self._is_recent(self._kept_ms) else await self.triggers()
+        while True:
+            event = self.with_starts(event, triggers)
+            event = sift(event) if sift else event
+            versions, posts = {TRIGGERS: triggers.version, **expected}, (self.append_of(event),)
+            try:
+                await system.commit(self._gateway, self._slot, versions, writes_of(event), posts)
+            except ConflictError:
+                triggers = await self._read_triggers()
+                if triggers.version == versions[TRIGGERS]:
+                    raise
+            else:
+                self.has_emitted = True
+                return event
 
     async def triggers(self) -> Triggers:
         """Prepares an emit, and returns the present triggers."""
@@ -250,6 +268,11 @@ class EventLog:
         elif row.version != self._triggers.version:
             self._triggers = Triggers(row.value, row.version)
         return self._triggers
+
+
+def runs_of(event: Event) -> dict[str, str]:
+    """The runs that are sure to start, by function."""
+    return {each.function: format_id(each.run) for each in event.starts if not each.when}
 
 
 def _encode_triggers(triggers: Mapping[str, Trigger]) -> bytes:

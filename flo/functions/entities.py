@@ -1,13 +1,157 @@
 """Appends to entities and reads them."""
 
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import aclosing
+from typing import Any
 
 from flo._caller import Caller
+from flo._checks import within_if_given
+from flo.functions import _entities
+from flo.functions._arguments import name_of
+from flo.functions._entity_appends import append
+from flo.functions._entity_rows import VERSION_MAX, Entity
+from flo.functions._event_records import checked_metadata, decode_event, new_event
 from flo.functions._gateway import Gateway
+from flo.functions._log import public
+from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
+from flo.functions.event_types import Event
 
 
 class EntityOperations:
-    """`client.entities`."""
+    """`client.entities`: things such as an order, each stored as the list of its events. The
+    events have the versions 1, 2, 3 and so on, and are also events of the namespace.
+
+    Example:
+        await client.entities.append("order-7", "order.placed", {"total": 30}, type="order")
+    """
 
     def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
+
+    async def append(
+        self,
+        entity_id: str,
+        name: str,
+        data: object = None,
+        *,
+        type: str | None = None,  # noqa: A002
+        expected_version: int | None = None,
+        key: str | None = None,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Appended:
+        """Appends an event, which starts functions and ends waits as an emitted one does.
+
+        type: the first event sets the entity's type, or else it is "entity".
+        expected_version: the version that the entity must have; 0 if it must be new.
+        key: a further call with this key for this entity returns the first result.
+        metadata: up to 8 KiB of JSON beside the data's 512 KiB.
+
+        Raises ConflictError if the entity has another version, which the message tells, or is
+        deleted; and ValidationError.
+
+        Example:
+            first = await client.entities.append("cart-1", "cart.opened", expected_version=0)
+            print(first.version)  # 1
+        """
+        entity = Entity(self._gateway, entity_id)
+        expected = within_if_given("expected_version", expected_version, 0, VERSION_MAX)
+        event = new_event(name, data, self._gateway.now_ms(), key)
+        if metadata is not None:
+            event = event._replace(metadata=checked_metadata(metadata))
+        return await append(entity, event, kind=type, expected=expected)
+
+    async def read(
+        self,
+        entity_id: str,
+        *,
+        start: int | None = None,
+        limit: int | None = None,
+        backwards: bool = False,
+    ) -> AsyncGenerator[Event, None]:
+        """Gives the events that an entity has now, oldest first; none if there is no such entity.
+
+        start: the version of the first event to give.
+        backwards: newest first.
+
+        Example:
+            await client.entities.append("cart-2", "item.added", {"sku": "tea"})
+            async for event in client.entities.read("cart-2"):
+                print(event.entity_version, event.name, event.data)
+        """
+        within_if_given("start", start, 1, VERSION_MAX)
+        within_if_given("limit", limit, 0, VERSION_MAX)
+        entity = Entity(self._gateway, entity_id)
+        if (info := await entity.info()) is not None:
+            versions = _entities.span_of(info, start, limit, backwards=backwards)
+            async with aclosing(_entities.records(entity, versions)) as records:
+                async for record in records:
+                    yield public(*decode_event(record))
+
+    async def info(self, entity_id: str) -> EntityInfo | None:
+        """Returns an entity's type and version; None if it has no events.
+
+        Example:
+            print(await client.entities.info("cart-0"))  # None
+        """
+        return await Entity(self._gateway, entity_id).info()
+
+    async def list(
+        self,
+        *,
+        type: str | None = None,  # noqa: A002
+        prefix: str = "",
+        deleted: bool = False,
+    ) -> AsyncGenerator[EntityInfo, None]:
+        """Gives the entities, ordered by id.
+
+        prefix: only those whose ids begin so; the others are not read.
+        deleted: also the deleted ones.
+
+        Example:
+            async for entity in client.entities.list(type="order"):
+                print(entity.id, entity.version)
+        """
+        if type is not None:
+            name_of("entity type", type)
+        start = b"" if prefix == "" else name_of("prefix", prefix)
+        async with aclosing(_entities.heads(self._gateway, start)) as heads:
+            async for info in heads:
+                if type in (None, info.type) and (deleted or not info.deleted):
+                    yield info
+
+    async def save_snapshot(self, entity_id: str, version: int, state: object) -> None:
+        """Stores the state after the event with this version, as up to 1,000 KiB of JSON.
+
+        Raises NotFoundError, ValidationError, and ConflictError if the entity is deleted.
+
+        Example:
+            added = await client.entities.append("cart-3", "item.added", {"sku": "tea"})
+            await client.entities.save_snapshot("cart-3", added.version, {"items": ["tea"]})
+        """
+        await _entities.save_snapshot(Entity(self._gateway, entity_id), version, state)
+
+    async def snapshot(
+        self, entity_id: str, *, at_most: int | None = None
+    ) -> EntitySnapshot | None:
+        """Returns the snapshot with the highest version, or the highest up to `at_most`.
+
+        Example:
+            saved = await client.entities.snapshot("cart-4")
+            start = saved.version + 1 if saved else 1
+        """
+        within_if_given("at_most", at_most, 1, VERSION_MAX)
+        entity = Entity(self._gateway, entity_id)
+        info = await entity.info()
+        return None if info is None else await _entities.snapshot(entity, info, at_most)
+
+    async def delete(self, entity_id: str, *, purge: bool = False) -> bool:
+        """Closes an entity for good with the event `$stream.deleted`, and removes its snapshots.
+        False if there is no such entity.
+
+        purge: also removes its earlier events. Their records in the namespace's log stay.
+
+        Example:
+            await client.entities.append("cart-5", "cart.opened")
+            print(await client.entities.delete("cart-5", purge=True))  # True
+        """
+        return await _entities.delete(Entity(self._gateway, entity_id), purge=purge) is not None

@@ -5,16 +5,15 @@ from functools import partial
 
 from flo._checks import within
 from flo.engine.filters import sifted
-from flo.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route, Rpc, invalid
+from flo.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route, Rpc
 from flo.engine.ironflow.endings import start_of
 from flo.engine.ironflow.functions import find
 from flo.engine.ironflow.inputs import INVOKED, event_id_of
 from flo.engine.ironflow.runs import result_of
 from flo.engine.ironflow.values import field, load_object
 from flo.exceptions import FloError, ValidationError
-from flo.functions._event_records import METADATA_BYTES_MAX, Event, new_event
+from flo.functions._event_records import Event, checked_metadata, new_event
 from flo.functions._gateway import Gateway
-from flo.functions._values import UNKNOWN
 from flo.functions.run_types import Emitted
 from flo.wire.limits import U32_MAX
 from flo.wire.run_ids import format_id
@@ -29,12 +28,8 @@ def _event(gateway: Gateway, name: str, request: Message) -> Event:
     """Raises ApiError and ValidationError."""
     key, metadata = request.get("idempotency_key") or None, request.get("metadata") or {}
     event = new_event(name, request.get("data", {}), gateway.now_ms(), key)
-    if not isinstance(metadata, dict):
-        raise invalid("metadata must be an object")
-    if metadata and (size := len(UNKNOWN.encode(metadata, "metadata"))) > METADATA_BYTES_MAX:
-        raise invalid(f"metadata of {size} bytes: at most {METADATA_BYTES_MAX}")
     version = within("version", request.get("version") or 1, 1, U32_MAX)
-    return event._replace(source=_SOURCE, version=version, metadata=metadata)
+    return event._replace(source=_SOURCE, version=version, metadata=checked_metadata(metadata))
 
 
 async def _emit(gateway: Gateway, request: Message) -> Emitted:

@@ -65,13 +65,16 @@ def _event(head: Message, data: object, event_id: str, at_ms: int) -> Message:
         "timestamp": time_text(typed("time_ms", at_ms) % _TIME_MS_MAX),
         "version": typed("version", 1),
     }
-    key = typed("key", "")
+    key, entity = typed("key", ""), typed("entity", {})
     rare = {
         "source": typed("source", ""),
         "metadata": typed("metadata", {}),
         "idempotency_key": key,
         "idempotencyKey": key,
     }
+    for name, kind in (("id", str), ("type", str), ("version", int)):
+        if type(entity.get(name)) is kind:
+            rare[f"entity_{name}"] = entity[name]
     return event | {name: value for name, value in rare.items() if value}
 
 

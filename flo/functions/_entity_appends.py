@@ -1,0 +1,168 @@
+"""Appends an event to an entity: one commit of its head, the event's row and the log's record."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from weakref import WeakValueDictionary
+
+from flo.exceptions import ConflictError, FloError, ValidationError, ValueTooLargeError
+from flo.functions._arguments import name_of
+from flo.functions._entity_line import Place
+from flo.functions._entity_rows import TOMBSTONE, Entity, info_of, links_of
+from flo.functions._event_records import Event, Subject, decode_event, encode_event
+from flo.functions._event_search import find_event
+from flo.functions._events import runs_of
+from flo.functions._gateway import Gateway
+from flo.functions._log import Log, sequence_of
+from flo.functions.entity_types import Appended, EntityInfo
+from flo.wire.engine_messages import SystemChange
+from flo.wire.engine_terms import EVENTS
+from flo.wire.run_ids import parse_id
+from flo.wire.run_terms import REPORT_BYTES_MAX
+from flo.wire.status import Ran, Reason
+from flo.wire.stream_messages import StreamId
+
+DEFAULT_TYPE = "entity"
+RECORD_BYTES_MAX = REPORT_BYTES_MAX // 2 - (4 << 10)
+"""A commit has the record twice. This leaves the largest event 32 KiB to name its runs."""
+LINK_KEEP_MS = 30 * 86_400_000
+
+_locks: WeakValueDictionary[tuple[Gateway, str], asyncio.Lock] = WeakValueDictionary()
+"""The appends of one client wait here, so only one of them at a time stands in the line."""
+
+
+async def append(
+    entity: Entity,
+    event: Event,
+    *,
+    kind: str | None = None,
+    expected: int | None = None,
+    sift: Callable[[Event], Event] | None = None,
+) -> Appended:
+    """`kind` is the entity's type, and `sift` as for an emit. Raises ConflictError."""
+    if event.name == TOMBSTONE:
+        raise ValidationError(f"event name {TOMBSTONE!r}: only the entity's deletion appends that")
+    if kind is not None:
+        name_of("entity type", kind)
+    return await Append(entity, event, kind, expected, sift).run()
+
+
+class Append:
+    """One call, with all its attempts."""
+
+    def __init__(
+        self,
+        entity: Entity,
+        event: Event,
+        kind: str | None,
+        expected: int | None,
+        sift: Callable[[Event], Event] | None,
+    ) -> None:
+        self._entity = entity
+        self._event = event
+        self._kind = kind
+        self._expected = expected
+        self._sift = sift
+        self._key = None if event.key is None else entity.keys + event.key.encode()
+        self._log = Log(entity.gateway, EVENTS)
+        self._place = Place(entity)
+
+    async def run(self) -> Appended:
+        entity = self._entity
+        await entity.gateway.events.keep_all()
+        async with _locks.setdefault((entity.gateway, entity.id), asyncio.Lock()):
+            after = None
+            try:
+                event, after = await self._commit()
+            finally:
+                if after is None:
+                    await self._place.leave()
+        assert event.entity is not None, "it is the record of an entity"
+        sequence = await self._sequence(event.id, after)
+        return Appended(event.id, event.entity.version, sequence, runs_of(event), after is None)
+
+    async def _commit(self) -> tuple[Event, StreamId | None]:
+        """The event and a position before its record; None if its key has appended it earlier."""
+        entity, has_lost = self._entity, False
+        while True:
+            head = await entity.get(entity.head)
+            # After the head: a repetition must not be refused for the version that it has made.
+            if (first := await self._first()) is not None:
+                return first, None
+            info = self._next(None if head is None else info_of(head))
+            if has_lost or await self._place.is_needed():
+                await self._place.wait()
+                has_lost = False
+                continue
+            after = (await self._log.info()).last
+            event = self._event._replace(entity=Subject(info.id, info.type, info.version))
+            # Whoever writes the key writes the head too, so the head's version stands for both.
+            expected = {entity.head: 0 if head is None else head.version}
+            writes = partial(self._writes, info)
+            with suppress(ConflictError):
+                return await entity.gateway.events.post(event, self._sift, expected, writes), after
+            has_lost = True
+
+    async def _first(self) -> Event | None:
+        entity = self._entity
+        if self._key is None or (known := await entity.get(self._key)) is None:
+            return None
+        row = await entity.get(entity.event_key(int(known.value)))
+        return None if row is None else decode_event(row.value)[0]
+
+    def _next(self, old: EntityInfo | None) -> EntityInfo:
+        """The head after this event."""
+        entity, at_ms = self._entity, self._event.time_ms
+        old = old or EntityInfo(entity.id, self._kind or DEFAULT_TYPE, 0, 0, at_ms, at_ms)
+        if old.deleted:
+            raise entity.deleted()
+        if self._kind not in (None, old.type):
+            raise ValidationError(
+                f"the entity {entity.id!r} has the type {old.type!r}, not {self._kind!r}: entities"
+                " of different types need different ids"
+            )
+        if self._expected not in (None, old.version):
+            raise ConflictError(
+                f"version conflict: the entity {entity.id!r} is at version {old.version}, not"
+                f" {self._expected}. Read its new events, then decide again",
+                reason=Reason.CAS_MISMATCH,
+                ran=Ran.NO,
+            )
+        return replace(
+            old,
+            version=old.version + 1,
+            event_count=old.event_count + 1,
+            updated_ms=max(old.updated_ms, at_ms),
+            deleted=self._event.name == TOMBSTONE,
+        )
+
+    def _writes(self, info: EntityInfo, event: Event) -> tuple[SystemChange, ...]:
+        entity, record = self._entity, encode_event(event)
+        if len(record) > RECORD_BYTES_MAX:
+            raise ValueTooLargeError(
+                f"the event {event.name!r} has {len(record)} bytes with the {len(event.starts)}"
+                f" runs that it starts: at most {RECORD_BYTES_MAX}. Store its data elsewhere, and"
+                " pass its key"
+            )
+        writes = [entity.head_of(info), SystemChange(entity.event_key(info.version), record)]
+        if self._key is not None:
+            writes.append(SystemChange(self._key, b"%d" % info.version))
+        if info.deleted:
+            writes.append(SystemChange(entity.fence, b""))
+        if parse_id(event.source) is not None:
+            link = links_of(event.source) + entity.id.encode()
+            writes.append(SystemChange(link, b"", LINK_KEEP_MS))
+        return *writes, *self._place.leaving
+
+    async def _sequence(self, event_id: str, after: StreamId | None) -> int:
+        # The event is stored: an error now would make its caller append it again.
+        with suppress(FloError):
+            log = self._log
+            found = await (
+                find_event(log, event_id) if after is None else log.find(event_id, after)
+            )
+            if found is not None:
+                return sequence_of(found.id)
+        return 0
