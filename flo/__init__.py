@@ -114,6 +114,8 @@ from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
 from flo.functions.event_types import Event
 from flo.functions.outbox import Outbox
+from flo.functions.projection import Projection
+from flo.functions.projection_types import ProjectionInfo
 from flo.functions.projections import ProjectionOperations
 from flo.functions.run import Run
 from flo.functions.run_types import Emitted, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
@@ -355,6 +357,8 @@ __all__ = [
     "PayloadTooLargeError",
     "PeekOptions",
     "PendingEntry",
+    "Projection",
+    "ProjectionInfo",
     "ProjectionOperations",
     "ProtocolError",
     "PutOptions",

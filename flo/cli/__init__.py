@@ -133,6 +133,12 @@ def _restore() -> click.Command:
     return restore_command
 
 
+def _projection() -> click.Command:
+    from flo.cli.projection import projection_group
+
+    return projection_group
+
+
 def _run() -> click.Command:
     from flo.cli.run import run_group
 
@@ -190,6 +196,7 @@ main.loaders = {
     "kv": _kv,
     "namespace": _namespace,
     "node": _node,
+    "projection": _projection,
     "queue": _queue,
     "restore": _restore,
     "run": _run,

@@ -76,7 +76,9 @@ async def _serve(settings: Settings, app: App, options: WorkerOptions) -> None:
 
 
 def _summary(settings: Settings, app: App, options: WorkerOptions) -> str:
-    names = ", ".join(f"{each.name} (version {each.version})" for each in app.functions.values())
+    served = [(name, each.version) for name, each in app.functions.items()]
+    served += [(f"projection {name}", each.version) for name, each in app.projections.items()]
+    names = ", ".join(f"{name} (version {version})" for name, version in served)
     labels = f", labels {json.dumps(options['labels'])}" if options["labels"] else ""
     place = f"namespace {settings.namespace} at {settings.host}"
     return f"{names}; {place}, concurrency {options['concurrency']}{labels}"

@@ -16,6 +16,7 @@ from flo.functions._attempt import Attempt
 from flo.functions._gateway import BLOCK_MS
 from flo.functions._host import Host
 from flo.functions._presence import Presence
+from flo.functions._projection_runner import Runner
 from flo.functions.app import App
 from flo.wire.run_messages import Lease, RunTake, RunTouch, Served, Task
 from flo.wire.run_terms import ITEMS_MAX, TAKE_MAX, Suspects
@@ -43,6 +44,7 @@ class Crew:
         self._gateway = host.gateway
         self._labels = labels
         self._functions = {each._encoded_name: each for each in app.functions.values()}
+        self._runners = [Runner(host, each) for each in app.projections.values()]
         self._presence = Presence(host, app, metadata)
         self._loop = asyncio.get_running_loop()
         self._held: dict[int, dict[Attempt, asyncio.Task[None]]] = {}
@@ -59,6 +61,8 @@ class Crew:
             await self._stopped.wait()
             if working := self._working():
                 await asyncio.wait(working)
+            for runner in self._runners:
+                await runner.calm.wait()
         finally:
             await self._leave()
         if self._failure is not None:
@@ -111,6 +115,8 @@ class Crew:
         self._spawn(self._takers, self._take_suspects(takes))
         self._spawn(self._keepers, self._presence.keep(self.stop))
         self._spawn(self._keepers, self._presence.warn())
+        for runner in self._runners:
+            self._spawn(self._keepers, runner.run())
 
     async def _room(self) -> int:
         host = self._host

@@ -96,14 +96,19 @@ class Log:
         info: StreamInfoResult = await self.gateway.ask(body, self.slot)
         return info
 
-    async def count(self, after: StreamId) -> int:
-        """The records behind a position. A trim that removes nothing counts without reading."""
+    async def count(self, after: StreamId, last: StreamId | None = None) -> int:
+        """The records behind a position, up to `last`."""
         info = await self.info()
-        if after < info.first or after >= info.last:
-            return info.record_count if after < info.first else 0
-        body = StreamTrim(self.gateway.namespace, self.stream, after, dry_run=True)
-        earlier: Trimmed = await self.gateway.write(body, self.slot)
-        return max(0, info.record_count - earlier.removed)
+        end = await self._count_to(info, last or info.last) if after < (last or info.last) else 0
+        return end and max(0, end - await self._count_to(info, after))
+
+    async def _count_to(self, info: StreamInfoResult, last: StreamId) -> int:
+        """A trim that removes nothing counts without reading."""
+        if not info.first <= last < info.last:
+            return 0 if last < info.first else info.record_count
+        body = StreamTrim(self.gateway.namespace, self.stream, last, dry_run=True)
+        counted: Trimmed = await self.gateway.write(body, self.slot)
+        return counted.removed
 
     async def between(
         self, after: StreamId, last: StreamId | None = None

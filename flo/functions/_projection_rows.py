@@ -12,7 +12,7 @@ The home `@projections` of a namespace has these system keys:
 import json
 from collections.abc import Mapping
 from os import urandom
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 from urllib.parse import quote
 
 from flo.functions._log import START
@@ -24,6 +24,7 @@ PROJECTIONS = b"@projections"
 MANAGED, EXTERNAL, SQL = "managed", "external", "sql"
 GLOBAL = "__global__"
 """The key of the one state of a projection without partitions, and of events without a value."""
+STATE_BYTES_MAX = 512 << 10
 ALL = system_key(PROJECTIONS, b"is/")
 OLD = system_key(PROJECTIONS, b"old/")
 DEFINITION, PROGRESS, LEASE = b"definition", b"progress", b"lease"
@@ -147,9 +148,16 @@ def stored_of(rows: Mapping[bytes, SystemRow]) -> Stored | None:
     return Stored(definition, Progress(**progress), rows[PROGRESS].version, rows.get(LEASE))
 
 
-def encode_state(state: State) -> bytes:
-    """A line of JSON, and the data."""
-    return b"%b\n%b" % (_write(state[1:]).encode(), state.data)
+def status_of(progress: Progress) -> Literal["active", "rebuilding", "paused", "error"]:
+    if progress.is_paused or progress.error:
+        return "paused" if progress.is_paused else "error"
+    return "rebuilding" if progress.is_rebuilding else "active"
+
+
+def state_change(stored: Stored, key: str, state: State) -> SystemChange:
+    """Its row has a line of JSON, and the data."""
+    value = b"%b\n%b" % (_write(state[1:]).encode(), state.data)
+    return SystemChange(states_of(stored.progress.life) + key.encode(), value)
 
 
 def state_of(row: SystemRow) -> State:

@@ -3,7 +3,7 @@
 Only requests of the gateway are awaited here, so that a simulation can drive the coroutines.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from itertools import groupby
 
@@ -36,10 +36,10 @@ Change = tuple[Progress, Sequence[SystemChange]]
 
 
 class Projections:
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: Gateway, log: Log | None = None) -> None:
         self.gateway = gateway
         self.slot = gateway.home(rows.PROJECTIONS)
-        self.log = Log(gateway, EVENTS)
+        self.log = log or Log(gateway, EVENTS)
 
     async def find(self, name: str) -> Stored | None:
         name_of("projection name", name)
@@ -83,6 +83,13 @@ class Projections:
         row = await system.get(self.gateway, self.slot, full)
         return None if row is None else rows.state_of(row)
 
+    async def states(self, stored: Stored) -> AsyncIterator[tuple[str, State]]:
+        prefix, after = rows.states_of(stored.progress.life), b""
+        while found := (await self.page(prefix, after)).rows:
+            for row in found:
+                yield row.key[len(prefix) :].decode(), rows.state_of(row)
+            after = found[-1].key
+
     async def commit(
         self, stored: Stored, progress: Progress, writes: Sequence[SystemChange] = ()
     ) -> Stored:
@@ -104,14 +111,12 @@ class Projections:
         version = await system.commit(self.gateway, self.slot, {key: stored.version}, changes)
         return stored._replace(progress=progress, version=version)
 
-    async def change(self, name: str, decide: Callable[[Stored], Change | None]) -> Stored:
-        """Commits what `decide` makes of the projection, which it may be asked several times."""
-        while True:
-            stored = await self.get(name)
-            if (decided := decide(stored)) is None:
-                return stored
+    async def change(self, name: str, decide: Callable[[Stored], Change | None]) -> Stored | None:
+        """Commits what `decide` makes of the projection, if anything. It may be asked again."""
+        while (decided := decide(stored := await self.get(name))) is not None:
             with suppress(ConflictError):
                 return await self.commit(stored, *decided)
+        return None
 
     async def define(self, definition: Definition) -> Stored:
         """A definition of a lower version than the stored one changes nothing. With a higher one,
@@ -130,22 +135,28 @@ class Projections:
             with suppress(ConflictError):
                 return await self.commit(stored._replace(definition=definition), progress, writes)
 
-    async def pause(self, name: str, is_paused: bool) -> Stored:
+    async def pause(self, name: str, is_paused: bool) -> bool:
         def decide(stored: Stored) -> Change | None:
             if stored.progress.is_paused == is_paused:
                 return None
             progress = stored.progress.fenced() if is_paused else stored.progress
             return progress._replace(is_paused=is_paused), ()
 
-        return await self.change(name, decide)
+        return await self.change(name, decide) is not None
 
     async def rebuild(self, name: str, start: StreamId = START) -> Stored:
         """Begins again with empty states behind `start`, also during another rebuild."""
         end = (await self.log.info()).last
-        total = await self.log.count(start)
-        return await self.change(name, lambda stored: self._again(stored, start, end, total))
+        total = await self.log.count(start, end)
+        rebuilt = await self.change(name, lambda stored: self._again(stored, start, end, total))
+        assert rebuilt is not None
+        return rebuilt
 
-    async def cancel(self, name: str) -> Stored:
+    async def done(self, rebuild: Rebuild, position: StreamId) -> int:
+        """How many of its records a rebuild has read."""
+        return max(0, rebuild.total - await self.log.count(position, rebuild.target))
+
+    async def cancel(self, name: str) -> bool:
         """Goes back to the states before the rebuild, if one is under way. Raises ConflictError."""
 
         def decide(stored: Stored) -> Change | None:
@@ -166,7 +177,7 @@ class Projections:
                 rebuild=rebuild._replace(state="cancelled"),
             ), (rows.discard(progress.life),)
 
-        return await self.change(name, decide)
+        return await self.change(name, decide) is not None
 
     async def delete(self, name: str) -> bool:
         while (stored := await self.find(name)) is not None:

@@ -1,4 +1,4 @@
-"""An app: the functions that a worker serves, with their rules."""
+"""An app: the functions and projections that a worker serves, with their rules."""
 
 import inspect
 import json
@@ -23,6 +23,7 @@ from flo.functions._options import (
 from flo.functions._schedules import Schedule, check_name, schedule_of
 from flo.functions._secrets import declared
 from flo.functions._values import Codec, annotated, annotation_of, codec_of
+from flo.functions.projection import Projection, State
 from flo.wire.limits import U32_MAX
 from flo.wire.run_rules import Rules, Settings
 
@@ -225,11 +226,60 @@ class App:
         name_of("app name", name)
         self.name = name
         self._functions: dict[str, Function[Any, Any]] = {}
+        self._projections: dict[str, Projection[Any]] = {}
 
     @property
     def functions(self) -> Mapping[str, Function[Any, Any]]:
         """The functions by name."""
         return MappingProxyType(self._functions)
+
+    @property
+    def projections(self) -> Mapping[str, Projection[Any]]:
+        """The projections by name."""
+        return MappingProxyType(self._projections)
+
+    def projection(
+        self,
+        *,
+        on: str | Iterable[str],
+        initial: Callable[[], State] | None = None,
+        key: str | None = None,
+        name: str | None = None,
+        version: int = 1,
+    ) -> Callable[[Callable[..., object]], Projection[State]]:
+        """A decorator that adds a projection: code that gets all events with certain names, from
+        the first one on and in their order. Raises ValidationError.
+
+        on: the events; `*` in a name stands for any text.
+        initial: makes the first state. The code then takes (state, event) and returns the new
+            state, which has each event exactly once. Without it the code takes (event), at least
+            once each.
+        key: a field of the data, such as "customer.id", or "@entity": one state for each value.
+        name: by default that of the code.
+        version: a higher one builds the states anew, and workers with a lower one stand by.
+
+        Example:
+            @App().projection(on="order.placed", initial=int, key="customer")
+            def spent(total: int, event: Event) -> int:
+                return total + event.data["amount"]
+        """
+        make = partial(
+            Projection,
+            on=patterns_of(on),
+            initial=initial,
+            key=key,
+            version=within("version", version, 1, U32_MAX >> 1),
+        )
+
+        def add(code: Callable[..., object]) -> Projection[State]:
+            made = make(code, getattr(code, "__name__", "") if name is None else name)
+            if self._projections.setdefault(made.name, made) is not made:
+                raise ValidationError(
+                    f"the app has two projections {made.name!r}: give one a name="
+                )
+            return made
+
+        return add
 
     @_typed
     def function(

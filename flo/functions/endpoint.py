@@ -33,6 +33,11 @@ class FunctionEndpoint:
         self, client: "FloClient", app: App, url: str, signing_key: str | None, unsigned: bool
     ) -> None:
         check_app(app)
+        if app.projections:
+            raise ValidationError(
+                f"the app has the projection {next(iter(app.projections))!r}, which needs a worker:"
+                " put it into an app of its own, for `flo worker`"
+            )
         check_url(url)
         if not (signing_key is None if unsigned else signing_key and isinstance(signing_key, str)):
             raise ValidationError(

@@ -1,13 +1,214 @@
 """Reads, pauses and rebuilds projections."""
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from typing import Any, overload
 
 from flo._caller import Caller
+from flo.argument_types import Duration
+from flo.exceptions import RequestTimeoutError, UnauthorizedError, ValidationError
+from flo.functions import _projection_rows as rows
+from flo.functions._arguments import span_ms
 from flo.functions._gateway import Gateway
+from flo.functions._log import sequence_of
+from flo.functions._projection_feed import Chase, key_of
+from flo.functions._projection_rows import GLOBAL, MANAGED, SQL, Stored
+from flo.functions._projections import Projections
+from flo.functions._values import UNKNOWN
+from flo.functions.projection import Projection, State
+from flo.functions.projection_types import ProjectionInfo
 
 
 class ProjectionOperations:
-    """`client.projections`."""
+    """`client.projections`: the states that `@app.projection` builds from events.
+
+    Its methods take a projection or its name, and raise NotFoundError if no worker has defined it.
+
+    Example:
+        for projection in await client.projections.list():
+            print(projection.name, projection.behind)
+    """
 
     def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
+
+    @overload
+    async def get(
+        self, projection: Projection[State], key: str | int | None = None, *, wait: Duration = 0
+    ) -> State: ...
+    @overload
+    async def get(
+        self, projection: str, key: str | int | None = None, *, wait: Duration = 0
+    ) -> Any: ...
+    async def get(
+        self, projection: Projection[Any] | str, key: str | int | None = None, *, wait: Duration = 0
+    ) -> Any:
+        """Reads a state. Before its first event that is the initial one, or None for a name.
+
+        key: the value by which a projection with `key=` has this state.
+        wait: how long to wait until the state has all events so far; seconds, or text as "5s".
+            Then it raises RequestTimeoutError. With 0 the state may lack the latest.
+
+        Example:
+            print(await client.projections.get(orders))  # 0
+        """
+        if not isinstance(key, str | int | None):
+            raise ValidationError(f"key of {key!r:.80}: give text or a whole number")
+        core, name = Projections(self._gateway), _name_of(projection)
+        text = GLOBAL if key is None else key_of(key)
+        stored = _managed(await core.get(name))
+        if key is not None and not stored.definition.key:
+            raise ValidationError(f"the projection {name!r} has one state: give no key")
+        if wait_ms := span_ms("wait", wait):
+            stored = await _fresh(core, stored, text, wait_ms)
+        state = await core.state(stored, text)
+        if isinstance(projection, str):
+            return None if state is None else UNKNOWN.decode(state.data, "the state")
+        if state is None:
+            return projection._initial and projection._initial()
+        return projection._state.decode(state.data, f"the state of {name}")
+
+    async def states(
+        self, projection: Projection[Any] | str
+    ) -> AsyncGenerator[tuple[str, Any], None]:
+        """Yields each key with its state, in the order of the keys.
+
+        Example:
+            async for key, state in client.projections.states(orders):
+                print(key, state)
+        """
+        core, name = Projections(self._gateway), _name_of(projection)
+        codec = UNKNOWN if isinstance(projection, str) else projection._state
+        async for key, state in core.states(_managed(await core.get(name))):
+            yield key, codec.decode(state.data, f"the state of {key!r}")
+
+    async def status(self, projection: Projection[Any] | str) -> ProjectionInfo:
+        """Reads how far a projection has come, and what stops it.
+
+        Example:
+            print((await client.projections.status(orders)).state)  # active
+        """
+        core = Projections(self._gateway)
+        return await _info(core, await core.get(_name_of(projection)))
+
+    async def list(self) -> list[ProjectionInfo]:
+        """Lists the projections by name.
+
+        Example:
+            for projection in await client.projections.list():
+                print(projection.name, projection.state)
+        """
+        core = Projections(self._gateway)
+        return [await _info(core, each) for each in await core.all()]
+
+    async def rebuild(self, projection: Projection[Any] | str) -> ProjectionInfo:
+        """Has the workers apply all events again, to initial states; `status` shows the progress.
+
+        Reads see the new states as they grow. A projection without states repeats its effects.
+
+        Example:
+            print((await client.projections.rebuild(orders)).name)  # orders
+        """
+        core = Projections(self._gateway)
+        return await _info(core, await core.rebuild(_name_of(projection)))
+
+    async def cancel_rebuild(self, projection: Projection[Any] | str) -> bool:
+        """Goes back to the states before the rebuild; returns False if none is under way.
+
+        Raises ConflictError if a new definition has begun the rebuild.
+
+        Example:
+            print(await client.projections.cancel_rebuild(orders))  # False
+        """
+        return await Projections(self._gateway).cancel(_name_of(projection))
+
+    async def pause(self, projection: Projection[Any] | str) -> bool:
+        """Lets it apply no more events; returns False if it was paused before.
+
+        Example:
+            print(await client.projections.pause(orders))  # True
+        """
+        return await Projections(self._gateway).pause(_name_of(projection), True)
+
+    async def resume(self, projection: Projection[Any] | str) -> bool:
+        """Ends a pause; returns False if there was none.
+
+        Example:
+            print(await client.projections.resume(orders))  # False
+        """
+        return await Projections(self._gateway).pause(_name_of(projection), False)
+
+    async def delete(self, projection: Projection[Any] | str) -> bool:
+        """Deletes it with its states; returns False if there was none. The events stay.
+
+        Example:
+            print(await client.projections.delete("former"))  # False
+        """
+        core = Projections(self._gateway)
+        was_there = await core.delete(_name_of(projection))
+        await core.sweep()
+        return was_there
+
+
+def _name_of(projection: object) -> str:
+    if isinstance(projection, Projection):
+        return projection.name
+    if not isinstance(projection, str):
+        raise ValidationError(
+            f"{getattr(projection, '__name__', projection)!r:.80} is no projection of an app:"
+            " decorate it with @app.projection, or give a projection's name"
+        )
+    return projection
+
+
+def _managed(stored: Stored) -> Stored:
+    name, _, mode, *_ = stored.definition
+    if mode != MANAGED:
+        remedy = "query it with QuerySQLProjection" if mode == SQL else "give it initial="
+        raise ValidationError(f"the projection {name!r} is {mode}, and has no state: {remedy}")
+    return stored
+
+
+async def _fresh(core: Projections, stored: Stored, key: str, wait_ms: int) -> Stored:
+    chase = Chase(core, stored, (await core.log.info()).last, key)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(wait_ms / 1000):
+            while not await chase.has_arrived():
+                await chase.wait(wait_ms)
+            return chase.stored
+    progress, name = chase.stored.progress, stored.definition.name
+    cause = "is behind" if chase.stored.lease else "has no worker"
+    cause = (
+        "is paused"
+        if progress.is_paused
+        else f"stops at {progress.error}"
+        if progress.error
+        else cause
+    )
+    raise RequestTimeoutError(
+        f"after {wait_ms / 1000:g} s the projection {name!r} still lacks events: it {cause}"
+    )
+
+
+async def _info(core: Projections, stored: Stored) -> ProjectionInfo:
+    definition, progress, behind, done = stored.definition, stored.progress, None, None
+    rebuild = progress.rebuild if progress.is_rebuilding and definition.mode != SQL else None
+    if definition.mode != SQL:
+        with suppress(UnauthorizedError):
+            behind = await core.log.count(progress.position)
+            done = rebuild and await core.done(rebuild, progress.position)
+    return ProjectionInfo(
+        name=definition.name,
+        mode=definition.mode,
+        state=rows.status_of(progress._replace(rebuild=rebuild)),
+        on=definition.events,
+        version=definition.version,
+        has_runner=stored.lease is not None,
+        sequence=sequence_of(progress.position),
+        behind=behind,
+        error=progress.error or None,
+        rebuild_total=None if rebuild is None else rebuild.total,
+        rebuild_done=done,
+        updated_ms=progress.updated_ms,
+    )

@@ -10,6 +10,7 @@ from flo._checks import within
 from flo.exceptions import ValidationError
 from flo.functions._arguments import labels_of, name_of
 from flo.functions._gateway import Gateway
+from flo.functions._projections import Projections
 from flo.functions.app import App
 from flo.wire.run_terms import WORKER_LABELS_MAX
 
@@ -19,10 +20,12 @@ CONCURRENCY_MAX = 10_000
 def check_app(app: App) -> None:
     if not isinstance(app, App):
         raise ValidationError(f"app of {app!r}: give a flo.App")
-    if not app.functions:
+    if not app.functions and not app.projections:
         raise ValidationError("the app has no functions: add one with @app.function")
     for function in app.functions.values():
         _ = function._input, function._result  # Refuses their annotations before any run.
+    for projection in app.projections.values():
+        _ = projection._initial and projection._state
 
 
 class FunctionWorker(BaseWorker):
@@ -63,7 +66,7 @@ class FunctionWorker(BaseWorker):
         return self._id.decode()
 
     async def announce(self) -> None:
-        """Defines the functions in the cluster, with their triggers and schedules.
+        """Defines the functions and projections in the cluster, with triggers and schedules.
 
         A starting worker does this too. Call it to be sure that the next event starts them.
 
@@ -73,6 +76,8 @@ class FunctionWorker(BaseWorker):
         from flo.functions._announcing import announce_all
 
         await announce_all(self._gateway, list(self._app.functions.values()))
+        for projection in self._app.projections.values():
+            await Projections(self._gateway).define(projection._definition)
 
     def _new_crew(self) -> Shift:
         # Imported late: most programs only start runs.

@@ -25,7 +25,7 @@ class FunctionWorker:
         return self._wrapped.id
 
     def announce(self) -> None:
-        """Defines the functions in the cluster, with their triggers and schedules.
+        """Defines the functions and projections in the cluster, with triggers and schedules.
 
         A starting worker does this too. Call it to be sure that the next event starts them.
 

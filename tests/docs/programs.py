@@ -36,8 +36,8 @@ def run_example(example: Example, site: Site) -> None:
     """Runs the example of a docstring.
 
     It may use the public names, `client`, which is connected, and `node`, which runs; also `app`
-    and its function `greet`, which a worker serves; and the workflow `order` with its run
-    `order-7`, which waits for the signal `approval`.
+    and its function `greet`, which a worker serves; its projection `orders`, which has had no
+    event; and the workflow `order` with its run `order-7`, which waits for the signal `approval`.
     """
     if "client.workflow." in example.text and "order" in example.text:
         _start_an_order(site)
@@ -75,6 +75,13 @@ def _served(code: Code, site: Site) -> Iterator[dict[str, object]]:
     async def greet(name: str) -> str:
         return f"Hello, {name}"
 
+    if "orders" in code.wanted:
+        orders = app.projection(on="order.counted", initial=int, name="orders")(lambda n, _: n + 1)
+        with flo.sync.FloClient(site.endpoints) as client:
+            client.projections.delete(orders)
+            client.new_worker(app).announce()
+            yield {"app": app, "orders": orders}
+        return
     if "greet" not in code.wanted:
         yield {"app": app}
         return

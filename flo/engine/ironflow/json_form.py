@@ -63,7 +63,7 @@ def encode(shape: str, message: Message, skew: Skew = Skew.NONE) -> bytes:
 
 
 @cache
-def _camel(name: str) -> str:
+def camel(name: str) -> str:
     first, *others = name.split("_")
     return first + "".join(word.title() for word in others)
 
@@ -73,9 +73,9 @@ def _spellings(shape: str) -> dict[str, tuple[Field, bool]]:
     """The field of each name, and whether that is the name of its twin."""
     found = {}
     for field in fields_of(shape).values():
-        found[field.name] = found[_camel(field.name)] = field, False
+        found[field.name] = found[camel(field.name)] = field, False
         if field.twin:
-            found[f"{field.name}_value"] = found[f"{_camel(field.name)}Value"] = field, True
+            found[f"{field.name}_value"] = found[f"{camel(field.name)}Value"] = field, True
     return found
 
 
@@ -173,7 +173,7 @@ def _wrong(field: Field, expected: str, given: object) -> ApiError:
 
 def _written(shape: str, message: Message, skew: Skew) -> dict[str, object]:
     written: dict[str, object] = {}
-    fields, spelled = fields_of(shape), str if skew is Skew.SNAKE_CASE else _camel
+    fields, spelled = fields_of(shape), str if skew is Skew.SNAKE_CASE else camel
     for name, value in message.items():
         field = fields.get(name)
         if value is None or field is None:
@@ -201,5 +201,5 @@ def _text(kind: str, value: Any, skew: Skew) -> object:  # noqa: ANN401
     if kind == "span":
         return f"{value / 1000:.3f}s"
     if kind == "mask":
-        return ",".join(map(_camel, value))
+        return ",".join(map(camel, value))
     return values.time_text(value) if kind == "time" else value
