@@ -34,7 +34,7 @@ class EntityOperations:
         name: str,
         data: object = None,
         *,
-        type: str | None = None,  # noqa: A002
+        type: str | None = None,
         expected_version: int | None = None,
         key: str | None = None,
         metadata: Mapping[str, Any] | None = None,
@@ -98,7 +98,7 @@ class EntityOperations:
     async def list(
         self,
         *,
-        type: str | None = None,  # noqa: A002
+        type: str | None = None,
         prefix: str = "",
         deleted: bool = False,
     ) -> AsyncGenerator[EntityInfo, None]:
