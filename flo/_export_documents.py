@@ -18,7 +18,13 @@ from flo._export_fields import (
     Score,
     Text,
 )
-from flo._export_runs import FUNCTION_FIELDS, RULE_FIELDS, SYSTEM_FIELDS, run_parts
+from flo._export_runs import (
+    FUNCTION_FIELDS,
+    LATER_RULE_FIELDS,
+    RULE_FIELDS,
+    SYSTEM_FIELDS,
+    run_parts,
+)
 from flo.wire.export_messages import (
     IMPORT_DELIVERIES_MAX,
     PLACE_FIELDS,
@@ -146,10 +152,12 @@ _MORE_FIELDS: dict[Kind, tuple[Field, ...]] = {
     ),
 }
 """Fields at the end of a row, which it has only if one of them is no default."""
+_LATEST_FIELDS: dict[Kind, tuple[Field, ...]] = {Kind.FUNCTION: LATER_RULE_FIELDS}
+"""The same for fields behind these."""
 
 _KINDS = {name: kind for kind, name in _NAMES.items()}
 _BY_NUMBER = {
-    int(kind): (_NAMES[kind], (*fields, *_MORE_FIELDS.get(kind, ())))
+    int(kind): (_NAMES[kind], (*fields, *_MORE_FIELDS.get(kind, ()), *_LATEST_FIELDS.get(kind, ())))
     for kind, fields in _FIELDS.items()
 }
 _KNOWN = {
@@ -183,7 +191,9 @@ def to_row(document: Document) -> Row:
         known = ", ".join(sorted(_KNOWN[kind]))
         raise Malformed(f"{min(unknown)!r} is no field of a {name}, which has: {known}")
     row = (int(kind), *(field.read(document) for field in _FIELDS[kind]))
-    more = _MORE_FIELDS.get(kind, ())
+    more, latest = _MORE_FIELDS.get(kind, ()), _LATEST_FIELDS.get(kind, ())
+    if any(name in document for field in latest for name in field.names):
+        more += latest
     if any(name in document for field in more for name in field.names):
         row = (*row, *(field.read(document) for field in more))
     most = KEY_WITH_NAMESPACE_BYTES_MAX

@@ -164,6 +164,10 @@ RULE_FIELDS: tuple[Field, ...] = (
     *(_text("lane_key"), *_numbers(U32_MAX, "concurrency")),
     *(*_numbers(TTL_MS_MAX, "debounce_ms", "debounce_max_ms", "throttle_ms"), _CancelOn()),
 )
+LATER_RULE_FIELDS: tuple[Field, ...] = (
+    *_numbers(1, "release_paused"),
+    *_numbers(TTL_MS_MAX, "sticky_ms"),
+)
 SYSTEM_FIELDS: tuple[Field, ...] = (
     _NAMES[0],
     _SystemKey(),

@@ -51,6 +51,7 @@ class Context(BaseContext):
         "outcomes",
         "posts",
         "queues",
+        "quiet",
         "redis_work",
         "streams",
     )
@@ -74,6 +75,8 @@ class Context(BaseContext):
         self.groups: Objects[Group] = Objects(decode_group)
         self.functions: Objects[Function] = Objects(decode_function)
         self.posts = Posts(partition, partition_count)
+        self.quiet: set[bytes] = set()
+        """Namespaces that are known to have no key `ANNOUNCE`, which saves their runs a read."""
         self.one_revision = False
         """True during a commit: all changes share one revision. The commit then keeps the earlier
         versions of the keys in `changed`, once for all operations."""
@@ -104,6 +107,7 @@ class Context(BaseContext):
         self.groups.load()
         self.functions.load()
         self.posts.load(txn)
+        self.quiet.clear()
         self.bounds.load(txn)
         self.graves.load(txn, buried)
         self.outcomes.load(txn)

@@ -67,7 +67,9 @@ REQUESTS: Final = {
     for code in ((each.code,) if each.requests is None else each.requests)
 }
 """By request type: requests for one key, queue, stream, function or run."""
-SINCE: Final = {code: each.level for code, each in COMMANDS.items() if each.level > FIRST}
+SINCE: Final = {
+    code: each.level for code, each in COMMANDS.items() if each.level > FIRST or each.needs
+}
 """The level that a partition needs before a command may be written to its log."""
 FINDS: Final = {code: each.finds for code, each in COMMANDS.items() if each.finds}
 """See `Operation.finds`."""

@@ -8,7 +8,15 @@ from cluster.primitives.context import Context
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.runs import lanes
 from cluster.primitives.runs.functions import decode_function, function_key
-from cluster.primitives.runs.record import BEFORE, INSIDE, PACED, QUEUED, find_run, write_run
+from cluster.primitives.runs.record import (
+    BEFORE,
+    INSIDE,
+    OUTSIDE,
+    PACED,
+    QUEUED,
+    find_run,
+    write_run,
+)
 from cluster.restore.moving import Move
 from cluster.restore.offline import Offline
 from cluster.state.store import ReadTransaction, Table
@@ -104,7 +112,7 @@ class RunMover:
         move.objects += 1
         move.add_rows(target, list(enumerate(parts)))
         gate = self._gate_of(namespace, run) if move.keeps_slots else 0
-        if gate in (BEFORE, PACED, QUEUED):
+        if gate in (BEFORE, PACED, QUEUED, OUTSIDE):
             move.add(target, partial(_put_outside, namespace, run, gate))
 
     def _gate_of(self, namespace: bytes, run_id: bytes) -> int:
@@ -115,7 +123,7 @@ class RunMover:
         return 0 if run is None else run.gate
 
     def _move_lanes(self, txn: ReadTransaction) -> None:
-        """An import counts the runs of a lane, but knows nothing of its debounce and throttle."""
+        """An import counts the runs of a lane, but lacks its debounce, throttle and worker."""
         if next(iter(txn.scan(Table.LANES, b"")), None) is None:
             return
         for name in self._functions:
@@ -137,7 +145,7 @@ def _put_outside(namespace: bytes, run_id: bytes, gate: int, context: Context) -
         lane = lanes.read_lane(context.txn, run.lane)
         lane.inside -= 1
         lanes.write_lane(context, lane)
-    run.gate = BEFORE if gate == BEFORE else PACED  # A queued one is due, and queues anew.
+    run.gate = PACED if gate == QUEUED else gate  # A queued one is due, and queues anew.
     write_run(context.txn, run)
 
 
@@ -146,6 +154,8 @@ def _set_lane(name: _Name, old: lanes.Lane, context: Context) -> None:
     assert function is not None, "each function is defined in its home"
     lane = lanes.read_lane(context.txn, function.number + old.key[len(function.number) :])
     lane.next_ms = max(lane.next_ms, old.next_ms)
+    if old.forget_ms > lane.forget_ms:
+        lane.worker, lane.forget_ms = old.worker, old.forget_ms
     pending = find_run(context.txn, name[0], old.pending[:16]) if old.pending else None
     if pending is not None and pending.lane == lane.key:
         lane.pending, lane.first_ms = pending.key, old.first_ms

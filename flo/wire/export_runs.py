@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from flo.wire import run_terms as terms
 from flo.wire.export_messages import Kind
 from flo.wire.run_edits import EDITED
+from flo.wire.run_rules import FIRST_RULES
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ def needs_history(row: tuple[Any, ...]) -> bool:
     """Whether only releases from 0.9.0 on know a row."""
     if row[0] == Kind.RUN_NOTE:
         return bool(row[5] == EDITED or len(row[6]) > terms.TEXT_BYTES_MAX)
-    return False
+    return bool(row[0] == Kind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
 
 
 class Head(NamedTuple):

@@ -30,11 +30,16 @@ class Packed:
     def encode_request(self, body: tuple[Any, ...]) -> Payload:
         return EMPTY_PAYLOAD._replace(value=pack(body))
 
+    def encode_result(self, result: object) -> bytes:
+        return pack(result)
+
     def decode_result(self, data: bytes, _request: object) -> object:
         return self._answer.read(unpack(data), "the answer")
 
     def row(self, code: int, name: str, traits: Traits) -> Op:
-        codec: Any = Codec(self.decode_request, self.encode_request, pack, self.decode_result)
+        codec: Any = Codec(
+            self.decode_request, self.encode_request, self.encode_result, self.decode_result
+        )
         kinds: Any = (self.request.kind, self._answer.kind)
         return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
 

@@ -17,6 +17,8 @@ from flo.wire.op import NODE, TXN_END, Op, Traits
 from flo.wire.packed import Packed
 from flo.wire.payload import Payload, join_payload, split_payload
 from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.run_messages import Functions
+from flo.wire.run_rules import Rules, row_of_rules
 from flo.wire.run_terms import REPORT_BYTES_MAX
 from flo.wire.shapes import items_of, pack, unpack
 from flo.wire.status import Reason
@@ -57,6 +59,7 @@ class _InNamespace(Packed):
     def __init__(self, request: Record, answer: Answer) -> None:
         super().__init__(request, answer)
         self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
+        self._has_rules = request.names[-1] == "rules"
 
     def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
         check_length("request", payload.value, REPORT_BYTES_MAX)
@@ -73,7 +76,16 @@ class _InNamespace(Packed):
         for at in self._nested:
             if fields[at]:
                 fields[at] = [encode_post(each) for each in fields[at]]
+        if self._has_rules and isinstance(fields[-1], Rules):
+            fields[-1] = row_of_rules(fields[-1])
         return Payload(fields[0], b"", pack(fields[1:]))
+
+    def encode_result(self, result: object) -> bytes:
+        if isinstance(result, Functions):
+            return pack(
+                ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
+            )
+        return pack(result)
 
 
 def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:

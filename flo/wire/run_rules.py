@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+FIRST_RULES: Final = 9
+"""The number of fields that `Rules` has below level 11."""
 
 
 class Settings(NamedTuple):
@@ -54,7 +57,19 @@ class Rules(NamedTuple):
     throttle_ms: int = 0
     """The least time between the beginnings of two runs of a lane."""
     cancel_on: tuple[CancelOn, ...] = ()
+    release_paused: bool = False
+    """A paused run frees its place in its lane, and asks for another one when it is resumed."""
+    sticky_ms: int = 0
+    """A ready run waits so long for the last worker of its lane, before any other may take it."""
 
     @property
     def has_lanes(self) -> bool:
         return bool(self.concurrency or self.debounce_ms or self.throttle_ms)
+
+
+def row_of_rules(rules: Rules) -> tuple[object, ...]:
+    """Rules as they are sent and stored: in the form of earlier releases, if that says all."""
+    first = (*rules[: FIRST_RULES - 1], tuple([each[:] for each in rules.cancel_on]))
+    if rules.release_paused or rules.sticky_ms:
+        return *first, rules.release_paused, rules.sticky_ms
+    return first

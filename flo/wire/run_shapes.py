@@ -111,7 +111,9 @@ COMMIT: Final = Record(run.Commit, _NAMESPACE, _SLOT, EXPECTED, Many(Shape(), _C
 TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
 
 _CANCEL_ON = Many(Record(CancelOn, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
-RULES: Final = Record(Rules, FLAG, _U32, FLAG, ANY_NAME, _U32, _MS, _MS, _MS, _CANCEL_ON)
+RULES: Final = Record(
+    Rules, FLAG, _U32, FLAG, ANY_NAME, _U32, _MS, _MS, _MS, _CANCEL_ON, FLAG, _MS, later=2
+)
 RULE: Final = Record(engine.FunctionRule, *DEFINE.shapes, RULES)
 ENGINE_TAKE: Final = Record(
     engine.EngineTake, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
@@ -147,7 +149,7 @@ def _all(shape: Shape) -> Many:
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
 _SUMMARY = Answer(run.RunSummary)
-_RULES = Answer(Rules, cancel_on=_all(Answer(CancelOn)))
+_RULES = Answer(Rules, 2, cancel_on=_all(Answer(CancelOn)))
 _FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
 _TASK = Answer(run.Task, steps=_STEPS)
 

@@ -143,18 +143,23 @@ class Pair(Shape):
 
 
 class Record(Shape):
-    """A named tuple, with a shape for each field."""
+    """A named tuple, with a shape for each field. The last `later` fields may all be missing."""
 
-    def __init__(self, kind: type[tuple[object, ...]], *shapes: Shape) -> None:
+    def __init__(self, kind: type[tuple[object, ...]], *shapes: Shape, later: int = 0) -> None:
         self.kind = kind
         self.shapes = shapes
         self.names: tuple[str, ...] = cast("Any", kind)._fields
         assert len(shapes) == len(self.names), f"{kind} has other fields"
+        self.defaults = tuple(
+            [cast("Any", kind)._field_defaults[name] for name in self.names[len(shapes) - later :]]
+        )
 
     def read(self, value: object, field: str) -> object:
         items, shapes, names = items_of(value, field), self.shapes, self.names
         if len(items) != len(shapes):
-            raise _wrong(field, f"a list of {len(shapes)} fields")
+            items += self.defaults
+            if len(items) != len(shapes):
+                raise _wrong(field, f"a list of {len(shapes)} fields")
         fields = [shapes[at].read(items[at], names[at]) for at in range(len(items))]
         return tuple.__new__(self.kind, fields)
 

@@ -373,7 +373,7 @@ def test_paths_lead_into_the_input(text, path):
         ({"cancelOn": [{"match": "a"}]}, 400, "event name"),
         ({"preferredMode": "push"}, 400, "endpoint_url"),
         ({"metadata": {"a": "x" * 20_000}}, 400, "shorten"),
-        ({"pauseBehavior": "release"}, 501, "pause_behavior"),
+        ({"pauseBehavior": "drop"}, 400, "hold, release"),
     ],
 )
 def test_a_wrong_definition_is_refused_whole(http, fields, status, words):

@@ -109,7 +109,7 @@ def begins_as(read: object, sent: object) -> bool:
     """Whether both are equal, but for last fields that an earlier release does not send."""
     if not isinstance(read, tuple) or not isinstance(sent, tuple):
         return pack(read) == pack(sent)
-    later = isinstance(read, FunctionInfo | RunDetails)
+    later = 2 if isinstance(read, Rules) else isinstance(read, FunctionInfo | RunDetails)
     return 0 <= len(read) - len(sent) <= later and all(map(begins_as, read, sent))
 
 

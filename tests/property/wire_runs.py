@@ -75,7 +75,7 @@ _NOTES = few(st.builds(run.Note, NAME, DATA, U64))
 _SERVED = few(st.builds(run.Served, NAME, maybe(U32)), 1)
 _REPORT = (NS, RUN, U64, U64, NAME, upto(7), DATA, NAME, maybe(MS), _STEPS, few(STEP))
 _RULES = st.builds(
-    Rules, FLAG, U32, FLAG, DATA, U32, MS, MS, MS, few(st.builds(CancelOn, NAME, DATA))
+    Rules, FLAG, U32, FLAG, DATA, U32, MS, MS, MS, few(st.builds(CancelOn, NAME, DATA)), FLAG, MS
 )
 _POSITION = st.binary(max_size=32)
 _MATCHES = few(st.builds(engine.Match, NAME, DATA, DATA, _POSITION))

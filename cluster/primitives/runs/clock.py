@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs import lanes, rows
+from cluster.primitives.runs.announcing import announce_removal
 from cluster.primitives.runs.ending import abort, answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
 from cluster.primitives.runs.layouts import FORGET
-from cluster.primitives.runs.moves import CHANGED, fence, function_of, move, save, withdraw
+from cluster.primitives.runs.moves import CHANGED, enlist, fence, function_of, move, save, withdraw
 from cluster.primitives.runs.record import (
     DELAYED,
     HELD,
@@ -64,7 +65,17 @@ def run_due(context: Context, key: bytes) -> None:
                 move(context, run, READY)
             elif run.due_ms:
                 lanes.advance(context, run)
+        elif run.state == READY and 0 < run.due_ms <= now_ms:
+            _open_to_all(context, run)
     save(context, run, is_news=before != (run.state, run.order))
+
+
+def _open_to_all(context: Context, run: Run) -> None:
+    """Ends the wait of a ready run for its favourite worker."""
+    function = function_of(context, run)
+    withdraw(context, function, run)
+    run.due_ms = 0
+    enlist(context, function, run)
 
 
 def _look_at_task(context: Context, run: Run) -> None:
@@ -83,6 +94,7 @@ def _look_at_task(context: Context, run: Run) -> None:
 
 def _take_back(context: Context, run: Run) -> None:
     fence(context, run)
+    run.favourite = b""
     if 0 < run.run_end_ms <= context.stamp_ms:
         finish(context, run, TIMED_OUT, _RUN_OVER)
         return
@@ -92,6 +104,7 @@ def _take_back(context: Context, run: Run) -> None:
     if left:
         run.suspect = run.late == LATE_LEASE and (run.by_engine or left == 1 or run.failures > 1)
         move(context, run, READY)
+        lanes.step_aside(context, run)
     else:
         finish(context, run, TIMED_OUT, error)
 
@@ -101,6 +114,8 @@ def remove(context: Context, run: Run) -> None:
     txn, function = context.txn, function_of(context, run)
     if run.at_ms:
         context.timers.remove(txn, run.at_ms, RUN_TIMER, run.key)
+    if run.namespace not in context.quiet:
+        announce_removal(context, run)
     withdraw(context, function, run)
     txn.delete(Table.RUNS, run.key)
     txn.delete(Table.LISTED, function.listed_key(run.number))

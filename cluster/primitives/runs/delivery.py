@@ -21,6 +21,7 @@ from flo.wire.engine_messages import FunctionRule
 from flo.wire.engine_terms import MARK
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.run_messages import RunOrder
+from flo.wire.run_rules import FIRST_RULES, row_of_rules
 from flo.wire.run_terms import ITEMS_MAX, Order, StepStatus
 from flo.wire.shapes import Maybe
 
@@ -113,8 +114,20 @@ def to_posts(requests: tuple[Any, ...]) -> tuple[Fields, ...]:
     posts: list[Fields] = []
     for request in requests:
         code = OP_OF_REQUEST[type(request)].code
-        posts.append((code, *(_WRITES[code].arguments(request) if code in _WRITES else request)))
+        if code in _WRITES:
+            posts.append((code, *_WRITES[code].arguments(request)))
+        else:
+            posts.append((code, *(rule_arguments(request) if code == run_ops.RULE else request)))
     return tuple(posts)
+
+
+def rule_arguments(body: FunctionRule) -> Fields:
+    return *body[:-1], row_of_rules(body.rules)
+
+
+def level_of_rule(command: Fields) -> int:
+    """Also of a posted one."""
+    return HISTORY if len(command[-1]) > FIRST_RULES else ENGINE
 
 
 def level_of_posts(command: Fields) -> int:
@@ -122,6 +135,8 @@ def level_of_posts(command: Fields) -> int:
     level = RUNS
     for post in command[-1]:
         if post[0] == run_ops.ORDER and post[3] > Order.PATCH:
+            return HISTORY
+        if post[0] == run_ops.RULE and level_of_rule(post) == HISTORY:
             return HISTORY
         if post[0] in _OF_ENGINE or (post[0] in _STARTS and _has_marks(post[7])):
             level = ENGINE

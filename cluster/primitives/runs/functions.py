@@ -3,6 +3,7 @@
 A *line* holds the runs that the same workers may take. Its key is the function's number, the digest
 of a demand, a version, and whether the runs are suspects. A row of LINES is `line + inverted
 priority + number -> id`, and one of LISTED `function's number + inverted number -> id`.
+While runs wait for their favourite worker, the digest of its name is mixed into that of the demand.
 
 The ready runs of all functions of the engine stand in two lines without a function: `engine_line`.
 """
@@ -16,7 +17,7 @@ from cluster.levels import ENGINE
 from cluster.primitives.objects import object_key
 from cluster.state.packing import pack, unpack
 from flo.wire.engine_terms import MARK
-from flo.wire.run_rules import CancelOn, Rules, Settings
+from flo.wire.run_rules import CancelOn, Rules, Settings, row_of_rules
 from flo.wire.run_terms import LABEL_SETS_MAX, RunState, Suspects
 
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ _STATES: Final = len(RunState)
 NO_RULES: Final = Rules()
 ENGINE_TOPIC: Final = b"\x00fengine"
 """That of takes which wait for runs of the engine."""
+WORKER_TOPIC: Final = b"\x00w"
+"""With a worker's name: that of its takes."""
 
 
 class Function:
@@ -50,7 +53,7 @@ class Function:
 
     def encode(self) -> bytes:
         defined = (self.number, self.settings, self.about, self.revision, self.deleted)
-        ruled: tuple[Rules, ...] = () if self.rules is NO_RULES else (self.rules,)
+        ruled: tuple[object, ...] = () if self.rules is NO_RULES else (row_of_rules(self.rules),)
         return pack((*defined, self.counts, self.demands, self.lines, *ruled))
 
     def add_demand(self, labels: tuple[bytes, ...], version: int, level: int) -> bytes:
@@ -74,20 +77,33 @@ class Function:
             self.demands[demand] = (labels, count - 1)
 
     def line_of(self, run: Run) -> bytes:
-        return self.number + run.demand + (run.version << 8 | run.suspect).to_bytes(5, "big")
+        demand = _mixed(run.demand, run.favourite) if run.due_ms else run.demand
+        return self.number + demand + (run.version << 8 | run.suspect).to_bytes(5, "big")
 
-    def lines_for(self, labels: set[bytes], version: int | None, suspects: int) -> list[bytes]:
+    def lines_for(
+        self, worker: bytes, labels: set[bytes], version: int | None, suspects: int
+    ) -> list[bytes]:
         """The lines with runs for a worker."""
-        return [
-            line
-            for line in self.lines
-            if (suspects == _TOO or bool(line[20]) == (suspects == _ONLY))
-            and (version is None or version_of(line) <= version)
-            and labels.issuperset(self.demands[line[8:16]][0])
-        ]
+        found: list[bytes] = []
+        for line in self.lines:
+            demand = self.demands.get(line[8:16]) or self.demands.get(_mixed(line[8:16], worker))
+            if (
+                demand is not None
+                and (suspects == _TOO or bool(line[20]) == (suspects == _ONLY))
+                and (version is None or version_of(line) <= version)
+                and labels.issuperset(demand[0])
+            ):
+                found.append(line)
+        return found
 
     def listed_key(self, number: bytes) -> bytes:
         return self.number + number.translate(_INVERTED)
+
+
+def _mixed(demand: bytes, worker: bytes) -> bytes:
+    """Mixing the same worker in again gives the demand back."""
+    mask = int.from_bytes(blake2b(worker, digest_size=8).digest(), "big")
+    return (int.from_bytes(demand, "big") ^ mask).to_bytes(8, "big")
 
 
 def decode_function(body: bytes) -> Function:

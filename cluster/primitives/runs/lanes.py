@@ -1,7 +1,8 @@
 """Lanes: debounce, throttle and limit of concurrency for the runs with one value at a path.
 
 A row of LANES is `function's number + digest of the value -> Lane`; its queued runs follow it, as
-`lane + inverted priority + number -> id`. A lane without runs goes when its throttle has passed.
+`lane + inverted priority + number -> id`. A lane without runs goes when its throttle has passed,
+and a sticky one not before it has forgotten its worker.
 """
 
 from __future__ import annotations
@@ -12,7 +13,17 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.primitives.runs.functions import line_key
 from cluster.primitives.runs.inputs import value_at
 from cluster.primitives.runs.moves import function_of, move, save
-from cluster.primitives.runs.record import BEFORE, DELAYED, INSIDE, PACED, QUEUED, READY, read_run
+from cluster.primitives.runs.record import (
+    BEFORE,
+    DELAYED,
+    HELD,
+    INSIDE,
+    OUTSIDE,
+    PACED,
+    QUEUED,
+    READY,
+    read_run,
+)
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
@@ -29,6 +40,8 @@ LANE_BYTES: Final = 24
 _LANES: Final = Table.LANES
 _ADMITTED_MAX: Final = 1000
 """What one command lets in beyond the place that it has freed. Each later end lets in more."""
+_REMEMBERED_MS: Final = 3_600_000
+"""How long a sticky lane without runs remembers its worker."""
 _BLANK: Final = (0, 0, b"", 0, 0, 0)
 
 
@@ -44,6 +57,9 @@ class Lane:
         self.next_ms: int = row[4]
         """The next time that the throttle gives out."""
         self.at_ms: int = row[5]
+        self.worker: bytes = row[6] if len(row) > 6 else b""
+        """In a sticky lane: who had the run that has left last."""
+        self.forget_ms: int = row[7] if len(row) > 6 else 0
 
 
 def key_of(function: Function, data: bytes) -> bytes:
@@ -61,7 +77,8 @@ def read_lane(txn: ReadTransaction, key: bytes) -> Lane:
 def write_lane(context: Context, lane: Lane) -> None:
     txn, key = context.txn, lane.key
     is_used = bool(lane.inside or lane.queued or lane.pending)
-    at_ms = 0 if is_used or lane.next_ms <= context.stamp_ms else lane.next_ms
+    until_ms = max(lane.next_ms, lane.forget_ms)
+    at_ms = 0 if is_used or until_ms <= context.stamp_ms else until_ms
     if at_ms != lane.at_ms:
         if lane.at_ms:
             context.timers.remove(txn, lane.at_ms, LANE_TIMER, key)
@@ -69,7 +86,8 @@ def write_lane(context: Context, lane: Lane) -> None:
             context.timers.insert(txn, at_ms, LANE_TIMER, key)
     if is_used or at_ms:
         row = (lane.inside, lane.queued, lane.pending, lane.first_ms, lane.next_ms, at_ms)
-        txn.put(_LANES, key, seal(key, pack(row)))
+        sticky: tuple[object, ...] = (lane.worker, lane.forget_ms) if lane.worker else ()
+        txn.put(_LANES, key, seal(key, pack((*row, *sticky))))
     else:
         txn.delete(_LANES, key)
 
@@ -91,6 +109,9 @@ def advance(context: Context, run: Run) -> None:
     if due_ms > now_ms:
         run.gate = PACED
         move(context, run, DELAYED, due_ms)
+    elif run.paused and rules.release_paused:
+        run.gate = OUTSIDE
+        move(context, run, READY)
     elif 0 < rules.concurrency <= lane.inside:
         run.gate = QUEUED
         lane.queued += 1
@@ -98,27 +119,67 @@ def advance(context: Context, run: Run) -> None:
         context.txn.insert(_LANES, key, seal(key, run.key))
         move(context, run, DELAYED)
     else:
-        run.gate = INSIDE
         lane.inside += 1
-        move(context, run, READY)
+        _let_in(context, lane, run)
     write_lane(context, lane)
 
 
+def _let_in(context: Context, lane: Lane, run: Run) -> None:
+    if lane.worker:
+        move(context, run, DELAYED)  # A ready run must leave its line under its former favourite.
+        run.favourite = lane.worker
+    run.gate = INSIDE
+    move(context, run, READY)
+
+
+def step_aside(context: Context, run: Run) -> None:
+    """Frees the place of a paused run without a task, if its function says so."""
+    if run.paused and run.state != HELD and run.gate in (INSIDE, QUEUED):
+        function = function_of(context, run)
+        if function.rules.release_paused:
+            if run.gate == QUEUED:
+                move(context, run, READY)
+            leave(context, function, run)
+            run.gate = OUTSIDE
+
+
+def come_back(context: Context, function: Function, run: Run) -> None:
+    """Has a resumed run ask for a place. One that waits, and finds none, asks when it wakes."""
+    if run.state == READY:
+        advance(context, run)
+        return
+    lane = read_lane(context.txn, run.lane)
+    if not 0 < function.rules.concurrency <= lane.inside:
+        run.gate = INSIDE
+        lane.inside += 1
+        write_lane(context, lane)
+
+
 def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
-    """Puts an imported run into its lane. One that had begun is inside, whatever the limit."""
+    """Puts an imported run into its lane. One that had begun is inside, whatever the limit,
+    unless a pause may have freed its place."""
     run.lane = key_of(function, data)
     run.gate = PACED if run.state == DELAYED and not run.attempt else INSIDE
-    if run.gate == INSIDE:
+    if function.rules.sticky_ms:
+        run.favourite = run.holder
+    if run.gate == INSIDE and function.rules.release_paused:
+        run.gate = OUTSIDE
+        was_queued = run.state == DELAYED and run.due_ms == run.created_ms
+        if not run.paused and not was_queued:
+            come_back(context, function, run)
+    elif run.gate == INSIDE:
         lane = read_lane(context.txn, run.lane)
         lane.inside += 1
         write_lane(context, lane)
 
 
 def leave(context: Context, function: Function, run: Run) -> None:
-    """Takes an ended run out of its lane, and lets the next ones in."""
+    """Takes a run out of its lane, and lets the next ones in."""
     lane = read_lane(context.txn, run.lane)
     if run.gate == INSIDE:
         lane.inside -= 1
+        lane.worker = run.favourite if function.rules.sticky_ms else b""
+        lane.forget_ms = context.stamp_ms + _REMEMBERED_MS if lane.worker else 0
     elif run.gate == QUEUED:
         lane.queued -= 1
         context.txn.delete(_LANES, line_key(run.lane, run))
@@ -149,8 +210,7 @@ def _admit(context: Context, function: Function, lane: Lane, most: int) -> int:
         if run is None:
             raise corrupt(_LANES, key, "a run that stands in a lane is missing")
         txn.delete(_LANES, key)
-        run.gate = INSIDE
-        move(context, run, READY)
+        _let_in(context, lane, run)
         save(context, run)
     lane.queued -= count
     lane.inside += count

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import HISTORY
 from cluster.primitives.runs import rows
+from cluster.primitives.runs.announcing import announce_change
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
+    WORKER_TOPIC,
     Function,
     engine_line,
     function_key,
@@ -37,6 +39,8 @@ ENDED: Final = b"e"
 """These two begin topics, which go on with the id of a run."""
 
 _LINES: Final = Table.LINES
+_FAVOURED_LINES_MAX: Final = 256
+"""Each worker for which runs wait adds a line to the record of their function."""
 
 
 def function_of(context: Context, run: Run) -> Function:
@@ -55,6 +59,9 @@ def move(context: Context, run: Run, state: int, due_ms: int = 0) -> Function:
     withdraw(context, function, run)
     run.state, run.due_ms = state, due_ms
     run.late = run.task_end_ms = 0
+    sticky_ms = function.rules.sticky_ms if run.favourite and state == READY else 0
+    if sticky_ms and len(function.lines) < _FAVOURED_LINES_MAX:
+        run.due_ms = context.stamp_ms + sticky_ms
     enlist(context, function, run)
     return function
 
@@ -69,6 +76,8 @@ def enlist(context: Context, function: Function, run: Run) -> None:
         else:
             line, topic = function.line_of(run), function_key(run.namespace, run.function)
             function.lines[line] = function.lines.get(line, 0) + 1
+            if run.due_ms:
+                topic = WORKER_TOPIC + run.favourite
         key = line_key(line, run)
         context.txn.insert(_LINES, key, seal(key, run.key))
         context.touch(topic, 1)
@@ -144,4 +153,6 @@ def save(context: Context, run: Run, *, is_news: bool = True) -> None:
         run.change += 1
         if context.listening:
             context.touch(CHANGED + run.id, 1)
+    if run.namespace not in context.quiet:
+        announce_change(context, run)
     write_run(context.txn, run)

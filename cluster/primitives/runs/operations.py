@@ -21,7 +21,7 @@ from cluster.primitives.runs import (
     taking,
     workflow_scan,
 )
-from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
+from cluster.primitives.runs.functions import ENGINE_TOPIC, WORKER_TOPIC, function_key
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.moves import CHANGED, ENDED
 from cluster.primitives.runs.steps import CALL, EVENT, OPEN
@@ -128,11 +128,12 @@ def _wait_ms(body: Fields) -> int:
 
 
 def _take_topics(args: Sequence[Any]) -> Topics:
-    """Takes that want the same runs form one line, which each of their functions wakes."""
-    namespace, served, _, _, labels, suspects = args
+    """Takes that want the same runs form one line, which each of their functions wakes.
+    A run that waits for one worker wakes only that one."""
+    namespace, served, worker, _, labels, suspects = args
     want = blake2b(pack((namespace, served, labels, suspects)), digest_size=16).digest()
     functions = sorted({function_key(namespace, each[0]) for each in served})
-    return b"t" + want, *functions[:-1], b"l" + want, functions[-1]
+    return b"t" + want + worker, WORKER_TOPIC + worker, *functions[:-1], b"l" + want, functions[-1]
 
 
 def _started_topic(command: Fields) -> bytes:
@@ -243,7 +244,7 @@ RUN_OPERATIONS = (
 _OF_ENGINE = (
     # As a post it needs its slot, so the command has it too.
     _operation(ops.RULE, shapes.RULE, shapes.FUNCTIONS, starting.rule)._replace(
-        layout=shapes.RULE.shapes, arguments=tuple
+        layout=shapes.RULE.shapes, arguments=delivery.rule_arguments, needs=delivery.level_of_rule
     ),
     _operation(
         ops.ENGINE_TAKE, shapes.ENGINE_TAKE, shapes.ENGINE_TASKS, taking.engine_take

@@ -16,7 +16,16 @@ from cluster.primitives.runs.moves import (
     save,
     withdraw,
 )
-from cluster.primitives.runs.record import CANCELLED, COMPLETED, HELD, PACED, READY, Run, find_run
+from cluster.primitives.runs.record import (
+    CANCELLED,
+    COMPLETED,
+    HELD,
+    OUTSIDE,
+    PACED,
+    READY,
+    Run,
+    find_run,
+)
 from flo.wire.run_edits import EDITED, HEAD_BYTES_MAX, Edited, bytes_of_edited, encode_edited
 from flo.wire.run_terms import Order, StepKind, StepStatus
 
@@ -49,6 +58,10 @@ def order(context: Context, command: Fields) -> Result:
         withdraw(context, function, run)
         run.paused = not run.paused
         enlist(context, function, run)
+        if run.paused:
+            lanes.step_aside(context, run)
+        elif run.gate == OUTSIDE:
+            lanes.come_back(context, function, run)
         note(context, run, b"paused" if run.paused else b"resumed")
         save(context, run)
     return 0, True, run.state

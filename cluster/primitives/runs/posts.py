@@ -58,6 +58,11 @@ class Posts:
     def is_full(self) -> bool:
         return self.rows >= ROWS_MAX or self.nbytes >= BYTES_MAX
 
+    @property
+    def is_backed_up(self) -> bool:
+        """Whether posts that may be lost are dropped, to leave the room to the others."""
+        return self.rows >= ROWS_MAX // 10 or self.nbytes >= BYTES_MAX // 10
+
     def load(self, txn: ReadTransaction) -> None:
         self.rows, self.nbytes = _read_size(txn)
         self.here.clear()

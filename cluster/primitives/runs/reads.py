@@ -18,6 +18,7 @@ from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
+from flo.wire.run_rules import row_of_rules
 from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ def describe_function(name: bytes, function: Function) -> rows.Row:
     rules = function.rules
     if rules is NO_RULES:
         return described
-    return *described, (*rules[:-1], tuple([each[:] for each in rules.cancel_on]))
+    return *described, row_of_rules(rules)
 
 
 def list_functions(view: View, args: Sequence[Any]) -> Result:

@@ -36,6 +36,8 @@ PACED: Final = 2
 """The throttle has given it a time."""
 QUEUED: Final = 3
 INSIDE: Final = 4
+OUTSIDE: Final = 5
+"""A pause has freed its place. It asks for another one before it can be taken again."""
 
 _RUNS: Final = Table.RUNS
 _BLANK: Final = (*[b""] * 5, *[False] * 3, *[0] * 28)
@@ -49,6 +51,8 @@ class Run:
         self.key = key
         """In RUNS, and wherever the partition refers to it: its id, followed by its namespace if a
         run of another namespace had the id first."""
+        self.stored = row
+        """The row as it was read."""
         self.id = key if len(key) == ID_BYTES else key[:ID_BYTES]
         self.number: bytes = row[0]
         """Begins the keys of its other rows: an id may come back, a number never does."""
@@ -101,6 +105,8 @@ class Run:
         self.gate: int = ruled[2]
         self.listens: int = ruled[3]
         """How many events would cancel it."""
+        self.favourite: bytes = row[40] if len(row) > 40 else b""
+        """In a sticky lane: the only worker that gets the ready run before `due_ms`."""
 
     def row(self) -> list[object]:
         row: list[object] = [
@@ -143,6 +149,8 @@ class Run:
         ]
         if self.by_engine or self.lane or self.listens:
             row += (self.by_engine, self.lane, self.gate, self.listens)
+            if self.favourite:
+                row.append(self.favourite)
         return row
 
     @property

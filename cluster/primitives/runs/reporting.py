@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.pauses import pause_ms
-from cluster.primitives.runs import listens, refusals, rows, steps
+from cluster.primitives.runs import lanes, listens, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, count_failure, finish
 from cluster.primitives.runs.layouts import JOIN, START_CHILD
 from cluster.primitives.runs.moves import function_of, lease, move, note, save
@@ -68,6 +68,8 @@ def report(context: Context, command: Fields) -> Result:
     run.report = number
     _keep(context, run, command)
     _go_on(context, run, command)
+    if run.paused:
+        lanes.step_aside(context, run)
     save(context, run)
     return 0, run.state
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import listens, rows
+from cluster.primitives.runs import lanes, listens, rows
+from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import move
-from cluster.primitives.runs.record import READY, WAITING, Run
+from cluster.primitives.runs.record import OUTSIDE, READY, WAITING, Run
 from flo.wire.engine_terms import decode_listen
 from flo.wire.run_terms import STEPS_MAX, StepKind, StepStatus
 
@@ -79,6 +80,8 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
         began_ms = max(0, now_ms - (ms or 0))
         row = (step_id, name, kind, status, output, child, b"", run.order, began_ms, now_ms)
         rows.put(txn, run, rows.step_place(number), row)
+        if run.namespace not in context.quiet:
+            announce_step(context, run, row)
         return
     until_ms = 0 if ms is None else now_ms + ms
     step = Step(number, (step_id, name, kind, OPEN, output, child, b"", 0, now_ms, until_ms))
@@ -131,6 +134,8 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
     run.order += 1
     step.status, step.order, step.ended_ms = status, run.order, context.stamp_ms
     step.write(txn, run)
+    if run.namespace not in context.quiet:
+        announce_step(context, run, (step.id, step.name, step.kind, status, step.output))
 
 
 def end_first_wait(context: Context, run: Run, status: int) -> None:
@@ -151,7 +156,10 @@ def has_news(run: Run) -> bool:
 def wake(context: Context, run: Run) -> None:
     """Makes a waiting run ready if enough of its waits have ended."""
     if run.state == WAITING and has_news(run):
-        move(context, run, READY)
+        if run.gate == OUTSIDE:
+            lanes.advance(context, run)
+        else:
+            move(context, run, READY)
 
 
 def abandon(context: Context, run: Run, numbers: tuple[int, ...]) -> None:

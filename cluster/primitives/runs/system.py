@@ -12,7 +12,7 @@ from cluster.state.checksum import seal
 from cluster.state.commands import EMPTY
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire.engine_terms import name_key
+from flo.wire.engine_terms import ANNOUNCE, name_key
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -59,6 +59,8 @@ def write(context: Context, namespace: bytes, writes: Sequence[Any]) -> None:
                 kv.store(context, full, stored, ttl_ms and context.stamp_ms + ttl_ms, value)
             elif stored is not None:
                 kv.remove(context, full, stored)
+            if key == ANNOUNCE:
+                context.quiet.discard(namespace)
             if context.listening:
                 context.touch(_topic(namespace, key), 1)
                 context.touch(_topic(namespace, key[: key.rfind(b"/") + 1]), 1)

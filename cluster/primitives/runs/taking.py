@@ -7,7 +7,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import rows
+from cluster.primitives.runs import lanes, rows
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -48,10 +48,10 @@ _LINES: Final = Table.LINES
 
 def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
     """Whether a take would get a run."""
-    namespace, served, _, _, labels, suspects = args
+    namespace, served, worker, _, labels, suspects = args
     for name, version in served:
         function = read_object(txn, function_key(namespace, name), decode_function)
-        if function is not None and function.lines_for(set(labels), version, suspects):
+        if function is not None and function.lines_for(worker, set(labels), version, suspects):
             return True
     return False
 
@@ -66,7 +66,7 @@ def take(context: Context, command: Fields) -> Result:
     for name, version in versions.items():
         function = context.functions.get(txn, function_key(namespace, name))
         if function is not None:
-            for line in function.lines_for(has, version, suspects):
+            for line in function.lines_for(worker, has, version, suspects):
                 lines.append(islice(txn.scan(_LINES, line), function.lines[line]))
                 lengths[name] = lengths.get(name, 0) + function.lines[line]
     if not lines:
@@ -128,7 +128,9 @@ def _rank(row: tuple[bytes, bytes]) -> bytes:
 
 
 def _hold(context: Context, run: Run, worker: bytes, version: int | None) -> None:
-    settings = move(context, run, HELD).settings
+    function = move(context, run, HELD)
+    settings = function.settings
+    run.favourite = worker if function.rules.sticky_ms and run.gate else b""
     fence(context, run)
     lease(context, run, settings.lease_ms)
     if settings.task_ms:
@@ -169,6 +171,7 @@ def is_of_task(run: Run, task: int, worker: bytes) -> bool:
 def release(context: Context, run: Run) -> None:
     """Makes a held run ready, as if it had not been taken."""
     run.attempt -= 1
+    run.favourite = b""
     move(context, run, READY)
 
 
@@ -186,6 +189,7 @@ def touch(context: Context, command: Fields) -> Result:
         if releases:
             fence(context, run)
             release(context, run)
+            lanes.step_aside(context, run)
         elif run.late != LATE_WORK:
             lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)
         save(context, run, is_news=releases)

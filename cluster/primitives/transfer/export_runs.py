@@ -26,6 +26,7 @@ from flo.wire.export import pack_place, pack_rows, unpack_place
 from flo.wire.export_messages import Kind
 from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
 from flo.wire.routing import partition_of
+from flo.wire.run_rules import row_of_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -101,8 +102,7 @@ def _rules(function: Function) -> Fields:
     rules = function.rules
     if rules is NO_RULES:
         return ()
-    cancel_on = tuple([each[:] for each in rules.cancel_on])
-    return int(rules.engine), rules.version, int(rules.disabled), *rules[3:-1], cancel_on
+    return tuple([int(each) if isinstance(each, bool) else each for each in row_of_rules(rules)])
 
 
 def _scan_keys(view: View, scope: Scope, after: Fields) -> Iterator[tuple[Fields, Fields]]:
@@ -185,7 +185,7 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
         *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
         *(labels, asked_version, run.version, parent, parent_function),
         *(run.attempt, run.failures, run.holder, run.created_ms, run.taken_ms, run.ended_ms),
-        0 if run.state == HELD else run.created_ms if run.gate == QUEUED else run.due_ms,
+        0 if run.state <= HELD else run.created_ms if run.gate == QUEUED else run.due_ms,
         run.run_end_ms,
         run.least - run.unseen if run.state == WAITING else 0,
         rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b"",

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 _PART: Final = b"p"
 _RUN: Final = b"r"
 _FUNCTION: Final = b"f"
+_FLAGS: Final = (0, 2, 9)
+"""The rules that are true or false."""
 
 
 def level_of_rows(command: Fields) -> int:
@@ -85,8 +87,8 @@ def finish_runs(context: Context, source: int) -> bool:
 def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bool) -> int:
     _, namespace, name, _, deleted, revision = row[:6]
     settings, about = Settings(*row[6:13])._replace(counts_all=bool(row[13])), row[14]
-    ruled = row[RULES_AT:]
-    rules = rules_of((bool(ruled[0]), ruled[1], bool(ruled[2]), *ruled[3:])) if ruled else NO_RULES
+    ruled = [bool(each) if at in _FLAGS else each for at, each in enumerate(row[RULES_AT:])]
+    rules = rules_of(tuple(ruled)) if ruled else NO_RULES
     full = function_key(namespace, name)
     function = context.functions.get(context.txn, full)
     if function is None:

@@ -58,10 +58,11 @@ class _Tuple(NamedTuple):
 
 class AnyRow(NamedTuple):
     """A row of any kind, validated by its layout. `more` has the layouts of the fields that may
-    follow."""
+    follow, and `latest` of those that may follow these."""
 
     layouts: dict[object, Layout]
     more: dict[object, Layout]
+    latest: Layout = ()
 
     def allows(self, value: object) -> bool:
         if not isinstance(value, (list, tuple)) or not value:
@@ -72,6 +73,8 @@ class AnyRow(NamedTuple):
         layout = self.layouts.get(fields[0], ())
         if len(fields) > len(layout):
             layout = (*layout, *self.more.get(fields[0], ()))
+        if len(fields) > len(layout) and fields[0] in self.more:
+            layout = (*layout, *self.latest)
         return is_row(fields, layout)
 
 

@@ -11,6 +11,7 @@ from flo.wire.export_messages import IMPORT_REPLACE, Kind
 from flo.wire.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
 from flo.wire.run_edits import EDITED_BYTES_MAX
+from flo.wire.run_rules import FIRST_RULES
 from flo.wire.run_shapes import (
     ANY_NAME,
     ANY_RUN,
@@ -48,11 +49,12 @@ _ROWS: dict[object, Layout] = {
     int(Kind.RUN_INPUT): (*_PART, DATA),
     int(Kind.SYSTEM): (*_NAMES[:2], SYSTEM_KEY, Number(0, TTL_MS_MAX), DATA),
 }
-_RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:])
+_RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:FIRST_RULES])
+_ROW = AnyRow(_ROWS, {int(Kind.FUNCTION): _RULES}, (_BIT, Number(0, TTL_MS_MAX)))
 
 IMPORT_RUNS_LAYOUT: Layout = (
     U64,
     Number(0, IMPORT_REPLACE),
-    ListOf((Number(0, PARTS_MAX), AnyRow(_ROWS, {int(Kind.FUNCTION): _RULES})), IMPORT_ROWS_MAX),
+    ListOf((Number(0, PARTS_MAX), _ROW), IMPORT_ROWS_MAX),
 )
 """Fields and result are those of the other imports. The last part of a run has its outcome."""

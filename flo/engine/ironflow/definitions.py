@@ -1,7 +1,7 @@
 """Checks the definition of a function, and says what it is in Flo's terms.
 
 A *definition* is the request of RegisterFunction with all defaults, its version and its times. It
-is kept in the function's `about`.
+is kept in the function's `about`. It has a `status` while that is not `active`.
 """
 
 import json
@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from flo._checks import within
 from flo.engine import expressions
 from flo.engine.filters import VARIABLES
-from flo.engine.ironflow.calls import ApiError, Message, invalid
+from flo.engine.ironflow.calls import Message, invalid
 from flo.engine.ironflow.inputs import input_of, path_into
 from flo.engine.ironflow.values import dump
 from flo.functions._arguments import name_of
@@ -29,6 +29,8 @@ TAKE_LEASE_MS = 10_000
 """Until the worker acknowledges the job."""
 LOSSES_MAX = 10
 """Leases in a row that a run may lose without a new step, beside its attempts."""
+STICKY_MS = 5000
+"""How long a run with an actor key waits for the worker that had that key last."""
 TRIGGERS_MAX = 64
 ATTEMPTS_MAX = 5000
 """Each may store a failed step."""
@@ -66,8 +68,6 @@ def checked(request: Message) -> Message:
         check_url(definition["endpoint_url"])
     _check_choice(definition, "recording_retention", list(_KEEP_MS))
     _check_choice(definition, "pause_behavior", ["hold", "release"])
-    if definition.get("pause_behavior") == "release":
-        raise ApiError("unimplemented", 'pause_behavior "release" is not served: leave it out')
     within("timeout_ms", timeout_ms_of(definition), 1, TTL_MS_MAX)
     for secret in definition.get("secrets", ()):
         name_of("a secret's name", secret)
@@ -125,6 +125,14 @@ def _check_triggers(definition: Message) -> None:
         check_schedule(schedule)
 
 
+def status_of(definition: Message) -> str:
+    return str(definition.get("status", "active"))
+
+
+def is_active(definition: Message) -> bool:
+    return status_of(definition) == "active"
+
+
 def timeout_ms_of(definition: Message) -> int:
     return int(definition.get("timeout_ms", _TIMEOUT_MS))
 
@@ -165,6 +173,10 @@ def rules_of(definition: Message) -> Rules:
         debounce_max_ms=within("max_wait_ms", debounce.get("max_wait_ms", 0), 0, TTL_MS_MAX),
         throttle_ms=throttle_ms,
         cancel_on=_cancellers(definition),
+        disabled=not is_active(definition),
+        release_paused=bool(lanes) and definition.get("pause_behavior") == "release",
+        # An endpoint has no workers that could be told apart.
+        sticky_ms=STICKY_MS if "actor_key" in lanes and not endpoint_of(definition) else 0,
     )
 
 
@@ -183,7 +195,7 @@ def _cancellers(definition: Message) -> tuple[CancelOn, ...]:
 
 def trigger_of(definition: Message) -> Trigger | None:
     given = [each for each in definition.get("triggers", ()) if "cron" not in each]
-    if not given:
+    if not given or not is_active(definition):
         return None
     return Trigger(
         tuple([each["event"] for each in given if "expression" not in each]),
@@ -197,7 +209,7 @@ def trigger_of(definition: Message) -> Trigger | None:
 
 def schedule_of(definition: Message) -> Schedule | None:
     given = [each for each in definition.get("triggers", ()) if "cron" in each]
-    if not given:
+    if not given or not is_active(definition):
         return None
     head = {"name": given[0].get("event", "ironflow/cron"), "source": "cron"}
     return Schedule(";".join([each["cron"] for each in given]), input=input_of(head, {}))

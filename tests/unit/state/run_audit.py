@@ -14,6 +14,7 @@ from cluster.primitives.runs.posts import Posts
 from cluster.primitives.runs.record import (
     BEFORE,
     DELAYED,
+    HELD,
     INSIDE,
     QUEUED,
     READY,
@@ -23,6 +24,7 @@ from cluster.primitives.runs.record import (
 )
 from cluster.state.store import Table
 from flo.wire.run_edits import EDITED, bytes_of_edited
+from flo.wire.run_terms import HISTORY_MAX, TIMELINE_MAX
 
 
 def keys_of(txn, table):
@@ -75,6 +77,10 @@ def _audit_lanes(txn, runs):
     assert sorted(set(keys) - set(stored)) == sorted(line_key(run.lane, run) for run in queued)
     assert all(run.lane in stored for run in runs if run.gate in (QUEUED, INSIDE))
     assert all(run.state == DELAYED for run in runs if 0 < run.gate < INSIDE)
+    for run in runs:
+        if run.state in (READY, HELD) and not (run.state == READY and run.paused):
+            assert run.gate in (0, INSIDE), "a run can be taken without a place in its lane"
+        assert not (run.state == READY and run.due_ms) or run.favourite
     assert not any(run.gate for run in runs if run.has_ended)
     gates = Counter((run.lane, run.gate) for run in runs)
     pending = {(run.lane, run.key) for run in runs if run.gate == BEFORE}
@@ -118,6 +124,8 @@ def _audit_run(txn, run):
     edits = [detail for kind, detail, _ in found(rows.NOTE).values() if kind == EDITED]
     data += sum(map(bytes_of_edited, edits))
     assert run.nbytes == data + sum(map(steps.bytes_of_step, stored.values()))
+    notes = [row for row in found(rows.NOTE).values() if row[0] != EDITED]
+    assert len(notes) <= (HISTORY_MAX if run.by_engine else TIMELINE_MAX)
     assert run.at_ms == run.next_ms()
     assert not (run.has_ended and waits)
     assert not (run.state == WAITING and steps.has_news(run)), "a run sleeps on"
