@@ -47,7 +47,10 @@ CLASSES = (
     Row("flo.functions.projections", "ProjectionOperations", "flo.sync._projections"),
 )
 
-WRITTEN = (Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),)
+WRITTEN = (
+    Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),
+    Row("flo.functions._subscription", "Subscription", "flo.sync._subscription"),
+)
 """Twins that are not generated."""
 
 RUN_BY = {"connect": "open", "reconnect": "open", "close": "close"}

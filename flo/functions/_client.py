@@ -7,6 +7,7 @@ from flo.argument_types import Duration
 from flo.functions._arguments import span_ms
 from flo.functions._event_records import new_event
 from flo.functions._gateway import result_codec
+from flo.functions._subscription import Subscription
 from flo.functions.app import App, Function, In, Out
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.run import Run
@@ -139,6 +140,25 @@ class FunctionCalls:
         """
         gateway = self.runs._gateway
         return await gateway.events.emit(new_event(name, data, gateway.now_ms(), key))
+
+    def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
+        """The events that fit a pattern, in their order, from the start of the block on.
+
+        pattern: a name in which `*` stands for one segment between dots, and a last `>` for the
+            rest. The prefixes `entity:`, `topic:` and `system.` choose other topics than events.
+        replay: begins with so many of the last events that fit, up to 100,000.
+        after: begins behind the event with this `sequence`; 0 is before the oldest.
+
+        Raises ValidationError.
+
+        Example:
+            async with client.subscribe("order.*") as orders:
+                await client.emit("order.placed", {"id": 7})
+                async for event in orders:
+                    print(event.name)  # order.placed
+                    break
+        """
+        return Subscription(self.runs._gateway, pattern, replay, after)
 
     def new_worker(
         self,

@@ -35,6 +35,7 @@ from flo.sync._runs import RunOperations
 from flo.sync._schedules import ScheduleOperations
 from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
+from flo.sync._subscription import Subscription
 from flo.sync._worker import FunctionWorker
 from flo.sync._workflows import WorkflowOperations
 from flo.wire.run_terms import DEFAULT_PRIORITY
@@ -429,6 +430,28 @@ class FloClient:
             print(emitted.id, emitted.runs)
         """
         return self._runner.run(self._wrapped.emit(name, data, key=key))
+
+    def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
+        """The events that fit a pattern, in their order, from the start of the block on.
+
+        pattern: a name in which `*` stands for one segment between dots, and a last `>` for the
+            rest. The prefixes `entity:`, `topic:` and `system.` choose other topics than events.
+        replay: begins with so many of the last events that fit, up to 100,000.
+        after: begins behind the event with this `sequence`; 0 is before the oldest.
+
+        Raises ValidationError.
+
+        Example:
+            with client.subscribe("order.*") as orders:
+                client.emit("order.placed", {"id": 7})
+                for event in orders:
+                    print(event.name)  # order.placed
+                    break
+        """
+        return Subscription(
+            self._runner.call(lambda: self._wrapped.subscribe(pattern, replay=replay, after=after)),
+            self._runner,
+        )
 
     def new_worker(
         self,

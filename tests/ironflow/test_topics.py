@@ -199,12 +199,16 @@ def test_bad_messages_are_refused(http):
         assert (answer.status_code, text in answer.json()["message"]) == (400, True), answer.text
 
 
-def test_bad_and_unimplemented_subscriptions_are_named(rpc):
+def test_bad_subscriptions_are_named(rpc):
     for code, text, pattern, options in [
-        ("unimplemented", "filters", "topic:a", {"filter": "true"}),
-        ("unimplemented", "consumer groups", "topic:a", {"consumer_group": "g"}),
-        ("unimplemented", "topics of runs", "system.run.>", {}),
-        ("unimplemented", "entity streams", "entity:order.>", {}),
+        ("invalid_argument", "no variable 'event'", "topic:a", {"filter": "event.x > 1"}),
+        ("invalid_argument", "without spaces", "topic:a", {"consumer_group": "a b"}),
+        (
+            "invalid_argument",
+            "own position",
+            "a",
+            {"consumer_group": "g", "start_after_sequence": 0},
+        ),
         ("invalid_argument", "give one such as", "topic:", {}),
         ("invalid_argument", "only be last", "topic:>.a", {}),
         ("invalid_argument", "replay of -1", "topic:a", {"replay": -1}),

@@ -15,11 +15,11 @@ from typing import NamedTuple
 
 from flo.engine.ironflow.calls import Call, Site
 from flo.engine.ironflow.kv_rows import read_all
-from flo.engine.ironflow.wildcards import Pattern
 from flo.exceptions import FloError
 from flo.functions import _system as system
 from flo.functions._log import Log, name_in
 from flo.functions._topics import TOPICS
+from flo.functions._wildcards import Pattern
 from flo.wire.engine_messages import SystemChange
 from flo.wire.engine_terms import system_key
 from flo.wire.stream_messages import StreamId

@@ -1,16 +1,15 @@
 """`@topics` and `@events` for the calls of one engine, which share their reads."""
 
-from contextlib import suppress
 from functools import partial
 
 from flo.engine.ironflow.calls import Call
 from flo.engine.ironflow.sharing import Sharing
-from flo.exceptions import ConflictError
 from flo.functions._events import KEEP_S
 from flo.functions._gateway import BLOCK_MS
 from flo.functions._log import Log
+from flo.functions._subscribing import keep
 from flo.functions._topics import TOPICS
-from flo.wire.stream_messages import Retention, StreamCreate, StreamId, StreamRecord
+from flo.wire.stream_messages import StreamId, StreamRecord
 
 KEEP_MS = 1000 * KEEP_S
 
@@ -26,9 +25,7 @@ class SharedLog(Log):
         """Sets the retention now and then, since an append makes the stream without one."""
         gateway, chore = self.gateway, (self.gateway.namespace, self.stream)
         if self._sharing.is_due(chore, gateway.now_ms(), _RENEW_MS):
-            create = StreamCreate(gateway.namespace, self.stream, 1, Retention(max_age_s=KEEP_S))
-            with suppress(ConflictError):  # Somebody has made it with several partitions.
-                await gateway.write(create, self.slot)
+            await keep(gateway, self.stream)
             self._sharing.done(chore, gateway.now_ms())
 
     async def wait(self, after: StreamId, wait_ms: int = BLOCK_MS) -> tuple[StreamRecord, ...]:

@@ -1,0 +1,49 @@
+"""The blocking twin of `flo.Subscription`. Not generated: it is an iterator itself."""
+
+from types import TracebackType
+
+from flo.functions._subscription import Subscription as AsyncSubscription
+from flo.functions.event_types import Event
+from flo.sync._runner import Runner
+
+
+class Subscription:
+    """An endless iterator of events, for one reader at a time; `client.subscribe` makes it.
+
+    It has begun when its block is entered, and otherwise at the first read. It goes on through
+    outages, and a read that Ctrl-C ends loses nothing. The iteration ends after the block.
+
+    Example:
+        with client.subscribe("order.*") as orders:
+            client.emit("order.placed", {"id": 7})
+            for event in orders:
+                print(event.name)  # order.placed
+                break
+    """
+
+    def __init__(self, wrapped: AsyncSubscription, runner: Runner) -> None:
+        self._wrapped = wrapped
+        self._runner = runner
+
+    def __enter__(self) -> "Subscription":
+        self._runner.run(self._wrapped.__aenter__())
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self._runner.run(self._wrapped.__aexit__(kind, error, traceback))
+
+    def __iter__(self) -> "Subscription":
+        return self
+
+    def __next__(self) -> Event:
+        if (event := self._runner.run(self._next())) is None:
+            raise StopIteration
+        return event
+
+    async def _next(self) -> Event | None:
+        return await anext(self._wrapped, None)
