@@ -1,5 +1,5 @@
 """`python -m scripts.generate_ironflow_table` writes the table of docs/ironflow.md from the catalog
-and the routes, which also decide what answers 501."""
+and the routes, which also decide what answers 402 and 501."""
 
 from pathlib import Path
 
@@ -12,16 +12,15 @@ _END = "<!-- End of the table. -->\n"
 
 
 def table() -> str:
+    """One table of the areas that are served, and one of all other calls."""
     missing = catalog.missing(ROUTES)
-    text, absent = "| area | served | answers 501 |\n|---|---|---|\n", []
+    served, others = "| area | served |\n|---|---|\n", "| area | calls | answer |\n|---|---|---|\n"
     for area in catalog.AREAS:
-        lacking = [_short(call) for call in area.calls if call in missing]
-        served = [_short(call) for call in area.calls if call not in missing]
-        if served:
-            text += f"| {area.name} | {_listed(map(_group, served))} | {_listed(lacking)} |\n"
-        else:
-            absent.append(area.name)
-    return text + f"| {'; '.join(absent)} | | all |\n" if absent else text
+        if present := [_group(_short(call)) for call in area.calls if call not in missing]:
+            served += f"| {area.name} | {_listed(present)} |\n"
+        if lacking := [_short(call) for call in area.calls if call in missing]:
+            others += f"| {area.name} | {_listed(lacking)} | {402 if area.instead else 501} |\n"
+    return f"{served}\n{others}"
 
 
 def page() -> str:
@@ -30,7 +29,7 @@ def page() -> str:
 
 
 def _short(call: str) -> str:
-    return call if " " in call else call.partition("/")[2]
+    return call.removeprefix(f"{catalog.ANY} ") if " " in call else call.partition("/")[2]
 
 
 def _group(call: str) -> str:

@@ -18,8 +18,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cluster.doors.client_connection import ClientConnection
-from cluster.engine.key_copy import KeySender
-from cluster.engine.mail import Inbox, Outbox
+from cluster.engine.key_copy import KeySender, answer_order
+from cluster.engine.mail import Inbox, Letter, Outbox
 from cluster.log_lines import is_json
 
 if TYPE_CHECKING:
@@ -153,7 +153,13 @@ class _Line:
             else:
                 self._was_heard = self.has_begun = True
                 self._keys.receive(each)
+                if "order" in each:
+                    answer_order(self._site.router, each, self._answer)
         return bool(received)
+
+    def _answer(self, letter: Letter) -> None:
+        if self._socket.fileno() >= 0:  # The child may have ended meanwhile.
+            self._outbox.put(letter)
 
     async def _serve(self, given: socket.socket) -> None:
         gateway = self._site.gateway

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from cluster.doors.local_channel import LocalConnector
 from cluster.engine.duties import Duty
+from cluster.engine.key_desk import run_order
 from cluster.engine.porter import GatePorter
 from flo._endpoints import Endpoint
 from flo.client import FloClient
@@ -71,7 +72,8 @@ class InlineEngine:
         config, listener = self._site.config, self._site.api.listener
         if duty.serves_api and not self._serves_api and listener is not None:
             self._serves_api = True
-            porter = GatePorter(self._site.access.gate, self._site.tls)
+            desk = partial(run_order, self._site.router)
+            porter = GatePorter(self._site.access.gate, self._site.tls, desk)
             origins, hosts = config.http.origins, config.host_names
             self._engine.serve_api(listener, porter, origins, hosts, self._site.folder)
 

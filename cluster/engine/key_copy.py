@@ -1,16 +1,20 @@
 """The engine's process checks keys with a copy of its node's gate. `KeySender` is the node's side,
-and `KeyCopy` the other."""
+and `KeyCopy` the other. Orders about keys go to the node, which answers each by its number."""
 
 import asyncio
+from collections.abc import Callable
+from itertools import count
 from typing import TYPE_CHECKING
 
+from cluster.engine.key_desk import DOOR, Outcome, Who, run_order
 from cluster.engine.mail import Letter, Outbox
-from cluster.engine.porter import DOOR
 from cluster.gate.callers import Caller, Origin
 from cluster.gate.gate import Gate
 from cluster.gate.grants import Grant, KeyTable, table_of_json
+from flo.engine.porter import Denial, KeyEntry, KeyOrder, KeyReport
 
 if TYPE_CHECKING:
+    from cluster.doors.runner import RequestRunner
     from cluster.routing.access import Access
 
 
@@ -65,6 +69,17 @@ class KeySender:
         return self._confirmed >= version
 
 
+def answer_order(router: "RequestRunner", letter: Letter, send: Callable[[Letter], None]) -> None:
+    """The node's side of `KeyCopy.order`."""
+    number, who, order = letter["order"]
+
+    def answer(outcome: "asyncio.Future[Outcome]") -> None:
+        result = outcome.result()
+        send({"outcome": (number, isinstance(result, Denial), result)})
+
+    run_order(router, Who(*who), KeyOrder(*order)).add_done_callback(answer)
+
+
 class KeyCopy:
     """Its gate refuses everybody until the first table has come."""
 
@@ -75,6 +90,8 @@ class KeyCopy:
         self.gate.is_behind = True
         self.gate.on_audit = self._audit
         self._used: set[bytes] = set()
+        self._numbers = count()
+        self._orders: dict[int, asyncio.Future[Outcome]] = {}
 
     def receive(self, letter: Letter) -> None:
         gate = self.gate
@@ -84,6 +101,26 @@ class KeyCopy:
         gate.set_table(table_of_json(letter["table"]) if "table" in letter else gate.table)
         # After the tasks that were cancelled just now have had their turn.
         asyncio.get_running_loop().call_soon(self._outbox.put, {"confirmed": gate.table.version})
+
+    async def order(self, who: Who, order: KeyOrder) -> Outcome:
+        """It is a `Desk`."""
+        number = next(self._numbers)
+        outcome = self._orders[number] = asyncio.get_running_loop().create_future()
+        self._outbox.put({"order": (number, who, order)})
+        try:
+            return await outcome
+        finally:
+            del self._orders[number]
+
+    def hear_outcome(self, letter: Letter) -> None:
+        number, is_denial, (first, *rest) = letter["outcome"]
+        outcome = self._orders.get(number)
+        if outcome is None or outcome.done():
+            return
+        if is_denial:
+            outcome.set_result(Denial(first, *rest))
+        else:
+            outcome.set_result(KeyReport([KeyEntry(*each) for each in first], *rest))
 
     def news(self) -> Letter:
         """What has happened since the last call."""

@@ -28,7 +28,6 @@ from cluster.engine.mail import Inbox, Letter, Outbox
 from cluster.engine.pairs import PairConnector
 from cluster.engine.porter import GatePorter
 from cluster.errors import StartError
-from cluster.gate.gate import Gate
 from cluster.log_lines import log_to_stderr
 from flo.client import FloClient
 from flo.engine.engine import FINISH_S, Engine
@@ -97,7 +96,7 @@ async def _run(settings: dict[str, Any]) -> None:
         engine = Engine(client, settings["worker"].encode())
         serving = asyncio.create_task(engine.run())
         listener: asyncio.Future[socket.socket] = loop.create_future()
-        api = asyncio.create_task(_serve_api(engine, listener, keys.gate, settings))
+        api = asyncio.create_task(_serve_api(engine, listener, keys, settings))
 
         def stop() -> None:
             if not serving.cancelling():
@@ -108,6 +107,8 @@ async def _run(settings: dict[str, Any]) -> None:
                 listener.set_result(received)
             elif "keys" in received:
                 _take_keys(keys, received["keys"])
+            elif "outcome" in received:
+                keys.hear_outcome(received)
             else:
                 engine.assign(*map(tuple, received["duty"]))
 
@@ -135,12 +136,13 @@ def _take_keys(keys: KeyCopy, letter: Letter) -> None:
 
 
 async def _serve_api(
-    engine: Engine, lent: asyncio.Future[socket.socket], gate: Gate, settings: dict[str, Any]
+    engine: Engine, lent: asyncio.Future[socket.socket], keys: KeyCopy, settings: dict[str, Any]
 ) -> None:
     """Waits for the listening socket. Then it follows the clock and the files of [tls] for ever."""
     listener = await lent
     certificates = await _certificates(TlsConfig(*settings["tls"])) if settings["tls"] else None
-    porter = GatePorter(gate, None if certificates is None else certificates.context)
+    gate = keys.gate
+    porter = GatePorter(gate, None if certificates is None else certificates.context, keys.order)
     folder = Path(settings["folder"])
     engine.serve_api(listener, porter, settings["origins"], settings["hosts"], folder)
     while True:

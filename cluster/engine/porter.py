@@ -5,20 +5,20 @@ from collections.abc import Callable, Sequence
 from ssl import SSLContext
 from typing import Any
 
-from cluster.gate import refusals
+from cluster.engine.key_desk import DOOR, Desk, Outcome, denial_of, who_is
 from cluster.gate.callers import Caller, origin_of
 from cluster.gate.gate import Gate
-from flo.engine.porter import Denial
-from flo.wire.status import Refusal
+from flo.engine.porter import Denial, KeyOrder
 
-DOOR = "ironflow"
+_NO_DESK = Denial("unimplemented", "this engine cannot change keys: use `flo key`")
 
 
 class GatePorter:
     """Implements `Porter`."""
 
-    def __init__(self, gate: Gate, tls: SSLContext | None = None) -> None:
+    def __init__(self, gate: Gate, tls: SSLContext | None = None, desk: Desk | None = None) -> None:
         self._gate = gate
+        self._desk = desk
         self.tls = tls
 
     @property
@@ -34,16 +34,17 @@ class GatePorter:
         is_encrypted: bool,
     ) -> "GateVisit":
         origin = origin_of(peer, own, is_encrypted=is_encrypted)
-        return GateVisit(self._gate.enter(DOOR, origin, on_withdrawn))
+        return GateVisit(self._gate.enter(DOOR, origin, on_withdrawn), self._desk)
 
 
 class GateVisit:
     """Implements `Visit`."""
 
-    __slots__ = ("_caller",)
+    __slots__ = ("_caller", "_desk")
 
-    def __init__(self, caller: Caller) -> None:
+    def __init__(self, caller: Caller, desk: Desk | None) -> None:
         self._caller = caller
+        self._desk = desk
 
     @property
     def home(self) -> bytes | None:
@@ -52,27 +53,25 @@ class GateVisit:
 
     def present(self, key: bytes) -> Denial | None:
         refusal = self._caller.present(key)
-        return None if refusal is None else _denial(refusal)
+        return None if refusal is None else denial_of(refusal)
 
     def refuse(self, right: int, namespace: bytes | None, what: str) -> Denial | None:
         refusal = self._caller.refuse_right(right, namespace, what)
-        return None if refusal is None else _denial(refusal)
+        return None if refusal is None else denial_of(refusal)
 
     def audit(self, action: str, namespace: bytes, name: bytes) -> None:
         self._caller.audit(action, namespace, name)
 
+    async def order(self, order: KeyOrder) -> Outcome:
+        if self._desk is None:
+            return _NO_DESK
+        if order.action != "list":
+            self._caller.changes += 1  # Until it leaves: the answer has the only copy of a new key.
+        return await self._desk(who_is(self._caller), order)
+
+    @property
+    def changes_keys(self) -> bool:
+        return self._caller.changes > 0
+
     def leave(self) -> None:
         self._caller.leave()
-
-
-_CODES = {
-    refusals.NO_KEY: "unauthenticated",
-    refusals.WRONG_KEY: "unauthenticated",
-    refusals.ROOT_IN_CLEAR: "unauthenticated",
-    refusals.TOO_MANY_WRONG_KEYS: "resource_exhausted",
-    refusals.KEYS_BEHIND: "unavailable",
-}
-
-
-def _denial(refusal: Refusal) -> Denial:
-    return Denial(_CODES.get(refusal, "permission_denied"), refusal.message)

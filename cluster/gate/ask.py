@@ -26,6 +26,14 @@ class Asker(NamedTuple):
     """The protocol's name in metrics: flo, resp, http or websocket."""
 
 
+class KeyRotate(NamedTuple):
+    """Gives a key another digest in one commit, and keeps the rest. No protocol has this request:
+    the node makes it for a caller of Ironflow's API."""
+
+    name: bytes
+    digest: bytes
+
+
 class Ask:
     """One request."""
 

@@ -1,4 +1,4 @@
-"""Creates, lists and removes API keys. A change is answered when the nodes have confirmed it."""
+"""Lists and changes API keys. A change is answered when the nodes have confirmed it."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.control import keys
 from cluster.gate import refusals
+from cluster.gate.ask import KeyRotate
 from cluster.gate.grants import ANYBODY, ApiKey
 from cluster.routing.access import LAG_S
 from cluster.routing.audit import Audit, log_record
@@ -83,6 +84,7 @@ class AccessCalls:
     def handlers(self) -> dict[type, Callable[[Ask, DoneCallback], None]]:
         return {
             wire.KeyCreate: self._change,
+            KeyRotate: self._change,
             wire.KeyRemove: self._change,
             wire.KeyRequire: self._change,
             wire.KeyList: self._list,
@@ -156,7 +158,7 @@ class AccessCalls:
         self._begin_next()
 
     def _objection(self, asked: Ask) -> Refusal | None:
-        body = asked.body
+        body = cast(object, asked.body)
         if _is_stranger(asked):
             return refusals.FIRST_KEY_ELSEWHERE
         if len(self._queued) >= _QUEUED_MAX:
@@ -164,7 +166,9 @@ class AccessCalls:
         if isinstance(body, wire.KeyCreate):
             return _mistake_in(body)
         if not self._access.has_partition:
-            refusal = _no_such_key(body.name) if isinstance(body, wire.KeyRemove) else _NO_KEY_YET
+            refusal = _NO_KEY_YET
+            if isinstance(body, (wire.KeyRemove, KeyRotate)):
+                refusal = _no_such_key(body.name)
             return cast(Refusal, self._if_no_keys(refusal))
         opens = isinstance(body, wire.KeyRequire) and not body.is_required
         return _REQUIRED_BY_SETTING if opens and self._access.gate.is_required else None
@@ -215,9 +219,11 @@ class AccessCalls:
 
     def _decide(self, asked: Ask, head: keys.Head) -> Script[_Decision]:
         """The last write of a decision is its record for the audit."""
-        body = asked.body
+        body = cast(object, asked.body)
         if isinstance(body, wire.KeyCreate):
             return (yield from self._create(asked, body, head))
+        if isinstance(body, KeyRotate):
+            return (yield from self._rotate(asked, body, head))
         if isinstance(body, wire.KeyRemove):
             return (yield from self._remove(asked, body, head))
         is_required = cast(wire.KeyRequire, body).is_required
@@ -255,6 +261,20 @@ class AccessCalls:
         )
         closed = head.closed or not body.keeps_open
         return _Decision(head._replace(closed=closed, keys=head.keys + 1), writes)
+
+    def _rotate(self, asked: Ask, body: KeyRotate, head: keys.Head) -> Script[_Decision]:
+        row = yield from read_row(keys.KEY + body.name)
+        if row is None:
+            raise refusing(_no_such_key(body.name))
+        key = keys.key_of(row.value)
+        if key.digest == body.digest:
+            return _Decision(head)
+        rotated = key._replace(digest=body.digest)
+        writes = (
+            SystemChange(keys.KEY + body.name, keys.encoded(rotated.to_json())),
+            self.audit.record(asked.caller, "key.rotate", key.scope, body.name),
+        )
+        return _Decision(head, writes)
 
     def _remove(self, asked: Ask, body: wire.KeyRemove, head: keys.Head) -> Script[_Decision]:
         row = yield from read_row(keys.KEY + body.name)

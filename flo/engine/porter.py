@@ -1,7 +1,7 @@
 """What the engine needs of its node to let callers of Ironflow's API in."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -11,6 +11,43 @@ class Denial(NamedTuple):
     code: str
     """One of Connect."""
     message: str
+
+
+class KeyOrder(NamedTuple):
+    """A request about the cluster's API keys, whose fields are within the limits of its keys."""
+
+    action: Literal["list", "create", "rotate", "remove"]
+    name: str = ""
+    """A list has up to `limit` keys behind this name."""
+    digest: str = ""
+    """Of the new key, in hexadecimal digits. So an order can be repeated."""
+    right: int = 0
+    namespace: str = ""
+    """Empty for all."""
+    ttl_ms: int = 0
+    keeps_open: bool = False
+    limit: int = 1
+
+
+class KeyEntry(NamedTuple):
+    """A time of 0 is never."""
+
+    name: str
+    right: int
+    namespace: str
+    created_ms: int
+    expires_ms: int
+    used_ms: int = 0
+
+
+class KeyReport(NamedTuple):
+    keys: Sequence[KeyEntry]
+    """A page of the list; after a change the new key, unless this node is unconfirmed."""
+    more: bool
+    is_required: bool
+    """Whether callers need a key now."""
+    unconfirmed: Sequence[int]
+    """The nodes that have not said that the change is in force there."""
 
 
 class Visit(Protocol):
@@ -28,6 +65,15 @@ class Visit(Protocol):
         ...
 
     def audit(self, action: str, namespace: bytes, name: bytes) -> None: ...
+
+    async def order(self, order: KeyOrder) -> KeyReport | Denial:
+        """The node runs it with this caller's rights, never with the engine's."""
+        ...
+
+    @property
+    def changes_keys(self) -> bool:
+        """Whether it has ordered a change. That may lock it out, so nothing must end its call."""
+        ...
 
     def leave(self) -> None: ...
 

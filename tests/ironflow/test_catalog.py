@@ -1,4 +1,4 @@
-"""What is served, what answers 501, and the page that says so."""
+"""What is served, what answers 402 or 501, and the page that says so."""
 
 import inspect
 import re
@@ -10,7 +10,7 @@ import pytest
 from ironflow.rpc import v1
 
 from flo.engine.ironflow import catalog
-from flo.engine.ironflow.calls import Rpc, ServerStream
+from flo.engine.ironflow.calls import Duplex, Rpc, ServerStream
 from flo.engine.ironflow.routes import ROUTES
 from flo.engine.ironflow.routing import Router
 from flo.engine.ironflow.schema import METHODS
@@ -46,11 +46,12 @@ def test_no_route_of_the_sdk_is_unknown():
 
 def test_each_route_is_in_the_catalog_once_and_has_its_messages():
     assert len(CALLS) - len(catalog.missing(ROUTES)) == len(ROUTES)
-    assert all(each.method in METHODS for each in ROUTES if isinstance(each, Rpc | ServerStream))
+    methods = [each.method for each in ROUTES if isinstance(each, Rpc | ServerStream | Duplex)]
+    assert sorted(methods) == sorted(METHODS)
 
 
 @pytest.mark.row(263)
-def test_each_call_without_a_handler_answers_501_with_its_name(http):
+def test_each_call_without_a_handler_answers_with_its_name(http):
     for call, area in catalog.missing(ROUTES).items():
         verb, _, path = call.replace("*", "GET", 1).partition(" ")
         if path:
@@ -58,23 +59,43 @@ def test_each_call_without_a_handler_answers_501_with_its_name(http):
         else:
             streaming = {"content-type": "application/connect+json"}
             answer = http.post(f"/ironflow.v1.{call}", headers=streaming)
-        assert (answer.status_code, answer.json()["code"]) == (501, "unimplemented"), call
+        expected = (402, "failed_precondition") if area.instead else (501, "unimplemented")
+        assert (answer.status_code, answer.json()["code"]) == expected, call
         assert f"{path or call} ({area.name})" in answer.json()["message"]
 
 
 def test_the_sdk_tells_what_is_not_served(client, rpc):
-    with pytest.raises(ironflow.IronflowError, match="/api/v1/orgs") as caught:
-        client.orgs_get("a")
+    with pytest.raises(ironflow.IronflowError, match="/api/v1/cluster") as caught:
+        client.cluster_rotate_token()
     assert (caught.value.status_code, caught.value.retryable) == (501, False)
-    for name, call in {
-        "GetProjection": lambda: rpc.projections.get(v1.GetProjectionRequest()),
-        "JoinConsumerGroup": lambda: [
-            *rpc.pubsub.join_consumer_group(v1.JoinConsumerGroupRequest())
-        ],
-    }.items():
-        with pytest.raises(ironflow.IronflowRPCError, match=name) as caught:
+    with pytest.raises(ironflow.IronflowRPCError, match="ListTools") as caught:
+        rpc.agent_tools.list(v1.ListToolsRequest())
+    assert caught.value.code == "unimplemented"
+
+
+@pytest.mark.row(239, 240, 241, 242, 243, 244, 260)
+def test_calls_of_the_enterprise_edition_answer_402_and_name_the_way_of_flo(client, rpc):
+    for call in (
+        lambda: client.orgs_create({"name": "a"}),
+        client.roles_list,
+        lambda: client.request("POST", "/api/v1/roles/a/policies", body={"policy_id": "b"}),
+        lambda: client.request("GET", "/api/v1/policies"),
+        client.policy_set_list,
+        lambda: client.users_delete("a"),
+        client.tenants_list,
+        client.platform_users_list,
+        lambda: client.api_keys_update_roles("a", {"role_ids": ["role_admin"]}),
+        lambda: client.api_keys_create({"name": "a", "platform": True}),
+        lambda: client.api_keys_list(platform=True),
+    ):
+        with pytest.raises(ironflow.IronflowError, match="`flo key create") as caught:
             call()
-        assert caught.value.code == "unimplemented"
+        error = caught.value
+        assert (error.status_code, error.code) == (402, "failed_precondition")
+        assert not error.retryable
+    with pytest.raises(ironflow.IronflowRPCError, match="`flo audit`") as caught:
+        rpc.audit.get_auth_trail(v1.GetAuthAuditTrailRequest())
+    assert caught.value.code == "failed_precondition"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +107,8 @@ def test_the_sdk_tells_what_is_not_served(client, rpc):
         ("GET", "/ironflow.v1.IronflowService/Health", 405),
         ("DELETE", "/health", 405),
         ("GET", "/api/v1/config/a/watch", 426),
-        ("GET", "/api/v1/events/schemas", 501),
+        ("GET", "/api/v1/files/a/b", 501),
+        ("PATCH", "/api/v1/apikeys/a", 405),
         ("GET", "/api/v1/config/%ff", 400),
         ("GET", "/health?a=%ff", 400),
     ],

@@ -1,15 +1,18 @@
 """Checks the key of one call, and ends the call when that key is withdrawn."""
 
 import asyncio
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, cast
 
-from flo.engine.ironflow.calls import ApiError, Call, Reply, Rest
-from flo.engine.ironflow.needs import ANY_KEY, AUDITED, PUBLIC, RIGHTS
+from flo.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route, Rpc
+from flo.engine.ironflow.needs import ANY_KEY, AUDITED, OF_CLUSTER, PUBLIC, RIGHTS
 from flo.engine.ironflow.routing import Target, namespace_of
 from flo.engine.porter import Denial, Porter
+from flo.exceptions import NotFoundError, ValidationError
 from flo.wire.access_messages import ADMIN, READ
 
+_NAME_MAX = 512
 _WITHDRAWN = Denial("unauthenticated", "the call has no valid API key any more: see `flo key list`")
 
 
@@ -42,33 +45,15 @@ class Admission:
         _raise(visit.refuse(ANY_KEY, None, name))
         namespace = namespace_of(headers, query, visit.home)
         right = ANY_KEY if target.route is None else RIGHTS.get(name)
-        self._need = (ADMIN, None, name) if right is None else (right, namespace, name)
+        is_wide = right is None or name in OF_CLUSTER
+        self._need = (ADMIN if right is None else right, None if is_wide else namespace, name)
         _raise(visit.refuse(*self._need))
         return namespace
-
-    def audited(self, route: Rest, name: str) -> Rest:
-        """The route, with a record in the audit if it needs one."""
-        if name not in AUDITED:
-            return route
-        action, part = AUDITED[name]
-
-        async def handle(call: Call) -> Reply:
-            is_refused = False
-            try:
-                return await route.handle(call)
-            except ApiError:
-                is_refused = True
-                raise
-            finally:  # Also a call that is cancelled, or gets no answer, may have taken effect.
-                if not is_refused:
-                    self.visit.audit(action, call.gateway.namespace, call.path[part].encode())
-
-        return route._replace(handle=handle)
 
     def review(self) -> None:
         """Ends a waiting call that would not be let in now, although no key was withdrawn: the node
         has learnt that it lacks newer keys, or an unknown key has become one with fewer rights."""
-        if self._need is None or self.ending is not None:
+        if self._need is None or self.ending is not None or self.visit.changes_keys:
             return
         denial = self.visit.refuse(*self._need)
         if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
@@ -84,6 +69,42 @@ class Admission:
         if self._task is not None and self.ending is None:
             self.ending = ApiError(*denial)
             self._task.cancel()
+
+
+@contextmanager
+def auditing(call: Call, action: str, namespace: bytes, name: str) -> Iterator[None]:
+    """Records a deed in the audit, unless it is refused. One that is cancelled, or gets no answer,
+    may have taken effect."""
+    is_refused = False
+    try:
+        yield
+    except (ApiError, NotFoundError, ValidationError):
+        is_refused = True
+        raise
+    finally:
+        if not is_refused and call.visit is not None:
+            call.visit.audit(action, namespace, name[:_NAME_MAX].encode(errors="replace"))
+
+
+def audited(route: Route, name: str) -> Route:
+    """The route, with a record in the audit if `AUDITED` asks for one."""
+    if name not in AUDITED:
+        return route
+    action, part = AUDITED[name]
+    inner: Any = route.handle
+
+    async def rest(call: Call) -> Reply:
+        with auditing(call, action, call.gateway.namespace, call.path[part]):
+            return cast(Reply, await inner(call))
+
+    async def rpc(call: Call, request: Message) -> Message:
+        with auditing(call, action, call.gateway.namespace, request.get(part, "")):
+            return cast(Message, await inner(call, request))
+
+    if isinstance(route, Rest):
+        return route._replace(handle=rest)
+    assert isinstance(route, Rpc)
+    return route._replace(handle=rpc)
 
 
 def _bearer(headers: Mapping[str, str]) -> bytes:

@@ -10,7 +10,7 @@ from time import perf_counter
 from typing import Any, cast
 
 from flo.engine.ironflow import errors
-from flo.engine.ironflow.admission import Admission
+from flo.engine.ironflow.admission import Admission, audited
 from flo.engine.ironflow.bodies import Body, Budget, GoneError, Receive
 from flo.engine.ironflow.calls import (
     ApiError,
@@ -24,7 +24,7 @@ from flo.engine.ironflow.calls import (
     Socket,
     Watch,
 )
-from flo.engine.ironflow.catalog import WEBSOCKET
+from flo.engine.ironflow.catalog import WEBSOCKET, call_of
 from flo.engine.ironflow.exchange import Exchange, Headers, Send
 from flo.engine.ironflow.probes import Counts
 from flo.engine.ironflow.routing import Router, query_of
@@ -67,7 +67,7 @@ class Api:
         folder: Path | None = None,
     ) -> None:
         self.folder = folder
-        self._router = Router(routes)
+        self._router = Router([audited(each, call_of(each)) for each in routes])
         self._gateway_of = gateway_of
         self.porter = porter
         self._admissions: set[Admission] = set()
@@ -155,7 +155,7 @@ class Api:
         elif isinstance(route, Duplex):
             await exchange.duplex(route, call)
         elif isinstance(route, Rest):
-            await exchange.rest(admission.audited(route, target.name), call)
+            await exchange.rest(route, call)
         elif isinstance(route, Rpc):
             await exchange.unary(route, call, await exchange.read())
         else:

@@ -1,5 +1,5 @@
-"""Every call of Ironflow's API by area, served or not. The answers 501 and the table in
-docs/ironflow.md both come from here."""
+"""Every call of Ironflow's API by area, served or not. The answers 402 and 501 and the table in
+docs/ironflow.md all come from here."""
 
 import re
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from flo.engine.ironflow.calls import Rest, Route, Socket, Watch
 ANY = "*"
 """The verb of a whole group of REST routes."""
 WEBSOCKET = "WebSocket"
-ADMINISTRATION = "Administration of keys, environments, users"
+ONE_RIGHT = "a key has one right, in one environment or in all; see `flo key create --help`"
 
 _PART = re.compile(r"\{[^}]*\}")
 
@@ -19,6 +19,8 @@ class Area(NamedTuple):
     name: str
     calls: tuple[str, ...]
     """Methods as "IronflowService/GetRun", and routes as "GET /api/v1/runs"."""
+    instead: str = ""
+    """Of an area of the enterprise edition, which answers 402: the way to do it in Flo."""
 
 
 def _methods(service: str, names: str) -> list[str]:
@@ -33,8 +35,8 @@ def _groups(names: str) -> list[str]:
     return [f"{ANY} /api/v1/{name}" for name in names.split()]
 
 
-def _area(name: str, *calls: list[str]) -> Area:
-    return Area(name, tuple(call for each in calls for call in each))
+def _area(name: str, *calls: list[str], instead: str = "") -> Area:
+    return Area(name, tuple(call for each in calls for call in each), instead)
 
 
 AREAS = (
@@ -99,7 +101,7 @@ AREAS = (
     _area("Secrets", _rest("secrets", "POST GET"), _rest("secrets/{name}", "GET PUT PATCH DELETE")),
     _area("Streaming workers", _methods("Worker", "Connect")),
     _area(
-        "Consumer groups, subscriptions over WebSocket",
+        "Subscriptions, consumer groups",
         _methods(
             "PubSub",
             "SubscribeBidirectional AckEvent CreateConsumerGroup GetConsumerGroup"
@@ -107,24 +109,11 @@ AREAS = (
         ),
         [f"{WEBSOCKET} /ws"],
     ),
-    _area(
-        "Function history, deployments",
-        _methods("Ironflow", "ListFunctionHistory GetFunctionAtVersion RollbackFunction"),
-        _methods(
-            "Deployment",
-            "RegisterDeployment GetDeployment ListDeployments GetFunctionExecutionRouting",
-        ),
-    ),
-    _area(
-        "Pause and inject, redaction",
-        _methods(
-            "Ironflow", "PauseRun GetPausedState InjectStepOutput RedactEvent RedactStep RedactRun"
-        ),
-    ),
+    _area("Pause and inject", _methods("Ironflow", "PauseRun GetPausedState InjectStepOutput")),
     _area(
         "Time travel, audit",
         _methods("TimeTravel", "GetRunStateAt GetRunTimeline GetStepOutputAt"),
-        _methods("Audit", "GetAuditTrail GetAuthAuditTrail"),
+        _methods("Audit", "GetAuditTrail"),
         _rest("audit", "GET"),
         _rest("audit/settings", "GET"),
     ),
@@ -140,10 +129,10 @@ AREAS = (
         _rest("runs/{id}/streams", "GET"),
     ),
     _area(
-        "Projections, SQL",
+        "Projections",
         _methods(
             "Projection",
-            "ListProjectionHistory GetProjectionRevision RegisterProjection UnregisterProjection"
+            "RegisterProjection UnregisterProjection"
             " PollProjectionEvents StreamProjectionEvents SaveProjectionState AckProjectionEvents"
             " AcquireProjectionLease RenewProjectionLease ReleaseProjectionLease GetProjection"
             " ListProjections GetProjectionStatus RebuildProjection GetRebuildJob CancelRebuild"
@@ -151,7 +140,6 @@ AREAS = (
             " WaitProjectionCatchup WaitProjectionCatchupBatch WaitForEvent"
             " WaitProjectionCatchupStream",
         ),
-        _methods("Query", "ExecuteSQL"),
         _rest("projections", "GET"),
         _rest("projections/{name}", "GET DELETE"),
         _rest("projections/{name}/rebuild", "GET POST"),
@@ -178,8 +166,7 @@ AREAS = (
         "Event schemas",
         _methods(
             "EventSchema",
-            "ListSchemaHistory GetSchemaRevision RegisterSchema GetSchema ListSchemas DeleteSchema"
-            " TestUpcast CheckEnforcement",
+            "RegisterSchema GetSchema ListSchemas DeleteSchema TestUpcast CheckEnforcement",
         ),
         _rest("events/schemas", "POST GET"),
         _rest("events/schemas/{name}", "GET"),
@@ -187,19 +174,56 @@ AREAS = (
         _rest("events/upcast", "POST"),
     ),
     _area(
-        "Agent tools", _methods("AgentTools", "RegisterTool InvokeTool UnregisterTool ListTools")
+        "API keys",
+        _rest("apikeys", "POST GET"),
+        _rest("apikeys/{id}", "GET DELETE"),
+        _rest("apikeys/{id}/rotate", "POST"),
     ),
     _area(
-        ADMINISTRATION,
+        "Projects, environments",
         _methods(
             "Environment",
             "CreateEnvironment GetEnvironment ListEnvironments DeleteEnvironment RotateAPIKey",
         ),
-        _groups(
-            "apikeys environments projects orgs roles policies policy-set users tenants platform"
-            " cluster"
+        *[_rest(kind, "POST GET") for kind in ("environments", "projects")],
+        *[_rest(f"{kind}/{{id}}", "PUT DELETE") for kind in ("environments", "projects")],
+    ),
+    _area(
+        "Organizations, tenants, platform",
+        _groups("orgs tenants platform"),
+        instead="give each tenant an environment, and a key with `flo key create --namespace`",
+    ),
+    _area(
+        "Roles, policies",
+        _groups("roles policies policy-set"),
+        _rest("apikeys/{id}/roles", "PUT"),
+        instead=ONE_RIGHT,
+    ),
+    _area("Users", _groups("users"), instead="give each person a key with `flo key create`"),
+    _area(
+        "Audit of authorization",
+        _methods("Audit", "GetAuthAuditTrail"),
+        instead="`flo audit` shows who has changed keys, and done what else needs admin",
+    ),
+    _area(
+        "Histories of definitions",
+        _methods("Ironflow", "ListFunctionHistory GetFunctionAtVersion RollbackFunction"),
+        _methods("Projection", "ListProjectionHistory GetProjectionRevision"),
+        _methods("EventSchema", "ListSchemaHistory GetSchemaRevision"),
+    ),
+    _area(
+        "Deployments",
+        _methods(
+            "Deployment",
+            "RegisterDeployment GetDeployment ListDeployments GetFunctionExecutionRouting",
         ),
     ),
+    _area("Redaction", _methods("Ironflow", "RedactEvent RedactStep RedactRun")),
+    _area("SQL on the server's own tables", _methods("Query", "ExecuteSQL")),
+    _area(
+        "Agent tools", _methods("AgentTools", "RegisterTool InvokeTool UnregisterTool ListTools")
+    ),
+    _area("The cluster's token", _groups("cluster")),
     _area("Files", _groups("files")),
     _area(
         "Capacity, circuit breakers, debounce, flow graph, outbox",

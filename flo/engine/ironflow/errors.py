@@ -39,6 +39,14 @@ def too_large(message: str) -> ApiError:
     return ApiError("invalid_argument", message, status=413)
 
 
+def enterprise_only(what: str, instead: str) -> ApiError:
+    """What Ironflow answers without a licence. The SDKs know it by the status."""
+    message = (
+        f"{what} belongs to Ironflow's enterprise edition, and Flo does not have it: {instead}"
+    )
+    return ApiError("failed_precondition", message, status=402)
+
+
 def refusal_of(error: Exception, call: str) -> ApiError:
     """Logs what is a fault of the server, and tells the client nothing of it."""
     if isinstance(error, ApiError):

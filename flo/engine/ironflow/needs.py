@@ -50,6 +50,8 @@ _READS = (
     *_methods("Webhook", "GetWebhookSource ListWebhookSources ListWebhookDeliveries"),
     *_methods("EventSchema", "GetSchema ListSchemas TestUpcast CheckEnforcement"),
     *_rest("GET", "events/schemas events/schemas/{name} events/schemas/{name}/{version}"),
+    *_methods("Environment", "GetEnvironment ListEnvironments"),
+    *_rest("GET", "environments projects"),  # A key of one environment sees only that.
 )
 _WRITES = (
     *_methods("Ironflow", "RegisterFunction DeleteFunction InvokeFunction InvokeFunctionSync"),
@@ -83,12 +85,23 @@ _WRITES = (
 )
 
 AUDITED = {f"DELETE /api/v1/{_BUCKET}": ("bucket_delete", "bucket")}
-"""What needs `admin`, with its action in the audit and the part of the path that names its
-object."""
+"""What needs `admin`, with its action in the audit and the part of the path, or the field, that
+names its object."""
+
+OF_CLUSTER = frozenset(
+    (
+        *_rest("GET POST", "apikeys"),
+        *_rest("GET DELETE", "apikeys/{id}"),
+        *_rest("POST", "apikeys/{id}/rotate environments projects"),
+        *_rest("PUT DELETE", "environments/{id} projects/{id}"),
+        *_methods("Environment", "CreateEnvironment DeleteEnvironment RotateAPIKey"),
+    )
+)
+"""What needs `admin` in all environments. The handlers see to the audit."""
 
 RIGHTS: dict[str, int] = {
     "IronflowService/Health": ANY_KEY,
     **dict.fromkeys(_READS, READ),
     **dict.fromkeys(_WRITES, WRITE),
-    **dict.fromkeys(AUDITED, ADMIN),
+    **dict.fromkeys([*AUDITED, *OF_CLUSTER], ADMIN),
 }

@@ -8,6 +8,7 @@ from urllib.parse import parse_qsl, unquote
 from flo.engine.ironflow import catalog
 from flo.engine.ironflow.calls import ApiError, Route, invalid, not_found
 from flo.engine.ironflow.catalog import ANY, WEBSOCKET
+from flo.engine.ironflow.errors import enterprise_only
 from flo.wire.limits import NAMESPACE_BYTES_MAX
 
 CONNECT_PREFIX = "/ironflow.v1."
@@ -20,21 +21,16 @@ class Target(NamedTuple):
     name: str
     """The call, as the catalog writes it."""
     route: Route | None
-    area: str = ""
+    area: catalog.Area | None = None
     """Of a call without a handler."""
 
     def unimplemented(self) -> ApiError:
-        name = self.name.removeprefix(f"{ANY} ")
-        if self.area == catalog.ADMINISTRATION:
-            return ApiError(
-                "unimplemented",
-                f"Flo does not serve {name} ({self.area}): manage keys with `flo key`; an"
-                " environment is a namespace, and needs no creation",
-            )
-        return ApiError(
-            "unimplemented",
-            f"Flo does not serve {name} ({self.area}) yet: docs/ironflow.md lists what it does",
-        )
+        assert self.area is not None
+        what = f"{self.name.removeprefix(f'{ANY} ')} ({self.area.name})"
+        if self.area.instead:
+            return enterprise_only(what, self.area.instead)
+        message = f"Flo does not serve {what}: docs/ironflow.md lists what it does"
+        return ApiError("unimplemented", message)
 
 
 class Router:
@@ -42,7 +38,7 @@ class Router:
 
     def __init__(self, routes: Sequence[Route]) -> None:
         targets = [Target(catalog.call_of(route), route) for route in routes]
-        targets += [Target(call, None, area.name) for call, area in catalog.missing(routes).items()]
+        targets += [Target(call, None, area) for call, area in catalog.missing(routes).items()]
         self._fixed: dict[tuple[str, str], Target] = {}
         self._patterns: dict[str, list[tuple[re.Pattern[str], str, Target]]] = {}
         for target in sorted(targets, key=_precedence):
@@ -91,12 +87,21 @@ def namespace_of(
     name, *others = {each.removeprefix("env_") for each in given if each} or (unnamed,)
     if others:
         raise invalid(f"the request names the environments {name!r:.80} and {others[0]!r:.80}")
-    if not _ENVIRONMENT.fullmatch(name):
+    return checked_environment(name).encode()
+
+
+def is_environment(name: str) -> bool:
+    return _ENVIRONMENT.fullmatch(name) is not None
+
+
+def checked_environment(name: str) -> str:
+    """Raises ApiError."""
+    if not is_environment(name):
         raise invalid(
             f"the environment {name!r:.80}: give 1 to {NAMESPACE_BYTES_MAX} letters, digits, '_',"
             " '.' and '-' that begin with a letter or digit"
         )
-    return name.encode()
+    return name
 
 
 def _group(path: str) -> str:
