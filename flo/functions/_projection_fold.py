@@ -9,10 +9,11 @@ from flo.exceptions import ValidationError
 from flo.functions._host import Host
 from flo.functions._projection_feed import Item
 from flo.functions._projection_rows import STATE_BYTES_MAX, State, Stored
-from flo.functions._projections import Projections
+from flo.functions._projections import WRITES_MAX, Projections
 from flo.functions.projection import Projection
 
-_KEYS_MAX = 500
+_KEYS_MAX = WRITES_MAX - 2
+"""The progress is written too, and at the end of a rebuild a mark."""
 _COMMIT_BYTES_MAX = 900 << 10
 _ROW_BYTES = 200
 """More than a state's row takes beside its key and data."""

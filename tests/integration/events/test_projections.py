@@ -162,6 +162,9 @@ async def test_more_states_than_a_commit_holds(client):
         await fresh(client, wide, 5)
     sizes = {key: len(state) async for key, state in client.projections.states(wide)}
     assert sizes == {str(n): 1 + (n < 300) + 400_000 * (n < 6) for n in range(700)}
+    assert await client.projections.delete(wide)
+    gateway = client.runs._gateway
+    assert await system.scan(gateway, gateway.home(rows.PROJECTIONS), rows.PROJECTIONS) == []
 
 
 async def test_a_stop_lets_an_external_handler_finish_and_repeats_nothing(client):
