@@ -62,6 +62,7 @@ class Program:
 
     def create(self, box: Sandbox) -> None:
         """Makes the tables, and has SQLite judge each handler."""
+        box.db.execute("CREATE TABLE flo_mark (mark TEXT)")  # That of `store`.
         with about("table_sql"):
             with box.confined(DEFINE, _CHECK_S):
                 for statement in self._schema:

@@ -128,9 +128,8 @@ class Store:
         self.mark = self.mark._replace(position=self.mark.start, digest="")
         with self.box.db as db:
             db.execute("BEGIN")
-            db.execute("CREATE TABLE flo_mark (mark TEXT)")
-            db.execute("INSERT INTO flo_mark VALUES (?)", [json.dumps(self.mark)])
             self._program.create(self.box)
+            db.execute("INSERT INTO flo_mark VALUES (?)", [json.dumps(self.mark)])
 
     def apply(self, records: Sequence[StreamRecord]) -> int:
         """Applies the first of the records, and says how many. If an event fails, those before it
