@@ -113,10 +113,13 @@ class Member(Holder):
             await self._ask(wire.GroupRead(*self._me, limit, _READ_MS), _READ_MS)
         ).records
         await self._look()
+        if self.group.status != "active":
+            await self._settle(records, Outcome.UNSEEN)
+            records = ()
         chosen = await Page(records).select(self._selection)
         wanted = {each.record.id for each in chosen}
         await self._finish([each for each in records if each.id not in wanted])
-        count = min(room, self.group.max_inflight) if self.group.status == "active" else 0
+        count = min(room, self.group.max_inflight)
         await self._settle([each.record for each in chosen[count:]], Outcome.UNSEEN)
         found = await self._counted(chosen[:count])
         due = monotonic() + self.group.redeliver_delay_ms / 1000

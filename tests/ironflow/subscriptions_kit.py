@@ -1,0 +1,50 @@
+"""A WebSocket that speaks as JavaScript's `SubscriptionClient` does."""
+
+import json
+from contextlib import contextmanager
+
+from websockets.sync.client import connect
+
+from tests.ironflow.conftest import TIMEOUT_S
+
+
+class Line:
+    def __init__(self, socket):
+        self.socket = socket
+
+    def send(self, kind, **fields):
+        self.socket.send(json.dumps({"type": kind, **fields}))
+
+    def next(self):
+        return json.loads(self.socket.recv(TIMEOUT_S))
+
+    def ask(self, pattern, **options):
+        self.send("subscribe", subscription={"pattern": pattern, "options": options})
+        frame = self.next()
+        assert frame["type"] == "subscription_result", frame
+        (result,) = frame["results"]
+        assert result["pattern"] == pattern
+        return result
+
+    def subscribe(self, pattern, **options):
+        result = self.ask(pattern, **options)
+        assert result["status"] == "ok", result
+        return result["subscriptionId"]
+
+    def events(self, count):
+        frames = [self.next() for _ in range(count)]
+        assert {each["type"] for each in frames} == {"event"}, frames
+        return frames
+
+    def data(self, count):
+        return [each["data"] for each in self.events(count)]
+
+    def ack(self, event, kind="ack", **fields):
+        self.send("ack", eventId=event["eventId"], ackType=kind, **fields)
+
+
+@contextmanager
+def line_to(url, env, query=""):
+    address = f"ws{url.removeprefix('http')}/ws?env={env}{query}"
+    with connect(address, proxy=None, open_timeout=TIMEOUT_S, max_queue=None) as socket:
+        yield Line(socket)
