@@ -228,6 +228,17 @@ async def test_a_reset_ends_one_call_and_a_lost_connection_all(door):
     await until(lambda: not door.api.part(probes.Counts).under_way)
 
 
+async def test_a_message_right_before_a_reset_is_read(door, monkeypatch):
+    monkeypatch.setattr(http_2, "_LAST_WORDS_S", PATIENCE_S)
+    async with connected(door) as client:
+        number = client.begin("POST", BOTH_WAYS, FRAMED, frame(said("a")), ends=False)
+        await client.read(lambda: client.bodies[number])
+        client.h2.send_data(number, frame(said("wait")))
+        client.h2.reset_stream(number)
+        client.flush()
+        await until(lambda: door.waiting)
+
+
 async def test_a_call_that_does_not_read_gets_one_window_and_holds_up_no_other(door):
     async with connected(door) as client:
         number = client.begin("POST", BOTH_WAYS, FRAMED, frame(said("wait")), ends=False)
@@ -258,9 +269,10 @@ async def test_slow_streams_end_alone_and_an_idle_connection_after_them(door):
 
 async def test_a_long_head_is_refused_and_a_longer_one_ends_the_connection(door):
     async with connected(door) as client:
-        assert (await client.answer(client.begin("GET", "/health", {"a": "x" * 33_000})))[0] == 431
+        assert (await client.answer(client.begin("GET", "/health", {"a": "0" * 33_000})))[0] == 431
         assert await client.is_served()
-        client.begin("GET", "/health", {"a": "x" * 80_000})
+        for kind in (1, 9, 9, 9):  # HEADERS, and then CONTINUATION
+            client.writer.write(b"\0\x40\0%c\0\0\0\0\x09" % kind + bytes(16_384))
         await client.read(lambda: client.farewell)
         assert b"at most 32768 bytes" in client.farewell.additional_data
 

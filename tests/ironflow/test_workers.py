@@ -198,7 +198,7 @@ def test_an_overloaded_cluster_has_the_worker_report_again(poller, monkeypatch):
         raise flo.OverloadedError("too many")
 
     job = poller.job()
-    monkeypatch.setattr(reports._Writer, "write", overloaded)
+    monkeypatch.setattr(reports.Writer, "write", overloaded)
     assert poller.put(job, status="completed").status_code == 503
 
 
@@ -211,7 +211,7 @@ async def test_a_lease_fits_the_heartbeats(beats, lease_s):
     feed._loop = SimpleNamespace(time=iter(beats).__next__)
     for _ in beats:
         feed.beat()
-    assert feed._lease_ms == 1000 * lease_s
+    assert feed.lease_ms == 1000 * lease_s
 
 
 @pytest.mark.row(119)

@@ -1,10 +1,10 @@
-"""Takes the runs of one polling worker, in all partitions that have its functions."""
+"""Takes the runs of one worker, in all partitions that have its functions."""
 
 import asyncio
 import logging
 from collections import deque
 from contextlib import suppress
-from itertools import pairwise
+from itertools import compress, pairwise
 
 from flo.engine.ironflow.calls import Message, Site
 from flo.engine.ironflow.definitions import TAKE_LEASE_MS
@@ -35,7 +35,7 @@ class Feed:
     def __init__(self, site: Site, gateway: Gateway, worker: bytes) -> None:
         self._site = site
         self._gateway = gateway
-        self._worker = worker
+        self.worker = worker
         self._loop = asyncio.get_running_loop()
         self._served: dict[int, list[Served]] = {}
         self._labels: tuple[bytes, ...] = ()
@@ -44,7 +44,8 @@ class Feed:
         self._changed = asyncio.Event()
         self._beats = deque[float](maxlen=3)
         self._is_releasing = False
-        self._lease_ms = LEASE_MS_MAX
+        self._is_closed = False
+        self.lease_ms = LEASE_MS_MAX
         self.confirmed_at = -float("inf")
         """When the worker's registration was last read."""
 
@@ -55,13 +56,23 @@ class Feed:
                 Served(name)
             )
 
+    def close(self) -> None:
+        """Takes no more, and gives back at once what it has or gets."""
+        self._served, self._is_closed = {}, True
+        if self._ready:
+            self._site.spawn(self._release([task for _, task in self._ready]))
+            self._ready.clear()
+
+    def partition_of(self, job: Job) -> int:
+        return self._partition(slot_of_id(job.run))
+
     def beat(self) -> None:
         """Fits the lease to the longer of the last two gaps: after a stall two may come at once."""
         self._beats.append(self._loop.time())
         if len(self._beats) == self._beats.maxlen:
             gap_s = max([later - earlier for earlier, later in pairwise(self._beats)])
             ms = int(_BEATS_PER_LEASE * 1000 * gap_s)
-            self._lease_ms = min(max(ms, TAKE_LEASE_MS), LEASE_MS_MAX)
+            self.lease_ms = min(max(ms, TAKE_LEASE_MS), LEASE_MS_MAX)
 
     async def poll(self, count: int, wait_s: float) -> list[Message]:
         """Up to `count` jobs. Without `wait_s` it asks each partition once."""
@@ -82,24 +93,28 @@ class Feed:
                 async with asyncio.timeout(left_s if wait_s or self._taking else 0):
                     await self._changed.wait()
 
-    async def touch(self, jobs: list[Job], *, release: bool = False) -> bool:
-        """Renews or releases leases, and returns whether all were the worker's still."""
-        gateway = self._gateway
-        groups: dict[tuple[int, int], list[Lease]] = {}
-        for run, task, lease_s in jobs:
-            group = self._partition(slot_of_id(run)), min(self._lease_ms, 1000 * lease_s)
-            groups.setdefault(group, []).append(Lease(run, task))
-        pieces = [
-            (at, ms, tuple(leases[first : first + ITEMS_MAX]))
-            for (at, ms), leases in groups.items()
-            for first in range(0, len(leases), ITEMS_MAX)
-        ]
+    async def touch(
+        self, jobs: list[Job], *, lease_ms: int = 0, release: bool = False
+    ) -> list[Job]:
+        """Renews or releases leases, and returns the jobs that are no longer the worker's."""
+        groups: dict[tuple[int, int], list[Job]] = {}
+        for job in jobs:
+            group = self.partition_of(job), min(lease_ms or self.lease_ms, 1000 * job.lease_s)
+            groups.setdefault(group, []).append(job)
+
+        async def write(at: int, ms: int, piece: list[Job]) -> list[Job]:
+            leases = tuple([Lease(each.run, each.task) for each in piece])
+            body = RunTouch(self._gateway.namespace, at, self.worker, leases, ms, release)
+            answer = await self._gateway.write(body, at)
+            return list(compress(piece, answer.reasons))
+
         writes = [
-            gateway.write(RunTouch(gateway.namespace, at, self._worker, piece, ms, release), at)
-            for at, ms, piece in pieces
+            write(at, ms, group[first : first + ITEMS_MAX])
+            for (at, ms), group in groups.items()
+            for first in range(0, len(group), ITEMS_MAX)
         ]
-        answers = [await writes[0]] if len(writes) == 1 else await asyncio.gather(*writes)
-        return not any(reason for each in answers for reason in each.reasons)
+        lost = [await writes[0]] if len(writes) == 1 else await asyncio.gather(*writes)
+        return [job for each in lost for job in each]
 
     def _partition(self, slot: int) -> int:
         return partition_of_slot(slot, self._gateway.partition_count)
@@ -107,7 +122,7 @@ class Feed:
     async def _jobs(self, count: int) -> list[Message]:
         tasks = [self._ready.popleft()[1] for _ in range(min(count, len(self._ready)))]
         try:
-            jobs = [await job_of(self._gateway, each, self._worker) for each in tasks]
+            jobs = [await job_of(self._gateway, each, self.worker) for each in tasks]
         except BaseException:
             self._site.spawn(self._release(tasks))
             raise
@@ -117,7 +132,7 @@ class Feed:
         for partition in self._served.keys() - self._taking:
             self._taking.add(partition)
             served = tuple(self._served[partition])
-            body = RunTake(self._gateway.namespace, partition, served, self._worker, count)
+            body = RunTake(self._gateway.namespace, partition, served, self.worker, count)
             # A take that may wait writes nothing to the log if it finds nothing.
             wait_ms = max(1, int(wait_s * 1000))
             self._site.spawn(self._take(body._replace(labels=self._labels, wait_ms=wait_ms)))
@@ -130,7 +145,9 @@ class Feed:
             await asyncio.sleep(_OUTAGE_PAUSE_S)
         else:
             self._ready.extend([(self._loop.time() + _SURPLUS_S, each) for each in found.tasks])
-            if self._ready and not self._is_releasing:
+            if self._is_closed:
+                self.close()
+            elif self._ready and not self._is_releasing:
                 self._is_releasing = True
                 self._site.spawn(self._release_surplus())
         finally:

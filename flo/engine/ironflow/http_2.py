@@ -37,6 +37,7 @@ _TURN_BYTES = 32 << 10
 """What a connection parses before the others have their turn."""
 _UNSENT_BYTES_MAX = 4 << 20
 """Answers wait for the socket far below this; only replies to control frames do not."""
+_LAST_WORDS_S = 0.25
 _TABLE_BYTES_MAX = 4_096
 """Of the headers that answers have had, however many the client offers to keep."""
 
@@ -219,11 +220,12 @@ class Http2Connection(asyncio.Protocol):
         self._state.tasks.add(stream.task)
 
     async def _receive(self, stream: _Stream) -> dict[str, Any]:
-        while stream.number in self._streams:
+        while stream.unread or stream.number in self._streams:
             if stream.unread or stream.has_request_ended:
                 body = bytes(stream.unread)
                 stream.unread.clear()
-                self._acknowledge(stream.number, len(body))
+                if stream.number in self._streams:
+                    self._acknowledge(stream.number, len(body))
                 self._flush()
                 more = not stream.has_request_ended
                 return {"type": "http.request", "body": body, "more_body": more}
@@ -310,7 +312,10 @@ class Http2Connection(asyncio.Protocol):
             self._cancel(stream)
 
     def _cancel(self, stream: _Stream) -> None:
-        if stream.task is not None:
+        if stream.task is not None and stream.unread and stream.has_answer_begun:
+            # A worker that stops resets its stream right behind its last results.
+            self._loop.call_later(_LAST_WORDS_S, stream.task.cancel)
+        elif stream.task is not None:
             stream.task.cancel()
         self._forget(stream)
 

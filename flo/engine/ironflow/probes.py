@@ -10,6 +10,19 @@ from flo.exceptions import FloError
 from flo.wire.run_messages import FunctionList
 
 READY_S = 3.0
+TRANSPORTS = ("connectrpc", "websocket", "http2")
+"""Without "grpc-bidirectional", at which Go's SDK leaves WebSocket: Flo does not speak gRPC."""
+FEATURES = {
+    "streaming-workers": "WorkerService/Connect",
+    "subscriptions": "PubSubService/Subscribe",
+    "consumer-groups": "PubSubService/JoinConsumerGroup",
+    "entity-streams": "EntityStreamService/AppendEvent",
+    "projections": "ProjectionService/RegisterProjection",
+    "webhooks": "WebhookService/CreateWebhookSource",
+    "event-schemas": "EventSchemaService/RegisterSchema",
+    "time-travel": "TimeTravelService/GetRunStateAt",
+}
+"""Each with a call that stands for it."""
 _TEXT = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
 
 
@@ -73,8 +86,8 @@ async def _issue(call: Call, partition: int) -> str:
 async def _capabilities(call: Call) -> Reply:
     return Reply(
         {
-            "transports": ["connectrpc"],
-            "features": [],
+            "transports": TRANSPORTS,
+            "features": list(FEATURES),
             "version": __version__,
             "auth_required": call.site.is_closed,
         }

@@ -7,6 +7,7 @@ memo tells the number, and how many of the steps are stored.
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from flo.engine.ironflow import steps
 from flo.engine.ironflow.calls import ApiError, Message, invalid
@@ -46,7 +47,7 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
         raise invalid(f"status of {status!r:.80}: give one of {', '.join(_STATUSES)}")
     offset = field(body, "step_offset", -1)
     with _answers():
-        await _store(_Writer(gateway, worker, ticket, offset), status, body)
+        await _store(Writer(gateway, worker, ticket, offset), status, body)
 
 
 async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> None:
@@ -55,7 +56,7 @@ async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> Non
         ticket = Ticket(*job, attempt=1, base=0, fate="fail")
         ending = failure(ticket, f"the worker's report was refused: {why}", "VALIDATION_ERROR")
         with _answers():
-            await _Writer(gateway, worker, ticket, -1).write([], ending)
+            await Writer(gateway, worker, ticket, -1).write([], ending)
 
 
 @contextmanager
@@ -70,7 +71,7 @@ def _answers() -> Iterator[None]:
         raise
 
 
-async def _store(writer: "_Writer", status: str, body: Message) -> None:
+async def _store(writer: "Writer", status: str, body: Message) -> None:
     run, ending = format_id(writer.ticket.run), None
     new: list[NewStep] = []
     try:
@@ -84,13 +85,31 @@ async def _store(writer: "_Writer", status: str, body: Message) -> None:
     await writer.write(new, ending)
 
 
-class _Writer:
+class Writer:
     def __init__(self, gateway: Gateway, worker: bytes, ticket: Ticket, offset: int) -> None:
         """Without an offset, which is -1, the steps follow those that are stored."""
         self.gateway = gateway
         self.ticket = ticket
         self._worker = worker
         self._offset = min(offset, STEPS_MAX)
+        self._sent = Memo()
+
+    async def go_on(self, new: list[NewStep], ending: Ending | None, *, is_alone: bool) -> None:
+        """For a worker that sends nothing twice, so it waits for the end of an outage. A writer
+        that has been alone since the take knows the numbers, and reads nothing back."""
+        if not is_alone:
+            await self.gateway.persist(lambda: self.write(new, ending))
+            return
+        while new or ending is not None:
+            piece, last = _piece(new, ending)
+            number, received = self._sent.number + 1, self._sent.received + len(piece)
+            self._sent = Memo(self.ticket.task, number, received, last is not None)
+            is_held = await self.gateway.persist(partial(self._send, self._sent, piece, last))
+            if last is not None:
+                return
+            if not is_held:
+                raise stale()
+            new = new[len(piece) :]
 
     async def write(self, new: list[NewStep], ending: Ending | None) -> None:
         memo, must_read = Memo(), not 0 <= self._offset <= self.ticket.base
