@@ -55,7 +55,13 @@ LEVELS: tuple[Level, ...] = (
         " cannot be guessed, the outcome of a transaction names its namespace, and runs of two"
         " namespaces may have the same id.",
     ),
-    Level(11, "0.9.0", "A create does not shorten the age limit of `@events`."),
+    Level(
+        11,
+        "0.9.0",
+        "A create does not shorten the age limit of `@events`; steps can be edited and runs"
+        " deleted; runs keep more notes, and are announced in `@topics`; a pause may free a place"
+        " in a lane, and a lane may stay with its worker.",
+    ),
 )
 """All levels that this program knows, in order."""
 

@@ -3,6 +3,12 @@
 import asyncio
 
 from flo import App, Context, NonRetryableError
+from flo.wire import run_messages as wire
+from flo.wire.engine_messages import FunctionRule
+from flo.wire.routing import slot_of
+from flo.wire.run_ids import format_id
+from flo.wire.run_rules import Rules
+from flo.wire.run_terms import Next
 from tests.access.kit import PATIENCE_S, running
 from tests.backup.restore_kit import back_up, client_of, restored
 
@@ -38,3 +44,27 @@ async def test_a_retried_run_still_waits_for_its_lane(tmp_path):
         assert (await client.runs.get(retried.id).status()).state == "delayed"
         await client.runs.get(inside.id).cancel()
         await _becomes(client.runs.get(retried.id), "ready")
+
+
+async def test_a_lane_keeps_its_worker_and_a_freed_place(tmp_path):
+    rules = Rules(concurrency=1, release_paused=True, sticky_ms=3_600_000)
+
+    async def take(gateway, worker):
+        body = wire.RunTake(b"default", slot, (wire.Served(b"f"),), worker, 9, wait_ms=50)
+        return (await gateway.write(body, slot)).tasks
+
+    async with running(tmp_path / "old") as nodes, client_of(nodes) as client:
+        gateway = client.runs._gateway
+        slot = slot_of(b"default", b"f", gateway.partition_count)
+        await gateway.write(FunctionRule(b"default", slot, b"f", rules=rules), slot)
+        _, paused = [await client.start("f") for _ in range(2)]
+        await paused.pause()
+        (task,) = await take(gateway, b"w")
+        await gateway.write(wire.RunReport(b"default", *task[:2], 1, b"w", Next.COMPLETE), slot)
+        await back_up(nodes, tmp_path / "backups")
+    arguments = (tmp_path / "backups", "--partitions", 4)
+    async with restored(arguments, tmp_path / "new") as nodes, client_of(nodes) as client:
+        gateway, later = client.runs._gateway, await client.start("f")
+        await client.runs.get(paused.id).resume()
+        assert not await take(gateway, b"v")
+        assert [format_id(each.run) for each in await take(gateway, b"w")] == [later.id]

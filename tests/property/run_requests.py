@@ -4,9 +4,12 @@ from random import Random
 
 from flo.wire import run_messages as wire
 from flo.wire import run_terms as terms
+from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
+from flo.wire.engine_terms import ANNOUNCE
 from flo.wire.limits import I64_MAX, TTL_MS_MAX, U32_MAX, U64_MAX
 from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.queue_messages import QueueEnqueue
+from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.stream_messages import StreamAppend, StreamItem
 
@@ -22,7 +25,8 @@ class Requests(Random):
 
     def request(self):
         common = (self.start, self.take, self.take, self.report, self.report, self.report)
-        others = (self.define, self.touch, self.send, self.order, self.commit)
+        others = (self.define, self.touch, self.send, self.order, self.order, self.commit)
+        others += (self.rarely(self.announce, self.rule, 4),)
         return self.pick(*common, *others)()
 
     def read(self):
@@ -37,6 +41,15 @@ class Requests(Random):
         times = [self.ms() for _ in range(6)]
         settings = wire.Settings(self.pick(1, 2, 3, U32_MAX), *times, self.flag())
         return wire.FunctionDefine(*self.home(), self.name(), self.pick(0, 0, 0, 1, 2), settings)
+
+    def rule(self):
+        lane = {"concurrency": self.pick(0, 1, 2), "throttle_ms": self.rarely(50, 0)}
+        rules = Rules(**lane, release_paused=self.rarely(False, True), sticky_ms=self.ms())
+        return FunctionRule(*self.define(), rules)
+
+    def announce(self):
+        change = SystemChange(ANNOUNCE, self.rarely(None, b""), self.pick(0, 1, 500))
+        return SystemCommit(*self.home(), writes=(change,))
 
     def start(self):
         what = (self.namespace(), self.choice(_IDS), self.name(), self.data())
@@ -87,8 +100,11 @@ class Requests(Random):
         return wire.RunSend(*self.target(), self.name(), self.data())
 
     def order(self):
-        order = int(self.pick(*terms.Order, terms.Order.RETRY, terms.Order.RESUME))
-        return wire.RunOrder(*self.target(), order, self.step_number(), self.data())
+        order = int(
+            self.pick(*terms.Order, terms.Order.RETRY, terms.Order.PAUSE, terms.Order.RESUME)
+        )
+        data = self.pick(b"{}\n", b"{}\n\xff", self.data())
+        return wire.RunOrder(*self.target(), order, self.step_number(), data)
 
     def commit(self):
         expected = self.rarely((wire.Expected(self.choice(_KEYS), self.pick(0, U64_MAX)),), ())

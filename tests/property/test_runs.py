@@ -147,7 +147,7 @@ def imported(leader):
         _, page, place = leader.query(export_runs, args)
         rows = []
         for row in unpack_rows(page):
-            number = 0 if row[0] in (Kind.FUNCTION, Kind.RUN) else number + 1
+            number = 0 if row[0] in (Kind.FUNCTION, Kind.SYSTEM, Kind.RUN) else number + 1
             rows.append((number, row[:-2] if row[0] == Kind.RUN else row))
         for at in range(0, len(rows), 500):
             [result] = copy.run((IMPORT_RUNS, *NO_SESSION, 1, 0, rows[at : at + 500]))

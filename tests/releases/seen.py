@@ -42,6 +42,8 @@ async def seen(
             {name: key[name] for name in key if "used" not in name} for key in keys
         ]
         found["control audit"] = [plain(each) for each in (await client.keys.audit()).records]
+    if "history" in namespaces:  # Since 0.9.0.
+        found["history export"] = [each async for each in client.export("history")]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)

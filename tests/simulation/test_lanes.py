@@ -1,0 +1,124 @@
+"""Plans of runs in which three clients use what level 11 has added, in a namespace of their own.
+
+The audit of each replica judges the rows, and the announcements must tell each life in order.
+"""
+
+from collections import Counter
+from itertools import count
+
+from cluster.primitives.runs.announcing import status_of
+from cluster.primitives.stream.rows import next_id
+from flo.functions._event_records import decode_event
+from flo.wire import run_messages as wire
+from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
+from flo.wire.engine_terms import ANNOUNCE, TOPICS
+from flo.wire.run_edits import encode_edit
+from flo.wire.run_ids import format_id, new_id
+from flo.wire.run_rules import Rules
+from flo.wire.run_terms import Next, Order
+from flo.wire.status import Reason
+from flo.wire.stream_messages import Records, StreamId, StreamRead
+from tests.simulation.caller import Call, Client
+from tests.simulation.plan import plan_of
+from tests.simulation.run_crowd import RunCrowd
+from tests.simulation.test_simulation import run_of
+from tests.unit.node.run_kit import done, sleep
+from tests.unit.state.run_audit import audit
+
+SPACE = b"lanes"
+RULES = Rules(concurrency=1, release_paused=True, sticky_ms=300)
+SETTINGS = wire.Settings(lease_ms=2000, backoff_first_ms=50, keep_ms=0)
+ORDERS = (*Order, *[Order.PAUSE, Order.RESUME, Order.EDIT, Order.DELETE] * 2)
+ANSWERS = (Reason.NOT_FOUND, Reason.STALE_REPORT, Reason.CONDITION_FAILED, Reason.OUT_OF_RANGE)
+
+
+class Operator(Client[Call]):
+    """Starts runs in one partition, works on them, and gives orders."""
+
+    pace = 0.9
+    gives_up = 0.01
+
+    def __init__(self, world, rng, number, met):
+        super().__init__(world, rng, None)
+        self._slot, self._met, self._name = number % 2, met, b"w%d" % number
+        self._ids = (new_id(self._slot, number, each) for each in count())
+        self._runs, self._tasks = [], []
+        rule = FunctionRule(SPACE, self._slot, b"f", 0, SETTINGS, b"", RULES)
+        # One commit, so no run begins unannounced.
+        self._setup = SystemCommit(SPACE, self._slot, (), (SystemChange(ANNOUNCE, b""),), (rule,))
+
+    def next_call(self):
+        return Call(self._setup or self._request())
+
+    def _request(self):
+        rng, draw = self.rng, self.rng.random()
+        if self._tasks and draw < 0.8:
+            task = self._tasks.pop()
+            then = rng.choice((Next.COMPLETE, Next.COMPLETE, Next.WAIT, Next.AGAIN, Next.GO_ON))
+            steps = (done(b"a", b"1"), sleep(100))
+            return wire.RunReport(SPACE, task.run, task.task, 1, self._name, then, steps=steps)
+        if draw < 0.15 or not self._runs:
+            self._runs.append(next(self._ids))
+            return wire.RunStart(SPACE, self._runs[-1], b"f", b"")
+        if draw < 0.55:
+            return wire.RunTake(SPACE, self._slot, (wire.Served(b"f"),), self._name)
+        edit = encode_edit(b"{}", b"2")
+        return wire.RunOrder(SPACE, rng.choice(self._runs[-5:]), rng.choice(ORDERS).value, 0, edit)
+
+    def is_answer(self, call, refusal):
+        return refusal.reason in ANSWERS or refusal.reason is Reason.UNKNOWN_OP
+
+    def heard(self, call, answer):
+        if isinstance(answer, wire.Tasks):
+            self._tasks += answer.tasks
+        elif isinstance(answer, wire.Ordered):
+            self._met[Order(call.body.order).name] += answer.changed
+        elif hasattr(answer, "commit_index"):
+            self._setup = None
+
+    def heard_again(self, call, answer):
+        """Without a session, another try may have another answer."""
+
+
+def check_announcements(crowd, until):
+    """Whoever follows them knows the status of each run."""
+    known, ids, start = {}, set(), None
+    while True:
+        (page,) = crowd._ask([StreamRead(SPACE, TOPICS, start=start, limit=50)], until)
+        if not isinstance(page, Records) or not page.records:
+            break
+        start = StreamId(*next_id(page.records[-1].id))
+        for event, data in [decode_event(each.payload) for each in page.records]:
+            what = event.name.split(".")[3]
+            assert event.id not in ids, event
+            assert (what == "created") == (data["id"] not in known), event
+            ids.add(event.id)
+            if what == "deleted":
+                del known[data["id"]]
+            elif what != "step":
+                known[data["id"]] = data["status"]
+    return known
+
+
+def test_orders_rules_and_announcements_under_faults(monkeypatch):
+    met, create, judge = Counter(), RunCrowd.__init__, RunCrowd.judge
+
+    def with_operators(crowd, world, rng_of):
+        create(crowd, world, rng_of)
+        for number in (1, 3, 8, 9):
+            crowd.everybody[number] = Operator(world, rng_of(number), number, met)
+
+    def judge_lanes(crowd, until):
+        judge(crowd, until)
+        moment = crowd._world.clock.now + 10  # The last leases end.
+        until(lambda: crowd._is_past(moment), "the clock stands still")
+        known = check_announcements(crowd, until)
+        runs = [run for txn in crowd._states() for run in audit(txn) if run.namespace == SPACE]
+        assert known == {format_id(run.id): status_of(run) for run in runs}
+        met["runs"] += len(known)
+
+    monkeypatch.setattr(RunCrowd, "__init__", with_operators)
+    monkeypatch.setattr(RunCrowd, "judge", judge_lanes)
+    for seed in range(4):
+        run_of(plan_of(seed, 3, has_runs=True)).execute()
+    assert all(met[name] for name in ("runs", *(order.name for order in Order))), met

@@ -1,0 +1,124 @@
+"""Edits of steps, the deletion of runs, long histories, and the commands that need level 11."""
+
+import pytest
+
+from cluster import levels
+from cluster.primitives.runs.delivery import to_posts
+from cluster.primitives.runs.layouts import DELIVER
+from cluster.primitives.table import REQUESTS, SINCE, level_of
+from flo.wire import run_messages as wire
+from flo.wire import run_terms as terms
+from flo.wire.engine_messages import FunctionRule, RunNotes, SystemCommit
+from flo.wire.engine_terms import EVENTS, KEPT_S
+from flo.wire.run_edits import HEAD_BYTES_MAX, Edited, decode_edited, encode_edit
+from flo.wire.run_rules import Rules
+from flo.wire.run_terms import Next, Order, RunState, StepStatus
+from flo.wire.status import Reason
+from flo.wire.stream_messages import Retention, StreamCreate
+from tests.unit.node.run_kit import NS, done, receive
+from tests.unit.node.test_export_engine import copy_of
+
+HEAD = b'{"kind":"injected"}'
+
+
+def waiting(runs, output=b"old"):
+    task = runs.held()
+    runs.report(task, steps=(done(b"a", output), receive(b"m")))
+    return task.run
+
+
+def edit(runs, run, step, output):
+    return runs.order(run, Order.EDIT, step, encode_edit(HEAD, output))
+
+
+def notes_of(runs, run):
+    notes, page = [], runs.ask(RunNotes(NS, run, 0, 1000))
+    while page.more:
+        notes += page.notes
+        page = runs.ask(RunNotes(NS, run, page.first + len(page.notes), 1000))
+    return [*notes, *page.notes]
+
+
+async def test_an_edit_keeps_the_whole_former_output(runs):
+    large = b"x\n" * (terms.DATA_BYTES_MAX // 2)
+    run = waiting(runs, large)
+    ended_ms = runs.get(run).steps[0].ended_ms
+    assert edit(runs, run, 0, b"new\nlines") == wire.Ordered(True, RunState.READY)
+    edit(runs, run, 1, b"message")
+    for each in (runs, await copy_of(runs)):
+        assert [decode_edited(note.detail) for note in notes_of(each, run)] == [
+            Edited(0, StepStatus.DONE, ended_ms, HEAD, large),
+            Edited(1, StepStatus.OPEN, 0, HEAD, b""),
+        ]
+        details = each.get(run)
+        assert [step.output for step in details.steps] == [b"new\nlines", b"message"]
+        assert len(details.notes[0].detail) == terms.TEXT_BYTES_MAX
+
+
+def test_wrong_edits_change_nothing(runs):
+    run, held = waiting(runs), runs.held()
+    for data in (b"no line", b"x" * (HEAD_BYTES_MAX + 1) + b"\n"):
+        assert "must begin with a line" in runs.order(run, Order.EDIT, 0, data).message
+    assert edit(runs, run, 2, b"").reason == Reason.OUT_OF_RANGE
+    assert edit(runs, held.run, 0, b"").reason == Reason.CONDITION_FAILED
+    assert runs.report(held, notes=(wire.Note(b"edited", b""),)).reason == Reason.MALFORMED
+    runs.rule(b"w", engine=True)
+    assert "workflow" in edit(runs, runs.start(b"w"), 0, b"").message
+    assert not notes_of(runs, run)
+    with pytest.raises(ValueError, match="one line"):
+        encode_edit(b"{\n}", b"")
+
+
+def test_edits_count_towards_the_bytes_of_a_run(runs, monkeypatch):
+    monkeypatch.setattr(terms, "RUN_BYTES_MAX", 3 * HEAD_BYTES_MAX)
+    run = waiting(runs)
+    assert [edit(runs, run, 0, b"%d" % n).changed for n in range(2)] == [True, True]
+    assert "bytes of data" in edit(runs, run, 0, b"2").message
+    assert runs.get(run).steps[0].output == b"1"
+
+
+async def test_later_notes_push_out_all_but_edits(runs):
+    run = waiting(runs)
+    edit(runs, run, 0, b"new")
+    (task,) = runs.take()
+    for number in range(1, 12):
+        notes = (wire.Note(b"n%d" % number, b"x" * 2000),) * 100
+        runs.report(task, Next.GO_ON, number, notes=notes)
+    for each in (runs, await copy_of(runs)):
+        edited, *others = notes_of(each, run)
+        assert decode_edited(edited.detail).output == b"old"
+        assert others[0].kind == b"n2"
+        assert [len(note.detail) for note in others] == [1024] * 900 + [2000] * 100
+        assert {note.kind for note in each.get(run).notes} == {b"n11"}
+
+
+@pytest.mark.parametrize("keep_ms", [0, 5000])
+def test_only_an_ended_run_is_deleted(runs, keep_ms):
+    runs.define(keep_ms=keep_ms)
+    run = waiting(runs)
+    assert "cancel it first" in runs.order(run, Order.DELETE).message
+    runs.order(run, Order.CANCEL)
+    assert runs.order(run, Order.DELETE) == wire.Ordered(True, RunState.CANCELLED)
+    assert runs.order(run, Order.DELETE).reason == Reason.NOT_FOUND
+    runs.advance(10)
+    assert runs.audit() == []
+
+
+def level_needed(body):
+    operation = REQUESTS[type(body)]
+    assert operation.code in SINCE
+    return level_of((operation.code, 0, 0, 0, *operation.arguments(body)))
+
+
+def test_what_is_new_needs_level_11_wherever_it_stands():
+    order, rule = wire.RunOrder(NS, bytes(16), Order.PATCH), FunctionRule(NS, 0, b"f")
+    new = [order._replace(order=each) for each in (Order.EDIT, Order.DELETE)]
+    new += [rule._replace(rules=each) for each in (Rules(release_paused=True), Rules(sticky_ms=1))]
+    for body in (order, rule, *new):
+        report = wire.RunReport(NS, bytes(16), 1, 1, b"w", Next.CANCEL, posts=(body,))
+        needed = {level_needed(each) for each in (body, report, SystemCommit(NS, 0, posts=(body,)))}
+        needed.add(level_of((DELIVER, 0, 0, 0, 0, (1,), to_posts((body,)))))
+        assert (needed == {levels.HISTORY}) if body in new else (max(needed) == levels.ENGINE)
+    kept = StreamCreate(NS, EVENTS, 1, Retention(max_age_s=KEPT_S))
+    assert level_needed(kept) == levels.HISTORY
+    assert level_needed(kept._replace(stream=b"other")) == levels.FIRST
