@@ -105,10 +105,10 @@ class KeyCopy:
     async def order(self, who: Who, order: KeyOrder) -> Outcome:
         """It is a `Desk`."""
         number = next(self._numbers)
-        outcome = self._orders[number] = asyncio.get_running_loop().create_future()
+        self._orders[number] = asyncio.get_running_loop().create_future()
         self._outbox.put({"order": (number, who, order)})
         try:
-            return await outcome
+            return await self._orders[number]
         finally:
             del self._orders[number]
 

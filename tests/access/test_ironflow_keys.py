@@ -22,6 +22,7 @@ from cluster.engine.child import ChildEngine
 from cluster.testing import HOST
 from flo._keys import digest_of, new_key
 from flo.engine.ironflow import catalog, needs
+from flo.engine.ironflow.calls import Duplex, ServerStream
 from flo.engine.ironflow.connect import frame
 from flo.engine.ironflow.routes import ROUTES
 from flo.engine.ironflow.routing import CONNECT_PREFIX
@@ -35,8 +36,13 @@ from tests.patience import patient_clients
 
 CALLS = [catalog.call_of(route) for route in ROUTES]
 GUARDED = [each for each in CALLS if each not in needs.PUBLIC]
+STREAMS = {each.method for each in ROUTES if isinstance(each, ServerStream | Duplex)}
 HEALTH = "IronflowService/Health"
 SUBSCRIBE = "PubSubService/Subscribe"
+_READS = re.compile(
+    r"GET (?!.*/jobs)|WebSocket |POST .*/(catchup/batch|wait-for-event|upcast)$"
+    r"|\w+/(Get|List|Read|Query|Wait|Check|Info|TestUpcast|Subscribe$)"
+)
 _HANDSHAKE = {
     "connection": "upgrade",
     "upgrade": "websocket",
@@ -83,7 +89,7 @@ class Closed:
         headers["content-type"] = "application/json"
         if not path:
             verb, path = "POST", CONNECT_PREFIX + name
-        if name == SUBSCRIBE:
+        if name in STREAMS:
             headers["content-type"], data = "application/connect+json", frame(data)
         if verb == catalog.WEBSOCKET:
             verb, headers = "GET", headers | _HANDSHAKE
@@ -134,7 +140,7 @@ def closed(request, tmp_path_factory):
 def test_each_served_call_has_one_right_and_reads_are_named_so():
     assert sorted([*needs.RIGHTS, *needs.PUBLIC]) == sorted(CALLS)
     for name, right in needs.RIGHTS.items():
-        only_reads = re.match(r"GET (?!.*/jobs)|WebSocket |\w+/(Get|List|Info|Subscribe)", name)
+        only_reads = _READS.match(name) and name not in needs.OF_CLUSTER
         assert (right == wire.READ) == bool(only_reads), name
     assert [name for name, right in needs.RIGHTS.items() if not right] == [HEALTH]
 
@@ -142,10 +148,12 @@ def test_each_served_call_has_one_right_and_reads_are_named_so():
 @pytest.mark.row(247, 258)
 def test_without_a_key_only_the_probes_answer(closed):
     for name in CALLS:
-        assert closed.status(name, None) == (200 if name in needs.PUBLIC else 401), name
+        expected = 200 if name in needs.PROBES else 404 if name == needs.INGEST else 401
+        assert closed.status(name, None) == expected, name
+    assert closed.status(needs.INGEST, "the sender's own token") == 404
     with closed.http() as client:
         assert client.get("/api/v1/capabilities").json()["auth_required"] is True
-        assert client.get("/api/v1/apikeys").status_code == 401
+        assert client.get("/api/v1/orgs").status_code == 401
         answer = client.get("/api/v1/config", params={"token": ROOT_KEY})
     assert (answer.status_code, answer.headers["www-authenticate"]) == (401, "Bearer")
     assert (answer.json()["code"], answer.json()["retryable"]) == ("unauthenticated", False)
@@ -158,7 +166,7 @@ def test_each_call_needs_its_right_in_its_environment(closed):
     for right, level in wire.RIGHTS.items():
         key = closed.key(right, own)
         for name in GUARDED:
-            is_allowed = needs.RIGHTS[name] <= level
+            is_allowed = needs.RIGHTS[name] <= level and name not in needs.OF_CLUSTER
             status = closed.status(name, key, own)
             assert (status not in (401, 403, 500)) if is_allowed else (status == 403), (right, name)
             if name != HEALTH:
@@ -173,7 +181,15 @@ def test_each_call_needs_its_right_in_its_environment(closed):
         both = {"params": {"env": other}, "headers": {"x-ironflow-environment": own}}
         assert client.get("/api/v1/config", **both).status_code == 400
         assert not {own, other} & set(re.split(r"[^\w-]", client.get("/metrics").text))
-        assert "`flo key`" in client.post("/api/v1/apikeys").json()["message"]
+        assert "all namespaces" in client.post("/api/v1/apikeys").json()["message"]
+
+
+def test_what_concerns_the_cluster_needs_admin_in_all_environments(closed):
+    for right, level in wire.RIGHTS.items():
+        key = closed.key(right)
+        for name in needs.OF_CLUSTER:
+            expected = (200, 400, 404) if level == wire.ADMIN else (403,)
+            assert closed.status(name, key) in expected, (right, name)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")

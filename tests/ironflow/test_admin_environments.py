@@ -5,10 +5,13 @@ from contextlib import nullcontext
 
 import ironflow
 import pytest
+from click.testing import CliRunner
 from ironflow.rpc import v1
 
+from flo.cli import main
 from flo.engine.ironflow.admin import contents, records
 from flo.sync import FloClient
+from tests.ironflow.conftest import TIMEOUT_S, running_node
 from tests.ironflow.kit import call
 
 SERVICE = "/ironflow.v1.EnvironmentService"
@@ -156,3 +159,20 @@ def test_records_have_a_limit(client, env, monkeypatch):
 )
 def test_mistakes(client, kind, body, status, words):
     refused(status, words, getattr(client, f"{kind}_create"), body)
+
+
+def test_records_come_back_from_an_export(tmp_path):
+    def flo(node, command):
+        done = CliRunner().invoke(main, [command, str(tmp_path / "all"), "--host", node.endpoint])
+        assert done.exit_code == 0, done.output
+
+    with running_node(tmp_path / "old", partition_count=1) as node:
+        client = ironflow.IronflowClient(node.url, timeout=TIMEOUT_S)
+        project = client.projects_create({"name": "shop"})
+        made = client.environments_create({"name": "shop", "project_id": project["id"]})
+        flo(node, "export")
+    with running_node(tmp_path / "new", partition_count=3) as node:
+        flo(node, "import")
+        client = ironflow.IronflowClient(node.url, timeout=TIMEOUT_S)
+        assert project in client.projects_list()
+        assert client.environments_list(project_id=project["id"]) == [made]

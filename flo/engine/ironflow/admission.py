@@ -1,11 +1,11 @@
-"""Checks the key of one call, and ends the call when that key is withdrawn."""
+"""Checks the key of one call, ends the call when that key is withdrawn, and audits its deeds."""
 
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, cast
+from typing import Any
 
-from flo.engine.ironflow.calls import ApiError, Call, Message, Reply, Rest, Route, Rpc
+from flo.engine.ironflow.calls import ApiError, Call, Reply, Rest, Route
 from flo.engine.ironflow.needs import ANY_KEY, AUDITED, OF_CLUSTER, PUBLIC, RIGHTS
 from flo.engine.ironflow.routing import Target, namespace_of
 from flo.engine.porter import Denial, Porter
@@ -90,21 +90,14 @@ def audited(route: Route, name: str) -> Route:
     """The route, with a record in the audit if `AUDITED` asks for one."""
     if name not in AUDITED:
         return route
-    action, part = AUDITED[name]
-    inner: Any = route.handle
+    assert isinstance(route, Rest)
+    (action, part), inner = AUDITED[name], route.handle
 
-    async def rest(call: Call) -> Reply:
+    async def handle(call: Call) -> Reply:
         with auditing(call, action, call.gateway.namespace, call.path[part]):
-            return cast(Reply, await inner(call))
+            return await inner(call)
 
-    async def rpc(call: Call, request: Message) -> Message:
-        with auditing(call, action, call.gateway.namespace, request.get(part, "")):
-            return cast(Message, await inner(call, request))
-
-    if isinstance(route, Rest):
-        return route._replace(handle=rest)
-    assert isinstance(route, Rpc)
-    return route._replace(handle=rpc)
+    return route._replace(handle=handle)
 
 
 def _bearer(headers: Mapping[str, str]) -> bytes:

@@ -1,7 +1,8 @@
 """The right that each served call needs in its environment.
 
-It is that of the requests which the call stands for in Flo's own protocol. A call with a handler
-that is not listed here needs every right.
+It is that of the requests which the call stands for in Flo's own protocol. So `write` deletes runs,
+entities, projections and groups, as it does there. A call with a handler that is not listed here
+needs every right.
 """
 
 from flo.wire.access_messages import ADMIN, READ, WRITE
@@ -85,8 +86,8 @@ _WRITES = (
 )
 
 AUDITED = {f"DELETE /api/v1/{_BUCKET}": ("bucket_delete", "bucket")}
-"""What needs `admin`, with its action in the audit and the part of the path, or the field, that
-names its object."""
+"""What needs `admin`, with its action in the audit and the part of the path that names its
+object."""
 
 OF_CLUSTER = frozenset(
     (
