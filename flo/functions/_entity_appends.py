@@ -1,13 +1,19 @@
 """Appends an event to an entity: one commit of its head, the event's row and the log's record."""
 
 import asyncio
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from weakref import WeakValueDictionary
 
-from flo.exceptions import ConflictError, FloError, ValidationError, ValueTooLargeError
+from flo.exceptions import (
+    ConflictError,
+    FloError,
+    UnavailableError,
+    ValidationError,
+    ValueTooLargeError,
+)
 from flo.functions._arguments import name_of
 from flo.functions._entity_line import Place
 from flo.functions._entity_rows import TOMBSTONE, Entity, info_of, links_of
@@ -29,8 +35,32 @@ RECORD_BYTES_MAX = REPORT_BYTES_MAX // 2 - (4 << 10)
 """A commit has the record twice. This leaves the largest event 32 KiB to name its runs."""
 LINK_KEEP_MS = 30 * 86_400_000
 
-_locks: WeakValueDictionary[tuple[Gateway, str], asyncio.Lock] = WeakValueDictionary()
-"""The appends of one client wait here, so only one of them at a time stands in the line."""
+
+class _Door:
+    """The appends of one client wait here, so only one of them at a time stands in the line."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._outage: FloError | None = None
+
+    @asynccontextmanager
+    async def passed(self) -> AsyncIterator[None]:
+        """An outage fails all that wait, or else each would wait out a timeout of its own."""
+        known = self._outage
+        async with self._lock:
+            if self._outage is not known:
+                raise UnavailableError(
+                    f"not appended, as the append before it has failed: {self._outage}", ran=Ran.NO
+                )
+            try:
+                yield
+            except FloError as error:
+                if error.retryable or error.outcome == "unknown":
+                    self._outage = error
+                raise
+
+
+_doors: WeakValueDictionary[tuple[Gateway, str], _Door] = WeakValueDictionary()
 
 
 async def append(
@@ -72,7 +102,7 @@ class Append:
     async def run(self) -> Appended:
         entity = self._entity
         await entity.gateway.events.keep_all()
-        async with _locks.setdefault((entity.gateway, entity.id), asyncio.Lock()):
+        async with _doors.setdefault((entity.gateway, entity.id), _Door()).passed():
             after = None
             try:
                 event, after = await self._commit()

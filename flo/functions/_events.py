@@ -9,7 +9,7 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from flo.exceptions import ConflictError, ValidationError
+from flo.exceptions import ConflictError, ValidationError, ValueTooLargeError
 from flo.functions import _system as system
 from flo.functions._event_records import Event, Start, encode_event, fits
 from flo.functions._following import Followed, end_of, entry_of, id_after, position_of, set_entry
@@ -204,7 +204,7 @@ class EventLog:
             versions, posts = {TRIGGERS: triggers.version, **expected}, (self.append_of(event),)
             try:
                 await system.commit(self._gateway, self._slot, versions, writes_of(event), posts)
-            except ConflictError:
+            except (ConflictError, ValueTooLargeError):  # Either may come from outdated triggers.
                 triggers = await self._read_triggers()
                 if triggers.version == versions[TRIGGERS]:
                     raise
