@@ -10,6 +10,7 @@ from bench.commands.files import compare, plot
 from bench.commands.http import http
 from bench.commands.ironflow import ironflow
 from bench.commands.peers import peers
+from bench.commands.projections import projections
 from bench.commands.redis import redis
 from bench.commands.run import run
 from bench.commands.runs import runs, sleepers
@@ -56,6 +57,7 @@ for _command in (
     workflows,
     workflow_costs,
     ironflow,
+    projections,
     counters,
     failover,
     endurance,

@@ -22,6 +22,7 @@ class Progress:
         self._clock = clock
         self._begun = clock()
         self._done = 0
+        self._line = ""
 
     def doing(self, what: str) -> None:
         """The next of `total` steps has begun."""
@@ -30,7 +31,12 @@ class Progress:
             seconds = (self._clock() - self._begun) * (self._total / self._done - 1)
             left = f", about {_duration(seconds)} left"
         self._done += 1
-        self._show(f"{self._done}/{self._total} {what}{left}")
+        self._line = f"{self._done}/{self._total} {what}{left}"
+        self._show(self._line)
+
+    def detail(self, text: str) -> None:
+        """Tells how far the present step has come."""
+        self._show(f"{self._line}: {text}")
 
     def clear(self) -> None:
         """Clears the line before other output."""

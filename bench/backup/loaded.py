@@ -4,12 +4,13 @@ import asyncio
 import time
 
 from bench.backup.commands import Command, Watch, Watched
-from bench.backup.plan import MEMORY, BackupPlan, Tables, memory_cells
+from bench.backup.plan import MEMORY, BackupPlan, memory_cells
 from bench.backup.waits import Waits, midway, spread
 from bench.cluster_view import leaders_of, wait_until_settled
 from bench.load import Workload
 from bench.measured_cluster import MeasuredCluster
 from bench.paced import PacedLoad
+from bench.tables import Tables
 
 _SETTLE_S = 1.0
 _PUTS = {

@@ -1,13 +1,9 @@
-"""What is measured, and how it is shown."""
+"""What is measured."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from bench.backup.commands import Watched
-from bench.progress import Progress
-
-Row: TypeAlias = dict[str, object]
+from bench.tables import Row
 
 MEMORY = {
     "peak_mib": "peak MiB",
@@ -15,7 +11,6 @@ MEMORY = {
     "mapped_mib": "mapped",
     "nodes_growth_mib": "nodes +MiB",
 }
-_NAME_WIDTH, _CELL_WIDTH = 24, 7
 
 
 @dataclass(frozen=True)
@@ -39,34 +34,3 @@ def memory_cells(watched: list[Watched]) -> Row:
         "mapped_mib": round(max(each.command.mapped for each in watched)) or None,
         "nodes_growth_mib": round(max(each.nodes_growth_mib for each in watched), 1),
     }
-
-
-class Tables:
-    """Prints each row when it is known, and keeps it. `steps` is the total of `progress`."""
-
-    def __init__(self, steps: int) -> None:
-        self.progress = Progress(steps)
-        self.rows: list[Row] = []
-        self._table = ""
-        self._columns: Mapping[str, str] = {}
-
-    def say(self, text: str) -> None:
-        self.progress.clear()
-        print(text, flush=True)
-
-    def begin(self, table: str, columns: Mapping[str, str]) -> None:
-        """`columns` has the title of each field."""
-        self._table, self._columns = table, columns
-        self.say("")
-        self._print(table, columns)
-
-    def add(self, name: str, cells: Row) -> None:
-        self.rows.append({"table": self._table, "name": name, **cells})
-        self._print(name, cells)
-
-    def _print(self, name: str, cells: Mapping[str, object]) -> None:
-        texts = [
-            f"{'-' if cells[field] is None else cells[field]!s:>{max(_CELL_WIDTH, len(title))}}"
-            for field, title in self._columns.items()
-        ]
-        self.say("  ".join([name.ljust(_NAME_WIDTH), *texts]))

@@ -7,10 +7,11 @@ import time
 from pathlib import Path
 
 from bench.backup.commands import Command, Watched
-from bench.backup.plan import MEMORY, BackupPlan, Row, Tables, memory_cells
+from bench.backup.plan import MEMORY, BackupPlan, memory_cells
 from bench.cluster_view import leaders_of
 from bench.load import Workload, preload
 from bench.measured_cluster import MeasuredCluster
+from bench.tables import Row, Tables
 
 _REPARTITION = "restore --partitions 16"
 _COMMANDS = {

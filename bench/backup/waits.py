@@ -6,8 +6,8 @@ from bisect import bisect_left
 from operator import add
 
 from bench.backup.commands import Span
-from bench.backup.plan import Row
 from bench.paced import Record
+from bench.tables import Row
 from bench.window import Sample
 from cluster.backup.holds import HOLD_S
 

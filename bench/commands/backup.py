@@ -8,10 +8,11 @@ import click
 import uvloop
 
 from bench.backup import loaded, sizes
-from bench.backup.plan import BackupPlan, Tables
+from bench.backup.plan import BackupPlan
 from bench.cluster_view import wait_until_settled
 from bench.commands.options import VALUE_BYTES_MAX, keep, place_options, told_in_a_sentence
 from bench.measured_cluster import MeasuredCluster
+from bench.tables import Tables
 
 _NODES, _PARTITIONS = 3, 8
 _LOG_LINES = 3
