@@ -90,6 +90,8 @@ class Seats:
         if held.has_news and not held.is_storing:
             held.is_storing = True
             self._call.site.spawn(self._store(job_id, held))
+        elif held.has_ended and not held.is_storing:
+            self._lapse([job_id])
 
     def compare(self, running: list[str]) -> None:
         """With the list of a heartbeat, which comes in order with the other messages. A job that
