@@ -12,6 +12,7 @@ from flo.cli.connecting import with_client
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import file_option, number_option
+from flo.cli.run_history import print_history, read_moment
 from flo.cli.run_inputs import StartOptions, input_of, raw_option, start_options
 from flo.cli.run_reports import (
     find_run,
@@ -116,6 +117,74 @@ def show(settings: Settings, run_id: str, *, follow: bool) -> None:
     Example: flo run show r0a3g1k7c5m2e8d4q6b9f0h1j2s
     """
     with_client(settings, lambda client: show_run(client, settings, run_id, follow=follow))
+
+
+@run_group.command("history")
+@run_argument
+@click.option(
+    "--at",
+    metavar="TIME",
+    callback=read_moment,
+    help="Show the run as it was then: '2026-03-01 14:05:09.250', '14:05' or '2h ago'; local"
+    " unless it has a zone. Digits alone are unix milliseconds.",
+)
+@global_options
+@pass_settings
+def history(settings: Settings, run_id: str, at: int | None) -> None:
+    """List what has happened to a run, oldest first.
+
+    \b
+    JSON: {"entries": [{"at_ms", "type", "summary", "significant", "step", "name", "output",
+      "former", "reason", "by"}]}; with --at as of flo run show
+
+    \b
+    Example: flo run history r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    with_client(settings, lambda client: print_history(client, settings, run_id, at))
+
+
+@run_group.command("patch")
+@run_argument
+@click.argument("step")
+@click.argument("value", required=False)
+@click.option("--reason", default="", help="The run's history keeps it.")
+@file_option
+@raw_option
+@global_options
+@pass_settings
+def patch(
+    settings: Settings,
+    run_id: str,
+    step: str,
+    value: str | None,
+    *,
+    reason: str,
+    file: Path | None,
+    raw: bool,
+) -> None:
+    """Make STEP, a number or a name, a success with the output VALUE.
+
+    VALUE is JSON; - reads stdin. The exit code is 1 while a worker holds the run: pause it first.
+    The run goes on with the value after flo run resume or flo run retry.
+
+    \b
+    JSON: {"id", "patched"}
+
+    \b
+    Example: flo run patch r0a3g1k7c5m2e8d4q6b9f0h1j2s charge true --reason 'paid by phone'
+    """
+    if value is None and file is None:
+        raise click.UsageError("give the step's new output as VALUE, or with --file")
+    data = input_of(value, file, raw=raw, name="VALUE")
+    wanted = int(step) if step.isascii() and step.isdigit() and len(step) < 10 else step
+
+    async def work(client: FloClient) -> int:
+        await (await find_run(client, run_id)).patch(wanted, data, reason)
+        text = f"patched step {escaped(step)}"
+        output.print_result({"id": run_id, "patched": wanted}, text, settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
 
 
 @run_group.command("send")

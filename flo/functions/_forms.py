@@ -1,5 +1,6 @@
 """Converts answers about functions and runs to the public types."""
 
+from flo.functions._history_edits import edit_in
 from flo.functions._values import UNKNOWN, text_of
 from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.wire import run_messages as wire
@@ -45,7 +46,8 @@ def step_of(number: int, step: wire.Step) -> RunStep:
 
 
 def _is_listening(step: wire.Step) -> bool:
-    return step.kind == StepKind.EVENT and step.status == StepStatus.OPEN
+    """A wait in the past has lost what it matched."""
+    return step.kind == StepKind.EVENT and step.status == StepStatus.OPEN and bool(step.output)
 
 
 def _match_of(step: wire.Step) -> bytes:
@@ -65,8 +67,14 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
         steps=tuple(step_of(*each) for each in enumerate(steps)),
-        notes=tuple(RunNote(text_of(kind), text_of(text), at) for kind, text, at in run.notes),
+        notes=tuple(map(_note_of, run.notes)),
     )
+
+
+def _note_of(note: wire.Note) -> RunNote:
+    if (edit := edit_in(note)) is not None:
+        return RunNote("patched", f"step {edit.step} was: {text_of(edit.former)}", note.at_ms)
+    return RunNote(text_of(note.kind), text_of(note.detail), note.at_ms)
 
 
 def function_of(parts: list[wire.FunctionInfo]) -> FunctionInfo:

@@ -3,11 +3,12 @@
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from datetime import datetime
 from functools import partial
 from time import monotonic
 from typing import Generic, TypeVar
 
-from flo._checks import within_if_given
+from flo._checks import within, within_if_given
 from flo._names import encode_text
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError, ValidationError
@@ -16,9 +17,14 @@ from flo.functions._branches import current
 from flo.functions._event_records import is_of_event
 from flo.functions._forms import details_of, status_of
 from flo.functions._gateway import BLOCK_MS, Gateway
+from flo.functions._history import History
+from flo.functions._history_calls import edit, history_of, number_of
+from flo.functions._history_edits import head_of
+from flo.functions._history_entries import entry_of, marks_of
+from flo.functions._history_past import past_of
 from flo.functions._values import UNKNOWN, Codec, text_of
 from flo.functions.app import Out
-from flo.functions.run_types import STATES, RunDetails, RunInfo
+from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire import run_messages as wire
 from flo.wire.run_ids import format_id, slot_of_id, time_of_id
 from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, Order, RunState
@@ -107,14 +113,31 @@ class Run(Generic[Out]):
         body = wire.RunGet(self._gateway.namespace, self._run)
         return status_of((await self._found(partial(self._gateway.ask, body, self._slot))).summary)
 
-    async def details(self) -> RunDetails:
-        """Reads the run with its input, result, steps and history.
+    async def details(self, at: int | datetime | None = None) -> RunDetails:
+        """Reads the run with its input, result, steps and latest notes.
+
+        With `at`, a datetime or unix milliseconds, it is the run as it was then. Raises
+        NotFoundError for a time before its creation.
 
         Example:
             run = await client.start(greet, "Ada")
             print((await run.details()).input)  # b'"Ada"'
         """
-        return (await self._details(None))[1]
+        if at is None:
+            return (await self._details(None))[1]
+        at_ms = _ms_of(at)
+        return past_of(await self._history(), at_ms).details()
+
+    async def history(self) -> list[RunEntry]:
+        """Lists what has happened to the run, oldest first: steps, failures, pauses and edits.
+
+        Example:
+            run = await client.start(greet, "Ada", delay="1h")
+            await run.pause()
+            print([entry.type for entry in await run.history()])  # ['run.created', 'run.paused']
+        """
+        history = await self._history()
+        return [entry_of(history, mark) for mark in marks_of(history)]
 
     async def follow(self) -> AsyncGenerator[RunDetails, None]:
         """Yields the details now and after changes, until the run has ended.
@@ -184,6 +207,37 @@ class Run(Generic[Out]):
         """
         return await self._order(Order.RESUME)
 
+    async def patch(self, step: int | str, value: object, reason: str = "") -> None:
+        """Makes a step, given by number or name, a success with this result; a wait ends with it.
+
+        The run's code gets the value at its next replay: after `resume`, `retry` or its present
+        wait. The history keeps the former result and the first 1,000 bytes of the reason.
+
+        Raises ConflictError while a worker holds the run: pause it first.
+
+        Example:
+            for failed in await client.runs.list(states=["failed"]):
+                run = client.runs.get(failed.id)
+                for step in (await run.details()).steps:
+                    if (step.name, step.status) == ("charge_card", "failed"):
+                        await run.patch(step.number, "receipt-7", reason="paid by phone")
+                        await run.retry()
+        """
+        await self._patch(step, value, reason)
+
+    async def _patch(self, step: int | str, value: object, reason: str, by: str = "") -> None:
+        if not isinstance(step, str):
+            within("step", step, 0, STEPS_MAX)
+        output = UNKNOWN.encode(value, "the value")
+        head = head_of("patched", text_of(encode_text(reason, "reason")), by)
+        number = number_of((await self._history()).steps, step)
+        await edit(self._gateway, self._run, number, head, output)
+
+    async def _history(self) -> History:
+        body = wire.RunGet(self._gateway.namespace, self._run, 0, whole=True)
+        found = await self._found(partial(self._gateway.ask, body, self._slot))
+        return await history_of(self._gateway, found)
+
     async def _order(self, order: Order, step: int | None = None, data: bytes = b"") -> bool:
         body = wire.RunOrder(self._gateway.namespace, self._run, order.value, step, data)
         return bool((await self._found(partial(self._gateway.write, body, self._slot))).changed)
@@ -211,6 +265,15 @@ class Run(Generic[Out]):
                     raise
             await asyncio.sleep(pause_s)
         return await request()
+
+
+def _ms_of(at: int | datetime) -> int:
+    """A datetime without a zone is local, as everywhere in Python."""
+    if isinstance(at, datetime):
+        return round(at.timestamp() * 1_000_000) // 1000
+    if type(at) is not int:
+        raise ValidationError(f"at of {at!r:.80}: give a datetime, or unix milliseconds as an int")
+    return at
 
 
 def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSend:

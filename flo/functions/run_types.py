@@ -75,6 +75,31 @@ class RunNote:
 
 
 @dataclass(frozen=True, slots=True)
+class RunEntry:
+    """Something that has happened to a run, from `Run.history`."""
+
+    at_ms: int
+    type: str
+    """Such as run.created, step.completed or step.patched; docs/history.md lists them."""
+    summary: str
+    """One sentence for people."""
+    significant: bool
+    """False for steps that begin or succeed, and for the lines of a workflow."""
+    step: int | None = None
+    """The number of the step that it is about."""
+    name: str = ""
+    """That step's name."""
+    output: bytes | None = None
+    """The result or the error that it has brought."""
+    former: bytes | None = None
+    """What an edit has replaced: a result or an error."""
+    reason: str = ""
+    """Of an edit or a cancellation."""
+    by: str = ""
+    """The name of the API key with which an edit was made over HTTP."""
+
+
+@dataclass(frozen=True, slots=True)
 class RunDetails:
     """Everything that is kept of a run."""
 

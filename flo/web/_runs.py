@@ -49,6 +49,7 @@ _START = (
     Field("priority", Integer(0, U8_MAX), "The highest is taken first.", DEFAULT_PRIORITY),
     Field("labels", _Labels(), "A JSON object: only for a worker with these labels."),
 )
+_TIME_MS_MAX = (1 << 53) - 1
 _TIME = nullable(INTEGER)
 _RUN = {
     "id": TEXT,
@@ -110,17 +111,18 @@ _WORKER = record(
 )
 _ACTION = record(action=TEXT, timeout_ms=INTEGER, max_retries=INTEGER, owner=nullable(TEXT))
 _CHANGED = record(id=TEXT, changed=told(FLAG, "False if there was nothing to do."))
+RUN = Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run.", REQUIRED)
 
 routes = Routes(
     "Runs",
     Field("function", _NAME, "The function.", REQUIRED),
     Field("action", _NAME, "The action.", REQUIRED),
-    Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run.", REQUIRED),
+    RUN,
     Field("message", _NAME, "The name of the message.", REQUIRED),
 )
 
 
-def _run(request: Request) -> Run[Any]:
+def handle_of(request: Request) -> Run[Any]:
     # With `existed`, a missing run is told at once.
     return Run(request.client.runs._gateway, id_of(request.names[0]), UNKNOWN, existed=True)
 
@@ -200,13 +202,17 @@ async def list_runs(request: Request) -> Document:
 
 
 @routes.add(
-    "GET /v1/runs/{run}", "Returns a run with its input, output and steps.", answer=_DETAILS
+    "GET /v1/runs/{run}",
+    "Returns a run with its input, output and steps.",
+    query=(Field("at", Integer(0, _TIME_MS_MAX), "As it was at this time, in unix milliseconds."),),
+    answer=_DETAILS,
 )
 async def get_run(request: Request) -> Document:
-    run = await _run(request).details()
+    at_ms = request.args["at"]
+    run = await handle_of(request).details(at_ms)
     return {
         **asdict(run.status),
-        "why": await _reasons(request, run),
+        "why": await _reasons(request, run) if at_ms is None else [],
         **value_fields(run.input, "input"),
         **_output(run.output),
         "outcome": run.outcome,
@@ -262,7 +268,7 @@ async def get_result(request: Request) -> Document:
     answer=record(id=TEXT, sent=TEXT),
 )
 async def send_message(request: Request) -> Document:
-    await _run(request).send(request.names[1], _json.checked_if_given(request.body))
+    await handle_of(request).send(request.names[1], _json.checked_if_given(request.body))
     return {"id": request.names[0], "sent": request.names[1]}
 
 
@@ -273,7 +279,10 @@ async def send_message(request: Request) -> Document:
     answer=_CHANGED,
 )
 async def cancel_run(request: Request) -> Document:
-    return {"id": request.names[0], "changed": await _run(request).cancel(request.args["reason"])}
+    return {
+        "id": request.names[0],
+        "changed": await handle_of(request).cancel(request.args["reason"]),
+    }
 
 
 @routes.add(
@@ -283,17 +292,20 @@ async def cancel_run(request: Request) -> Document:
     answer=_CHANGED,
 )
 async def retry_run(request: Request) -> Document:
-    return {"id": request.names[0], "changed": await _run(request).retry(request.args["from_step"])}
+    return {
+        "id": request.names[0],
+        "changed": await handle_of(request).retry(request.args["from_step"]),
+    }
 
 
 @routes.add("POST /v1/runs/{run}/pause", "Lets no worker take a run.", answer=_CHANGED)
 async def pause_run(request: Request) -> Document:
-    return {"id": request.names[0], "changed": await _run(request).pause()}
+    return {"id": request.names[0], "changed": await handle_of(request).pause()}
 
 
 @routes.add("POST /v1/runs/{run}/resume", "Ends the pause.", answer=_CHANGED)
 async def resume_run(request: Request) -> Document:
-    return {"id": request.names[0], "changed": await _run(request).resume()}
+    return {"id": request.names[0], "changed": await handle_of(request).resume()}
 
 
 @routes.add(

@@ -18,6 +18,8 @@ from cluster.http_config import HttpConfig
 from flo import FloClient
 from flo.web import create_app
 from flo.wire.messages import KvPut
+from flo.wire.run_messages import FunctionDefine, NewStep, RunReport, RunTake, Served
+from flo.wire.run_terms import Next, StepKind, StepStatus
 from flo.wire.status import Status
 from flo.wire.stream_messages import StreamRead
 from flo.wire.subscriptions import Subscribe
@@ -278,3 +280,21 @@ async def test_in_another_program_the_clients_key_decides(nodes, name):
             refused(await http.put("/v1/kv/a", headers=bearer(ROOT_KEY)), 403, "forbidden")
             refused(await http.get("/v1/keys"), 403, "forbidden")
             assert ok(await http.get("/v1/access"))["rights"] is None
+
+
+async def test_an_edit_needs_write_and_names_its_key(nodes, http, name):
+    keys = {right: await nodes.create_key(name + right, right, name) for right in ("read", "write")}
+    space, query = name.encode(), {"namespace": name}
+    async with FloClient(nodes.endpoint(), namespace=name, key=keys["write"]) as client:
+        gateway = client.runs._gateway
+        await gateway.write(FunctionDefine(space, home := gateway.home(b"f"), b"f"), home)
+        run = f"/v1/runs/{(await client.start('f')).id}"
+        (task,) = (await gateway.write(RunTake(space, home, (Served(b"f"),), b"w"), home)).tasks
+        steps = (NewStep(b"a", b"a", StepKind.STEP.value, StepStatus.DONE.value),)
+        report = RunReport(space, task.run, task.task, 1, b"w", Next.COMPLETE.value, steps=steps)
+        await gateway.write(report, home)
+    for right, status in ("read", 403), ("write", 200):
+        given = {"params": query, "headers": bearer(keys[right])}
+        assert (await http.post(f"{run}/steps/0/patch", json=1, **given)).status_code == status
+    history = await http.get(f"{run}/history", params=query, headers=bearer(keys["read"]))
+    assert [it["by"] for it in ok(history)["entries"] if it["by"]] == [name + "write"]

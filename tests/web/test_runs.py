@@ -119,3 +119,30 @@ def test_what_is_no_run(api):
     refused(api.post("/v1/functions/missing/runs"), 404)
     refused(api.post("/v1/functions/missing/runs", content=b"Ada"), 400)
     refused(api.post("/v1/functions/missing/runs?labels=[]"), 400)
+
+
+@pytest.mark.usefixtures("_worker")
+def test_a_step_is_patched_and_the_history_tells(api):
+    run = ok(api.post("/v1/functions/order/runs", json=21))["id"]
+    shown(api, run, "waiting")
+    ok(api.post(f"/v1/runs/{run}/pause"))
+    patch = f"/v1/runs/{run}/steps/0/patch"
+    assert ok(api.post(patch, params={"reason": "zu früh"}, json=7)) == {"id": run, "patched": 0}
+    refused(api.post(patch, content=b"seven"), 400)
+    refused(api.post(f"/v1/runs/{run}/steps/9/patch", json=7), 400)
+
+    history = f"/v1/runs/{run}/history"
+    entries = ok(api.get(history))["entries"]
+    assert list(pages(api, history, "entries", limit=4)) == [entries[:4], entries[4:]]
+    important = [each for each in entries if each["significant"]]
+    assert list(pages(api, history, "entries", significant=True, limit=4)) == [important]
+    edit = entries[-1]
+    assert (edit["former"], edit["output"], edit["reason"]) == ("42", "7", "zu früh")
+    refused(api.get(history, params={"cursor": "ab"}), 400)
+
+    then = ok(api.get(f"/v1/runs/{run}", params={"at": edit["at_ms"] - 1}))
+    assert [each["output"] for each in then["steps"]] == ["42", ""]
+    refused(api.get(f"/v1/runs/{run}", params={"at": 1}), 404)
+    ok(api.post(f"/v1/runs/{run}/resume"))
+    ok(api.post(f"/v1/runs/{run}/messages/approval", json=True))
+    assert shown(api, run, "completed")["output"] == "7"

@@ -7,7 +7,7 @@ function the page at which to read on.
 import asyncio
 import base64
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -196,6 +196,19 @@ async def list_runs(call: Call, request: Message) -> Message:
     shown, count = await _described(gateway, found[:limit])
     cursor = listing.cursor_behind(found[count - 1]) if count < len(found) else ""
     return {"runs": shown, "next_cursor": cursor, "total_count": min(total, (1 << 31) - 1)}
+
+
+async def newest(
+    gateway: Gateway, request: Message, count: int
+) -> tuple[list[wire.RunSummary], Callable[[wire.RunSummary], str]]:
+    """The first runs of a listing, and what gives the cursor behind one of them."""
+    listing, function = _Listing(gateway, request), request.get("function_id", "")
+    found: list[wire.RunSummary] = []
+    for source in map(_Source._make, await functions.every(gateway)):
+        if listing.at_most(source) and function in ("", text_of(source.info.name)):
+            found += await listing.newest(source, count)
+            found = sorted(found, key=_rank, reverse=True)[:count]
+    return found, listing.cursor_behind
 
 
 async def _described(gateway: Gateway, found: list[wire.RunSummary]) -> tuple[list[Message], int]:

@@ -1,8 +1,8 @@
 """Reads single runs, and cancels, resumes and patches them."""
 
 import asyncio
-from collections.abc import Awaitable
-from contextlib import suppress
+from collections.abc import Awaitable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from time import monotonic
 from typing import Any
@@ -16,14 +16,17 @@ from flo.engine.ironflow.calls import (
     Rest,
     Route,
     Rpc,
-    invalid,
     not_found,
 )
 from flo.engine.ironflow.inputs import event_of_run, within_limit
 from flo.engine.ironflow.tickets import memo_of
 from flo.engine.ironflow.values import dump, field, load_object, stored, time_text
 from flo.exceptions import ConflictError, NotFoundError
+from flo.functions._arguments import id_of
 from flo.functions._gateway import BLOCK_MS, Gateway
+from flo.functions._history import History
+from flo.functions._history_calls import edit, history_of
+from flo.functions._history_edits import head_of
 from flo.functions._values import UNKNOWN, text_of
 from flo.functions.run import Run
 from flo.wire import run_messages as wire
@@ -65,7 +68,7 @@ async def read(gateway: Gateway, run_id: str, *, with_steps: bool = False) -> wi
         body = wire.RunGet(gateway.namespace, run, 0 if with_steps else None, whole=True)
         with suppress(NotFoundError):
             found: wire.RunDetails = await _arrived(gateway, body)
-            summary = _summary(found)
+            summary = summary_of(found)
             if not summary.function.startswith((WORKFLOW, SCHEDULE, DEPLOY)):
                 count = summary.step_count if with_steps else 0
                 return found._replace(steps=tuple(await gateway.steps(run, found.steps, count)))
@@ -75,14 +78,14 @@ async def read(gateway: Gateway, run_id: str, *, with_steps: bool = False) -> wi
     )
 
 
-def _summary(run: wire.RunDetails) -> wire.RunSummary:
+def summary_of(run: wire.RunDetails) -> wire.RunSummary:
     assert run.summary is not None, "only a read with `seen` lacks it"
     return run.summary
 
 
 async def described(gateway: Gateway, details: wire.RunDetails) -> Message:
     """The message `Run`."""
-    run, memo = _summary(details), memo_of(details.memo)
+    run, memo = summary_of(details), memo_of(details.memo)
     definition = await definitions.recent(gateway, run.function)
     event = event_of_run(run.run, run.created_ms, details.input)
     is_spent = memo.is_spent and (run.state in ENDS or run.paused)
@@ -100,7 +103,7 @@ async def described(gateway: Gateway, details: wire.RunDetails) -> Message:
         "attempt": memo.attempt if is_spent or not memo.is_spent else 1,
         "max_attempts": definition["retry"]["max_attempts"],
         "pause_requested": run.paused and run.state == RunState.HELD,
-        "pause_reason": "retries_exhausted" if is_spent and run.paused else "",
+        "pause_reason": pause_reason(details),
         "created_at": run.created_ms,
         "started_at": run.created_ms if run.taken_ms else None,
         "ended_at": run.ended_ms or None,
@@ -108,8 +111,14 @@ async def described(gateway: Gateway, details: wire.RunDetails) -> Message:
     }
 
 
+def pause_reason(details: wire.RunDetails) -> str:
+    if not summary_of(details).paused:
+        return ""
+    return "retries_exhausted" if memo_of(details.memo).is_spent else "requested"
+
+
 def _outcome(details: wire.RunDetails) -> Message:
-    run, memo = _summary(details), memo_of(details.memo)
+    run, memo = summary_of(details), memo_of(details.memo)
     fields: Message = {"status": status_of(run)}
     if run.state == RunState.COMPLETED:
         fields["output"] = stored(details.output)
@@ -140,7 +149,7 @@ async def result_of(gateway: Gateway, function: str, run_id: str, until: float) 
         )
     except NotFoundError:
         return {**result, "status": "waiting", "wait_timed_out": True}
-    summary = _summary(details)
+    summary = summary_of(details)
     if summary.state not in ENDS:
         return {**result, "status": status_of(summary), "wait_timed_out": True}
     ms = min(summary.ended_ms - summary.created_ms, _I32_MAX)
@@ -151,48 +160,57 @@ async def get(call: Call, request: Message) -> Message:
     return await described(call.gateway, await read(call.gateway, request.get("id", "")))
 
 
+async def read_history(gateway: Gateway, run_id: str) -> History:
+    """Raises ApiError."""
+    return await history_of(gateway, await read(gateway, run_id, with_steps=True))
+
+
 async def get_steps(call: Call, request: Message) -> Message:
-    run_id = request.get("run_id", "")
-    found = list((await read(call.gateway, run_id, with_steps=True)).steps)
-    return {
-        "steps": [
-            steps.described(run_id, found[tries[-1]], tries)
-            for tries in steps.present(found).values()
-        ]
-    }
+    history = await read_history(call.gateway, request.get("run_id", ""))
+    found = steps.present(enumerate(history.steps)).values()
+    return {"steps": [steps.with_edits(history, tries) for tries in found]}
 
 
-async def _order(
+async def give(
     gateway: Gateway, run: wire.RunSummary, order: Order, step: int | None = None, data: bytes = b""
-) -> None:
+) -> wire.Ordered:
+    """Raises ApiError."""
     body = wire.RunOrder(gateway.namespace, run.run, order.value, step, data)
+    with _refusals():
+        ordered: wire.Ordered = await gateway.write(body, slot_of_id(run.run))
+    return ordered
+
+
+@contextmanager
+def _refusals() -> Iterator[None]:
     try:
-        await gateway.write(body, slot_of_id(run.run))
+        yield
     except ConflictError as error:
-        raise _not_now(str(error)) from None
+        raise not_now(str(error)) from None
 
 
-def _not_now(message: str) -> ApiError:
+def not_now(message: str) -> ApiError:
     return ApiError("failed_precondition", message)
 
 
 async def cancel(call: Call, request: Message) -> Message:
-    run = _summary(await read(call.gateway, request.get("id", "")))
+    run = summary_of(await read(call.gateway, request.get("id", "")))
     if run.state in ENDS and run.state != RunState.CANCELLED:
-        raise _not_now(f"the run has {status_of(run)}: only an unfinished run can be cancelled")
-    await _order(call.gateway, run, Order.CANCEL, data=steps.encoded(request.get("reason", "")))
+        raise not_now(f"the run has {status_of(run)}: only an unfinished run can be cancelled")
+    await give(call.gateway, run, Order.CANCEL, data=steps.encoded(request.get("reason", "")))
     return await get(call, request)
 
 
 async def resume(call: Call, request: Message) -> Message:
     gateway, run_id = call.gateway, request.get("run_id") or request.get("id", "")
     details = await read(gateway, run_id, with_steps=True)
-    run, first = _summary(details), _first_step(run_id, details.steps, request.get("from_step", ""))
+    run, wanted = summary_of(details), request.get("from_step", "")
+    first = steps.tries_of(run_id, details.steps, wanted)[0] if wanted else None
     if run.paused and first is None:
-        await _order(gateway, run, Order.RESUME)
+        await give(gateway, run, Order.RESUME)
     elif run.paused:
         if details.parent:
-            raise _not_now("another run has started this one: resume it without from_step")
+            raise not_now("another run has started this one: resume it without from_step")
         # Only an ended run can forget steps.
         reason = b"it is resumed from an earlier step"
         cancelled = wire.RunOrder(gateway.namespace, run.run, Order.CANCEL.value, None, reason)
@@ -202,43 +220,36 @@ async def resume(call: Call, request: Message) -> Message:
     elif run.state in ENDS and (first is not None or run.state != RunState.COMPLETED):
         if first is None and details.steps and steps.is_unanswered(details.steps[-1]):
             first = len(details.steps) - 1
-        await _order(gateway, run, Order.RETRY, first)
+        await give(gateway, run, Order.RETRY, first)
     else:
-        raise _not_now(
+        raise not_now(
             f"the run's status is {status_of(run)}: only a paused, failed or cancelled run can go"
             " on, and a completed one with from_step"
         )
     return await get(call, {"id": run_id})
 
 
-def _first_step(run_id: str, found: tuple[wire.Step, ...], wanted: str) -> int | None:
-    """The number of a step that is given by its id or its name."""
-    if not wanted:
-        return None
-    for step_id, tries in steps.present(list(found)).items():
-        names = f"{run_id}:{text_of(step_id)}", text_of(found[tries[0]].name)
-        if wanted in (*names, text_of(steps.name_in(step_id))):
-            return tries[0]
-    raise not_found(f"step not found: the run has no step with the name or id {wanted!r:.80}")
-
-
 async def patch(call: Call, request: Message) -> Message:
-    gateway, step_id = call.gateway, request.get("step_id", "")
+    step_id = request.get("step_id", "")
     run_id = step_id.partition(":")[0]
     if parse_id(run_id) is None:
-        raise invalid(f"{step_id!r:.80} is no step id: take one from the steps of the run")
-    details = await read(gateway, run_id, with_steps=True)
-    tries = steps.present(list(details.steps)).get(steps.stored_id(run_id, step_id))
-    if tries is None:
-        raise not_found(f"step not found: the run has no step {step_id!r:.200}")
-    output = within_limit("the output", dump(request.get("output")))
-    await _order(gateway, _summary(details), Order.PATCH, tries[-1], output)
-    body = wire.RunGet(gateway.namespace, _summary(details).run, tries[-1])
-    after: wire.RunDetails = await gateway.ask(body, slot_of_id(body.run))
-    patched = {"patched_at": gateway.now_ms()}
-    if steps.has_succeeded(before := details.steps[tries[-1]]):
-        patched["original_output"] = stored(before.output)
-    return steps.described(run_id, after.steps[0], tries) | patched
+        raise not_found(
+            f"step not found: {step_id!r:.80} is no step id. Take one from the steps of the run"
+        )
+    details = await read(call.gateway, run_id, with_steps=True)
+    tries = steps.tries_of(run_id, details.steps, step_id)
+    head = head_of("patched", request.get("reason", ""))
+    after = await edit_step(call.gateway, run_id, tries[-1], head, dump(request.get("output")))
+    return steps.with_edits(after, tries)
+
+
+async def edit_step(
+    gateway: Gateway, run_id: str, number: int, head: bytes, output: bytes
+) -> History:
+    """Returns the history after the edit. Raises ApiError."""
+    with _refusals():
+        await edit(gateway, id_of(run_id), number, head, within_limit("the output", output))
+    return await read_history(gateway, run_id)
 
 
 def for_rest(message: Message) -> Message:
@@ -258,7 +269,8 @@ async def rest_resume(call: Call) -> Reply:
 
 async def rest_patch(call: Call) -> Reply:
     body = load_object(call.body)
-    return Reply(for_rest(await patch(call, {**body, "step_id": field(body, "step_id", "")})))
+    texts = {name: field(body, name, "") for name in ("step_id", "reason")}
+    return Reply(for_rest(await patch(call, body | texts)))
 
 
 ROUTES: tuple[Route, ...] = (

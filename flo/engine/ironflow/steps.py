@@ -1,8 +1,11 @@
 """Steps as the SDKs report and replay them. A stored id lacks the run's id in front."""
 
-from flo.engine.ironflow.calls import Message, invalid
+from collections.abc import Iterable, Sequence
+
+from flo.engine.ironflow.calls import ApiError, Message, invalid, not_found
 from flo.engine.ironflow.inputs import event_of_wait, within_limit
 from flo.engine.ironflow.values import dump, field, stored
+from flo.functions._history import History, has_succeeded
 from flo.functions._values import text_of
 from flo.wire.limits import TTL_MS_MAX, cut_text
 from flo.wire.run_ids import format_id
@@ -72,9 +75,9 @@ def reported(run: str, step: object) -> NewStep:
 
 def replayed(run: str, step: Step) -> Message | None:
     """A step as a job has it; None for one that is to run again."""
-    known = {"step_id": f"{run}:{text_of(step.id)}", "name": text_of(step.name)}
+    known = {"step_id": id_of(run, step), "name": text_of(step.name)}
     if has_succeeded(step):
-        return {**known, "status": "completed", "output": _output(step)}
+        return {**known, "status": "completed", "output": output_of(step)}
     if step.kind != StepKind.CALL or step.status not in (StepStatus.FAILED, StepStatus.ELAPSED):
         return None
     child = format_id(step.child) if step.child and step.detail != b"refused" else ""
@@ -82,18 +85,12 @@ def replayed(run: str, step: Step) -> Message | None:
     return {**known, "status": "failed", "output": None, "error": error}
 
 
-def has_succeeded(step: Step) -> bool:
-    return step.status == StepStatus.DONE or (
-        step.kind == StepKind.SLEEP and step.status == StepStatus.ELAPSED
-    )
-
-
 def is_unanswered(step: Step) -> bool:
     """Whether this is a wait for an event that has not come in time."""
     return step.kind == StepKind.EVENT and step.status == StepStatus.ELAPSED
 
 
-def _output(step: Step) -> object:
+def output_of(step: Step) -> object:
     if step.kind == StepKind.EVENT:
         return event_of_wait(step.name, step.ended_ms, step.output)
     return stored(step.output)
@@ -109,18 +106,50 @@ def error_of(step: Step) -> str:
     return f"the wait for {what} {text_of(step.name)!r} timed out after {seconds:.1f} s"
 
 
-def present(steps: list[Step]) -> dict[bytes, list[int]]:
+def present(steps: Iterable[tuple[int, Step]]) -> dict[bytes, list[int]]:
     """The numbers of each step's tries, without those that a retry has dropped."""
     numbers: dict[bytes, list[int]] = {}
-    for number, step in enumerate(steps):
+    for number, step in steps:
         if step.status not in _GONE and step.kind != StepKind.TRY:
             numbers.setdefault(step.id, []).append(number)
     return numbers
 
 
+def tries_of(run: str, steps: Sequence[Step], wanted: str) -> list[int]:
+    """Those of the first step with this id or name. Raises ApiError."""
+    for tries in present(enumerate(steps)).values():
+        if is_named(run, steps[tries[0]], wanted):
+            return tries
+    raise no_step(wanted)
+
+
+def is_named(run: str, step: Step, wanted: str) -> bool:
+    return wanted in (id_of(run, step), text_of(step.name), text_of(name_in(step.id)))
+
+
+def no_step(wanted: str) -> ApiError:
+    return not_found(f"step not found: the run has no step with the name or id {wanted!r:.200}")
+
+
+def id_of(run: str, step: Step) -> str:
+    return f"{run}:{text_of(step.id)}"
+
+
+def with_edits(history: History, tries: list[int]) -> Message:
+    """The message `Step` for the latest try, with what it was before its edits."""
+    number = tries[-1]
+    fields = described(format_id(history.summary.run), history.steps[number], tries)
+    if edits := history.edits_of.get(number):
+        last = edits[-1]
+        fields.update(patched_at=last.at_ms, updated_at=last.at_ms, patched_by=last.by or None)
+        if has_succeeded(original := history.original(number)):
+            fields["original_output"] = output_of(original)
+    return fields
+
+
 def described(run: str, step: Step, tries: list[int]) -> Message:
     """The message `Step` for the latest try."""
-    step_id, name = f"{run}:{text_of(step.id)}", text_of(step.name)
+    step_id, name = id_of(run, step), text_of(step.name)
     kind = _TYPES.get(StepKind(step.kind), "invoke")
     fields: Message = {"id": step_id, "run_id": run, "step_id": step_id, "step_type": kind}
     fields.update(sequence=tries[0], attempt=len(tries))
@@ -132,6 +161,8 @@ def described(run: str, step: Step, tries: list[int]) -> Message:
     elif name.startswith(COMPENSATE):
         fields.update(step_type="compensate", compensation_for=name.removeprefix(COMPENSATE))
     if step.status == StepStatus.OPEN:
+        if step.kind == StepKind.STEP:  # Only in the past: a worker reports it when it has ended.
+            return {**fields, "status": "running"}
         if step.kind == StepKind.SLEEP:
             return {**fields, "status": "sleeping", "sleep_until": step.ended_ms or None}
         return {**fields, "status": "waiting", "wait_timeout": step.ended_ms or None}
@@ -139,6 +170,6 @@ def described(run: str, step: Step, tries: list[int]) -> Message:
     fields.update(ended_at=step.ended_ms, updated_at=step.ended_ms)
     fields.update(duration_ms=min(ms, (1 << 31) - 1), duration_ms_full=ms)
     if has_succeeded(step):
-        return {**fields, "status": "completed", "output": _output(step)}
+        return {**fields, "status": "completed", "output": output_of(step)}
     status = "timed_out" if step.status == StepStatus.ELAPSED else "failed"
     return {**fields, "status": status, "error": {"message": error_of(step)}}

@@ -71,3 +71,7 @@ export function indented(text) {
   });
   return parts.join("");
 }
+
+/** Undoes `indented`. Text that is no JSON stays as it is. */
+export const compact = (text) =>
+  indented(text) === null ? text : text.match(TOKENS).join("");

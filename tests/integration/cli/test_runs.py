@@ -95,6 +95,20 @@ def worker(live: Live, spawn: Spawn) -> Program:
     return started
 
 
+def patch_and_look_back(live: Live, run: str) -> None:
+    assert live.text("run", "patch", run, "sum", "4", "--reason", "a\x1b[2J\nb").startswith("patch")
+    *_, ended, edited = [it.split("\t") for it in live.text("run", "history", run).splitlines()]
+    assert edited[1:] == ["step.patched", "0", r"The step 'sum' was patched: a\x1b[2J b (it was 3)"]
+    last = live.json("run", "history", run)["entries"][-1]
+    assert (last["former"], last["output"], last["reason"]) == ("3", "4", "a\x1b[2J\nb")
+    for at, then in (ended[0], "3"), (edited[0], "4"), (str(last["at_ms"]), "4"):
+        assert live.json("run", "history", run, "--at", at)["steps"][0]["output"] == then
+    assert live.text("run", "history", run, "--at", ended[0]).startswith(f"at        {ended[0]}\n")
+    assert "is no time here" in live("run", "history", run, "--at", "soon").stderr
+    assert "did not exist" in live.error("run", "history", run, "--at", "1d ago")["message"]
+    assert "as VALUE" in live("run", "patch", run, "0").stderr
+
+
 @pytest.mark.usefixtures("worker")
 def test_a_run_is_followed_paused_and_answered(live: Live, spawn: Spawn) -> None:
     run = live.text("run", "start", "order", "--key", "k").strip()
@@ -108,6 +122,7 @@ def test_a_run_is_followed_paused_and_answered(live: Live, spawn: Spawn) -> None
     assert follower.end() == 0
     follower.says('result    "Zoë"')
     assert "0\tstep\tsum\tdone\t" in live.text("run", "show", run)
+    patch_and_look_back(live, run)
     assert live.text("run", "ls").startswith(f"{run}\torder\tcompleted\t")
     assert live("run", "send", run, "approval").exit_code == 1
     assert live.text("run", "retry", run, "--from-step", "1") == "retried\n"

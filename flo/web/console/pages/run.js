@@ -1,4 +1,4 @@
-// One run, with the timeline of its steps.
+// One run, with the timeline of its steps, now or at an earlier moment.
 
 import { path, unlessMissing, useLive, write } from "../api.js";
 import { bytesIn, shown } from "../bytes.js";
@@ -20,11 +20,11 @@ import {
   pageOf,
   Pager,
   Sentence,
-  Table,
 } from "../ui.js";
 import { Value } from "../value.js";
-import { html, useState } from "../vendor/standalone.module.js";
+import { html, useRef, useState } from "../vendor/standalone.module.js";
 import { emit } from "./functions.js";
+import { edit, editedSteps, History, Moment, readHistory } from "./run_history.js";
 import { workflowOf } from "./schedules.js";
 
 export const STATES = {
@@ -38,6 +38,7 @@ export const STATES = {
   timed_out: "critical",
 };
 const STEP_TONES = { open: "other", done: "good", elapsed: "good", failed: "critical" };
+const EDITABLE = ["step", "call", "receive", "event"];
 
 export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
 
@@ -121,7 +122,26 @@ const Actions = ({ run }) =>
         <button onClick=${() => send(run)}>Send a message</button>
         <${Emit} run=${run} />`;
 
-function Step({ run, step, from, to }) {
+function StepActions({ run, step }) {
+  if (step.status === "dropped") return null;
+  const isEditable =
+    EDITABLE.includes(step.kind) && step.status !== "abandoned" && !run.function.startsWith("@");
+  if (run.state === "running") {
+    return isEditable && html`<p class="muted">Pause the run to edit this output.</p>`;
+  }
+  return html`<div class="actions">
+    ${
+      isEditable &&
+      html`<button class="small" onClick=${() => edit(run, step)}>Edit the output</button>`
+    }
+    ${
+      run.ended_ms &&
+      html`<button class="small" onClick=${() => again(run, step.number)}>Repeat from here</button>`
+    }
+  </div>`;
+}
+
+function Step({ run, step, from, to, isPast, isEdited }) {
   const [open, setOpen] = useState(false);
   const { number, name, kind, child, detail, began_ms: began } = step;
   // An open try is the pause after a failure.
@@ -141,6 +161,7 @@ function Step({ run, step, from, to }) {
         <span>
           <${Name} of=${name || kind} />${" "}
           ${name && name !== kind && kind !== "step" && html`<span class="muted">${kind}</span>`}
+          ${isEdited && html` <${Badge} tone="warning">edited<//>`}
         </span>
         <span><${Badge} tone=${STEP_TONES[status]}>${status}<//></span>
         <span class="track"><span class=${STEP_TONES[status]} style=${place} /></span>
@@ -164,20 +185,14 @@ function Step({ run, step, from, to }) {
           !isMatch &&
           html`<${Value} bytes=${output} label=${status === "failed" ? "Error" : "Result"} />`
         }
-        ${
-          run.ended_ms &&
-          status !== "dropped" &&
-          html`<div class="actions">
-          <button class="small" onClick=${() => again(run, number)}>Repeat from here</button>
-        </div>`
-        }
+        ${!isPast && html`<${StepActions} run=${run} step=${step} />`}
       </div>`
       }
     </details>
   </li>`;
 }
 
-function Timeline({ route, run }) {
+function Timeline({ route, run, at }) {
   const { rows, next } = pageOf(
     route,
     run.steps,
@@ -185,7 +200,8 @@ function Timeline({ route, run }) {
   );
   const times = run.steps.map((step) => step.began_ms);
   const from = Math.min(run.created_ms, ...times);
-  const to = Math.max(run.ended_ms ?? Date.now(), ...times);
+  const to = Math.max(run.ended_ms ?? at ?? Date.now(), ...times);
+  const edited = editedSteps(run);
   return html`<${Card}
     title="Steps"
     tools=${html`<${Filter} route=${route} name="filter" label="Name or status" />`}
@@ -195,7 +211,15 @@ function Timeline({ route, run }) {
         ? html`<ol class="timeline">
           ${rows.map(
             (step) =>
-              html`<${Step} key=${step.number} run=${run} step=${step} from=${from} to=${to} />`,
+              html`<${Step}
+                key=${step.number}
+                run=${run}
+                step=${step}
+                from=${from}
+                to=${to}
+                isPast=${at !== null}
+                isEdited=${edited.has(step.number)}
+              />`,
           )}
         </ol>`
         : html`<${Empty} title="No step matches" />`
@@ -211,13 +235,8 @@ export const Data = ({ title, bytes, none }) =>
     </div>
   <//>`;
 
-const NOTE_COLUMNS = [
-  { title: "Time", kind: "tight muted", cell: (note) => date(note.at_ms) },
-  { title: "Event", kind: "tight", cell: ({ kind }) => kind.replaceAll("_", " ") },
-  { title: "Detail", kind: "wide", cell: ({ detail }) => detail },
-];
-
-const Details = ({ route, run }) => html`
+const Details = ({ route, run, history, at }) => html`
+  ${at !== null && html`<${Moment} key="moment" at=${at} history=${history} />`}
   <${Figures}
     key="figures"
     of=${{
@@ -242,7 +261,7 @@ const Details = ({ route, run }) => html`
     <div>${run.why.map((text) => html`<p><${Sentence} text=${text} /></p>`)}</div>
   </div>`
   }
-  ${run.steps.length > 0 && html`<${Timeline} key="steps" route=${route} run=${run} />`}
+  ${run.steps.length > 0 && html`<${Timeline} key="steps" route=${route} run=${run} at=${at} />`}
   <div class="pair" key="data">
     <${Data} title="Input" bytes=${bytesIn(run, "input")} none="None." />
     <${Data}
@@ -251,22 +270,20 @@ const Details = ({ route, run }) => html`
       none=${run.ended_ms ? "None." : "None yet."}
     />
   </div>
-  ${
-    run.notes.length > 0 &&
-    html`<${Card} key="notes" title="History">
-    <${Table}
-      label="History"
-      columns=${NOTE_COLUMNS}
-      rows=${run.notes}
-      id=${(note) => run.notes.indexOf(note)}
-    />
-  <//>`
-  }
+  <${History} key="history" route=${route} history=${history} at=${at} />
 `;
 
 export function Run({ route, id }) {
-  const live = useLive((get) => (isRunId(id) ? unlessMissing(get(path`runs/${id}`)) : null));
-  const run = live.data;
+  const known = useRef({}).current;
+  const read = async (get) => {
+    const run = await get(path`runs/${id}`);
+    return { run, ...(await readHistory(get, run, route, known)) };
+  };
+  const live = useLive(
+    (get) => (isRunId(id) ? unlessMissing(read(get)) : null),
+    [route.query.at, route.query.history, route.query.entries],
+  );
+  const { run, past, history, at } = live.data ?? {};
   const workflow = run && workflowOf(run.function);
   const note =
     run &&
@@ -280,13 +297,13 @@ export function Run({ route, id }) {
       ${
         run?.function.startsWith("@schedule/")
           ? html`<a href=${href(["schedules"])}>This run keeps the time of a schedule</a>`
-          : run && html`<${Actions} run=${run} />`
+          : run && !past && html`<${Actions} run=${run} />`
       }
     <//>
     <${Loaded} live=${live}>
       ${() =>
         run
-          ? html`<${Details} route=${route} run=${run} />`
+          ? html`<${Details} route=${route} run=${past ?? run} history=${history} at=${at} />`
           : html`<${Card}>
               <${Empty} title="There is no such run">An ended run is kept only for a time.<//>
             <//>`}

@@ -1,0 +1,76 @@
+"""Routes of a run's history."""
+
+from flo.functions._history_edits import REASON_BYTES_MAX
+from flo.functions._history_entries import behind, entry_of, marks_of
+from flo.functions.run_types import RunEntry
+from flo.web import _json
+from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields
+from flo.web._inputs import REQUIRED, Field, Flag, Integer, Name
+from flo.web._route import PAGE, Raw, Request, Routes
+from flo.web._runs import RUN, handle_of
+from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value
+from flo.wire.run_terms import STEPS_MAX
+
+PAGE_BYTES = 2 << 20
+"""A page ends with the entry whose values exceed this."""
+
+_ENTRY = record(
+    {**value("output"), **value("former")},
+    at_ms=INTEGER,
+    type=told(TEXT, "Such as run.created, step.completed or step.patched."),
+    summary=TEXT,
+    significant=FLAG,
+    step=nullable(INTEGER),
+    name=TEXT,
+    reason=TEXT,
+    by=told(TEXT, "The name of the API key with which an edit was made."),
+)
+
+routes = Routes("Runs", RUN, Field("step", Integer(0, STEPS_MAX), "Its number.", REQUIRED))
+
+
+@routes.add(
+    "GET /v1/runs/{run}/history",
+    "Returns what has happened to a run, oldest first.",
+    query=(Field("significant", Flag(), "Without steps that begin or succeed.", False), *PAGE),
+    answer=page("entries", _ENTRY),
+)
+async def get_history(request: Request) -> Document:
+    args, history = request.args, await handle_of(request)._history()
+    try:
+        marks = behind(marks_of(history), (args["cursor"] or b"").decode(errors="replace"))
+    except ValueError as error:
+        raise malformed(str(error)) from None
+    rows: list[Document] = []
+    room, place = PAGE_BYTES, ""
+    for mark in marks:
+        if args["significant"] and not mark.is_significant:
+            continue
+        if len(rows) == args["limit"] or room < 0:
+            return {"entries": rows, "cursor": cursor_of(place.encode())}
+        entry = entry_of(history, mark)
+        rows.append(_entry(entry))
+        room, place = room - len(entry.output or b"") - len(entry.former or b""), mark.place
+    return {"entries": rows, "cursor": None}
+
+
+def _entry(entry: RunEntry) -> Document:
+    fields = {name: getattr(entry, name) for name in _ENTRY["required"]}
+    for name, data in ("output", entry.output), ("former", entry.former):
+        fields |= {} if data is None else value_fields(data, name)
+    return fields
+
+
+@routes.add(
+    "POST /v1/runs/{run}/steps/{step}/patch",
+    "Makes a step a success with the body as its output.",
+    query=(Field("reason", Name(REASON_BYTES_MAX, least=0), "The history keeps it.", ""),),
+    body=Raw("The output.", (JSON,)),
+    answer=record(id=TEXT, patched=told(INTEGER, "The number of the step.")),
+)
+async def patch_step(request: Request) -> Document:
+    run, step = request.names
+    by = request.visitor and request.visitor.rights()[0]
+    output = _json.checked(request.body)
+    await handle_of(request)._patch(step, output, request.args["reason"], by or "")
+    return {"id": run, "patched": step}
