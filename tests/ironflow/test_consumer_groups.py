@@ -158,10 +158,12 @@ def test_ack_nak_and_term(rpc, anywhere):
             ((2, 1), "NAK", LONG_MS),
             ((3, 1), "TERM", 0),
         ]:
-            assert seen(event := next(events)) == wanted
+            event = next(events)
+            assert seen(event) == wanted
             ack(rpc, event, kind, redeliver_delay_ms=delay_ms)
         ack(rpc, event)
-        assert seen(event := next(events)) == (4, 1)
+        event = next(events)
+        assert seen(event) == (4, 1)
         ack(rpc, event, "NAK", redeliver_delay_ms=30)
         assert seen(next(events)) == (4, 2)
     # That was its last attempt, which a departure does not use up.
