@@ -140,7 +140,9 @@ def test_reads_in_both_directions(rpc):
 
 
 @pytest.mark.row(143)
-@pytest.mark.parametrize(("bound", "most"), [("REPLY_BYTES_MAX", 400), ("EVENTS_MAX", 2)])
+@pytest.mark.parametrize(
+    ("bound", "most"), [("REPLY_BYTES_MAX", 400), ("EVENTS_MAX", 2), ("VALUES_MAX", 2)]
+)
 def test_a_read_beyond_the_bound_of_a_reply_is_refused(rpc, http, monkeypatch, bound, most):
     monkeypatch.setattr(reads, bound, most)
     fill(rpc, 3)

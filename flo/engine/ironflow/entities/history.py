@@ -80,7 +80,7 @@ def _step(run_id: str, step: Step, tries: list[int]) -> Message:
     kept = ("step_id", "step_type", "status", "duration_ms", "duration_ms_full")
     error = whole.get("error", {}).get("message")
     return {name: whole.get(name) for name in kept} | {
-        "name": text_of(step.name),
+        "name": text_of(steps.name_in(step.id) or step.name),
         "error_message": error,
     }
 

@@ -19,7 +19,8 @@ from flo.wire.run_ids import parse_id
 
 REPLY_BYTES_MAX = 32 << 20
 EVENTS_MAX = 100_000
-"""Of one reply."""
+VALUES_MAX = 1_000_000
+"""These three bound one reply. Values are counted by their commas, and cost most to encode."""
 STREAMS_MAX = 10_000
 LOOKED_AT_MAX = 200_000
 
@@ -50,17 +51,20 @@ async def _all(entity: Entity, versions: range) -> AsyncGenerator[tuple[Event, o
     """Refuses what one reply cannot hold, since a part would pass for the whole."""
     too_much = ApiError(
         "out_of_range",
-        f"the {len(versions)} events of {entity.id!r} exceed a reply's {EVENTS_MAX} events or"
-        f" {REPLY_BYTES_MAX >> 20} MiB: read them in parts, with limit and from_version",
+        f"the {len(versions)} events of {entity.id!r} exceed a reply's {EVENTS_MAX} events,"
+        f" {VALUES_MAX} values or {REPLY_BYTES_MAX >> 20} MiB: read them in parts, with limit and"
+        " from_version",
     )
     if len(versions) > EVENTS_MAX:
         raise too_much
-    size = 0
+    size = values = 0
     async with aclosing(entities.records(entity, versions)) as records:
         async for record in records:
-            if (size := size + len(record)) > REPLY_BYTES_MAX:
+            event, data = decode_event(record)
+            size, values = size + len(record), values + event.data.count(b",") + 1
+            if size > REPLY_BYTES_MAX or values > VALUES_MAX:
                 raise too_much
-            yield decode_event(record)
+            yield event, data
 
 
 def _stream_event(environment: str, event: Event, data: object) -> Message:
