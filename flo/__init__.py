@@ -108,10 +108,12 @@ from flo.exceptions import (
     is_connection_error,
 )
 from flo.export_types import ImportResult
+from flo.functions._subscription import Subscription
 from flo.functions.app import App, Function
 from flo.functions.context import Context
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
+from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
 from flo.functions.event_types import Event
 from flo.functions.outbox import Outbox
 from flo.functions.projection import Projection
@@ -265,6 +267,7 @@ __all__ = [
     "ActionWorker",
     "ActionWorkerOptions",
     "App",
+    "Appended",
     "AuditRecord",
     "AuditResult",
     "BadRequestError",
@@ -292,7 +295,9 @@ __all__ = [
     "Election",
     "Emitted",
     "EnqueueOptions",
+    "EntityInfo",
     "EntityOperations",
+    "EntitySnapshot",
     "Event",
     "FloClient",
     "FloError",
@@ -425,6 +430,7 @@ __all__ = [
     "StreamTrimResult",
     "StreamWorker",
     "StreamWorkerOptions",
+    "Subscription",
     "TableMismatchError",
     "TaskAssignment",
     "Transaction",

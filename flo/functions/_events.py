@@ -165,7 +165,9 @@ class EventLog:
                 await system.commit(gateway, self._slot, {TRIGGERS: old.version}, (write,))
                 return
 
-    async def emit(self, event: Event, sift: Callable[[Event], Event] | None = None) -> Emitted:
+    async def emit(
+        self, event: Event, sift: Callable[[Event], Event] | None = None, keep_ms: int = KEY_KEEP_MS
+    ) -> Emitted:
         """Appends an event with the runs that it starts, unless its key is known.
 
         `sift` decides the starts that have filters. Without it the engine does so later, and the
@@ -177,7 +179,7 @@ class EventLog:
             if event.key is None:
                 return ()
             answer = json.dumps([event.id, runs_of(started)], ensure_ascii=False).encode()
-            return (SystemChange(key, answer, KEY_KEEP_MS),)
+            return (SystemChange(key, answer, keep_ms),)
 
         expected = {} if event.key is None else {key: 0}
         while True:

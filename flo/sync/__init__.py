@@ -17,17 +17,20 @@ from flo.sync._action_tasks import WorkerOperations
 from flo.sync._actions import ActionOperations
 from flo.sync._client import FloClient
 from flo.sync._election import Election
+from flo.sync._entities import EntityOperations
 from flo.sync._keys import KeyOperations
 from flo.sync._kv import KVOperations
 from flo.sync._kv_txn import Transaction
 from flo.sync._lock import Lock
 from flo.sync._namespaces import NamespaceOperations
+from flo.sync._projections import ProjectionOperations
 from flo.sync._queue import QueueOperations
 from flo.sync._run import Run
 from flo.sync._runs import RunOperations
 from flo.sync._schedules import ScheduleOperations
 from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
+from flo.sync._subscription import Subscription
 from flo.sync._worker import FunctionWorker
 from flo.sync._workflows import WorkflowOperations
 
@@ -36,18 +39,21 @@ __all__ = [
     "App",
     "Context",
     "Election",
+    "EntityOperations",
     "FloClient",
     "FunctionWorker",
     "KVOperations",
     "KeyOperations",
     "Lock",
     "NamespaceOperations",
+    "ProjectionOperations",
     "QueueOperations",
     "Run",
     "RunOperations",
     "ScheduleOperations",
     "SecretOperations",
     "StreamOperations",
+    "Subscription",
     "Transaction",
     "WorkerOperations",
     "WorkflowOperations",

@@ -11,8 +11,8 @@ from flo import FloError, StreamID, StreamTrimOptions
 from flo.engine.ironflow import kv_sweep
 from flo.engine.ironflow.kv_store import VALUE_BYTES_MAX
 from flo.engine.ironflow.sharing import Sharing
-from flo.engine.ironflow.wildcards import Pattern
 from flo.functions import _system
+from flo.functions._wildcards import Pattern
 from tests.ironflow.conftest import BoundClient
 from tests.ironflow.stores_kit import BUCKETS, exported, refused, until, value_of, with_flo
 

@@ -24,9 +24,9 @@ from flo.engine.ironflow.kv_rows import Entry, Settings
 from flo.engine.ironflow.kv_store import Store, condition_of, key_of, no_bucket
 from flo.engine.ironflow.kv_watch import Watcher, refusal
 from flo.engine.ironflow.values import field, load_object, time_text
-from flo.engine.ironflow.wildcards import Pattern
 from flo.exceptions import ConflictError
 from flo.functions import _system as system
+from flo.functions._wildcards import Pattern
 from flo.wire.engine_messages import SystemChange, SystemRow
 from flo.wire.engine_terms import system_key
 from flo.wire.limits import I64_MAX

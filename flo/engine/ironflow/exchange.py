@@ -26,6 +26,7 @@ Headers = list[tuple[bytes, bytes]]
 
 GONE = 499
 """The status that metrics give a call whose client has left."""
+_ITEMS_INLINE = 8
 _JSON = (b"content-type", b"application/json")
 _RETRY_AFTER = (b"retry-after", b"1")
 _CHALLENGE = (b"www-authenticate", b"Bearer")
@@ -119,9 +120,10 @@ class Exchange:
     async def unary(self, route: Rpc, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.UNARY)
         reply = await self._in_time(route.handle, call, codec.decode(data))
-        await self.answer(
-            200, [(b"content-type", codec.content_type.encode())], codec.encode(reply)
-        )
+        # A long list takes seconds to encode, in which no other call and no heartbeat would go on.
+        is_long = any(type(each) is list and len(each) > _ITEMS_INLINE for each in reply.values())
+        body = await asyncio.to_thread(codec.encode, reply) if is_long else codec.encode(reply)
+        await self.answer(200, [(b"content-type", codec.content_type.encode())], body)
 
     async def stream(self, route: ServerStream, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)

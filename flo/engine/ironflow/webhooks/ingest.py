@@ -21,6 +21,9 @@ BODY_BYTES_MAX = 1 << 20
 _ID_BYTES_MAX = 200
 _STRANGER = "invalid ingest token"
 
+_REMEMBERED_MS = 4 * 86_400_000
+"""For the id of a delivery. Providers repeat one for up to three days."""
+
 
 async def ingest(call: Call) -> Reply:
     gateway, source, token = await _admit(call)
@@ -103,7 +106,7 @@ async def _emit(gateway: Gateway, source: Source, post: Post) -> Emitted:
         version=source.schema_version,
         metadata={"webhook_source_id": source.id_in(gateway)},
     )
-    return await gateway.events.emit(event, partial(sifted, post.data))
+    return await gateway.events.emit(event, partial(sifted, post.data), _REMEMBERED_MS)
 
 
 def _key_of(source: Source, delivery_id: str) -> str | None:
