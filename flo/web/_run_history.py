@@ -35,7 +35,7 @@ routes = Routes("Runs", RUN, Field("step", Integer(0, STEPS_MAX), "Its number.",
     query=(Field("significant", Flag(), "Without steps that begin or succeed.", False), *PAGE),
     answer=page("entries", _ENTRY),
 )
-async def get_history(request: Request) -> Document:
+async def get_run_history(request: Request) -> Document:
     args, history = request.args, await handle_of(request)._history()
     try:
         marks = behind(marks_of(history), (args["cursor"] or b"").decode(errors="replace"))
