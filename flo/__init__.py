@@ -120,7 +120,15 @@ from flo.functions.projection import Projection
 from flo.functions.projection_types import ProjectionInfo
 from flo.functions.projections import ProjectionOperations
 from flo.functions.run import Run
-from flo.functions.run_types import Emitted, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
+from flo.functions.run_types import (
+    Emitted,
+    FunctionInfo,
+    RunDetails,
+    RunEntry,
+    RunInfo,
+    RunNote,
+    RunStep,
+)
 from flo.functions.runs import RunOperations
 from flo.functions.schedule_types import ScheduleInfo
 from flo.functions.schedules import ScheduleOperations
@@ -386,6 +394,7 @@ __all__ = [
     "RetryPolicy",
     "Run",
     "RunDetails",
+    "RunEntry",
     "RunFailedError",
     "RunInfo",
     "RunNote",

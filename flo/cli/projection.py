@@ -109,7 +109,8 @@ def rebuild(settings: Settings, name: str, *, wait: bool) -> None:
     With --wait the exit code is 1 if an error or a pause stops it. Ctrl-C ends only the waiting.
 
     \b
-    JSON: as one projection of flo projection ls
+    JSON: {"name", "mode", "state", "on", "version", "has_runner", "sequence", "behind", "error",
+      "rebuild_total", "rebuild_done", "updated_ms"}
 
     \b
     Example: flo projection rebuild spent

@@ -12,6 +12,7 @@ from ironflow.rpc import v1
 from protobuf.wkt import Duration
 
 from flo import FloClient
+from flo.engine.ironflow.calls import ApiError
 from flo.engine.ironflow.projections import running
 from flo.functions import _log
 from flo.functions import _projection_leases as leases
@@ -120,6 +121,16 @@ async def test_a_managed_projection_has_earlier_and_later_events_once(sdk):
         assert await state_after(sdk, last) == [1, 2, 3, 4, 5]
     (info,) = (await sdk.rpc.projections.list(v1.ListProjectionsRequest())).projections
     assert (info.events, info.last_event_seq > status.last_event_seq) == (["order.*"], True)
+
+
+@pytest.mark.row(162)
+async def test_the_runner_polls_where_it_cannot_stream(sdk, monkeypatch):
+    async def refuse(*_):
+        raise ApiError("unimplemented", "as a proxy without streams would say")
+
+    monkeypatch.setattr(running, "_open", refuse)
+    async with sdk.worker(projections=[total(batch_size=2)]):
+        assert await state_after(sdk, await emit(sdk, 1, 2, 3)) == [1, 2, 3]
 
 
 @pytest.mark.row(159)
