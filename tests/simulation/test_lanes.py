@@ -1,4 +1,4 @@
-"""Plans of runs in which three clients use what level 11 has added, in a namespace of their own.
+"""Plans of runs in which four clients use what level 11 has added, in a namespace of their own.
 
 The audit of each replica judges the rows, and the announcements must tell each life in order.
 """
@@ -121,4 +121,4 @@ def test_orders_rules_and_announcements_under_faults(monkeypatch):
     monkeypatch.setattr(RunCrowd, "judge", judge_lanes)
     for seed in range(4):
         run_of(plan_of(seed, 3, has_runs=True)).execute()
-    assert all(met[name] for name in ("runs", *(order.name for order in Order))), met
+    assert all(met[name] for name in ("runs", "PAUSE", "RESUME", "EDIT", "DELETE")), met
