@@ -60,6 +60,8 @@ class Calls:
             await asyncio.sleep(_PAUSE_S)
 
     def excuse(self, error: IronflowError) -> None:
+        if (task := asyncio.current_task()) and task.cancelling():
+            raise asyncio.CancelledError  # The SDK has made an error of it.
         if (error.code or error.status_code) and error.code not in _OUTAGES:
             raise error
         self.failed[error.code or "no connection"] += 1
@@ -182,61 +184,11 @@ def total_of(value: dict[str, int]) -> int:
     return sum(counts_in(value).values())
 
 
-class Customers:
-    """Place orders, and pay twice for each."""
+class Clerk:
+    """Emits events, and reads runs."""
 
-    def __init__(self, calls: Calls, ledger: Ledger) -> None:
-        self._calls, self._ledger = calls, ledger
-        self.tallies = {"bucket": Tally(calls), "config": ConfigTally(calls)}
-        self.orders: dict[str, Order] = {}
-        self.open: set[str] = set()
-        self.is_closing = False
-        self._placed = 0
-
-    @property
-    def total(self) -> int:
-        return len(self.orders) + sum(len(each.swaps) for each in self.tallies.values())
-
-    async def more(self) -> None:
-        swaps = {each: len(each.swaps) for each in self.tallies.values()}
-        await until("swaps go on", lambda: all(len(t.swaps) > n + 1 for t, n in swaps.items()))
-        known = len(self._ledger.read())
-        await until(
-            "steps go on", lambda: any(each.kind == "body" for each in self._ledger.read()[known:])
-        )
-
-    async def keep_ordering(self, group: asyncio.TaskGroup, open_max: int, pause_s: float) -> None:
-        """Orders that wait for a lease to end hold up no others."""
-        while not self.is_closing:
-            if len(self.open) < open_max:
-                group.create_task(self.order(self.new_key()))
-            await asyncio.sleep(pause_s)
-
-    def new_key(self) -> str:
-        self._placed += 1
-        self.open.add(key := f"order-{self._placed}")
-        return key
-
-    async def order(self, key: str, **data: str) -> None:
-        placed = await self._emit(PLACED, key, {"key": key, **data})
-        payments: list[str] = []
-        self.orders[key] = Order(placed.run_ids, payments)
-        if len(placed.run_ids) != 2 * len(MODES):
-            raise Violation(f"{key} has started {placed.run_ids}")
-        runs = [await self._run(each) for each in placed.run_ids]
-        for name in WAITS:
-            for run in runs:
-                if run["functionId"].endswith("order"):
-                    await self._waits(run["id"], name)
-            # The earlier payments come again, and must not end this wait.
-            keys = [f"{key}/{each}" for each in WAITS[: len(payments) + 1]]
-            *again, new = [(await self._emit(PAID, each, {"key": key})).event_id for each in keys]
-            if again != payments:
-                raise Violation(f"the keys of the events {payments} have made {again}")
-            payments.append(new)
-        if (repeated := await self._emit(PLACED, key, {"key": key})) != placed:
-            raise Violation(f"the key of {placed} has made {repeated}")
-        self.open.remove(key)
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
 
     async def _emit(self, event: str, key: str, data: dict[str, str]) -> Any:
         given = request(v1.TriggerRequest, event=event, data=data, idempotency_key=key)
@@ -298,6 +250,64 @@ class Customers:
         ]
         outcome = run["error"]["message"] if "error" in run else run.get("output")
         return Run(run["id"], run["functionId"], run["input"], run["status"], outcome, steps)
+
+
+class Customers(Clerk):
+    """Place orders, and pay twice for each."""
+
+    def __init__(self, calls: Calls, ledger: Ledger) -> None:
+        super().__init__(calls)
+        self._ledger = ledger
+        self.tallies = {"bucket": Tally(calls), "config": ConfigTally(calls)}
+        self.orders: dict[str, Order] = {}
+        self.open: set[str] = set()
+        self.is_closing = False
+        self._placed = 0
+
+    @property
+    def total(self) -> int:
+        return len(self.orders) + sum(len(each.swaps) for each in self.tallies.values())
+
+    async def more(self) -> None:
+        swaps = {each: len(each.swaps) for each in self.tallies.values()}
+        await until("swaps go on", lambda: all(len(t.swaps) > n + 1 for t, n in swaps.items()))
+        known = len(self._ledger.read())
+        await until(
+            "steps go on", lambda: any(each.kind == "body" for each in self._ledger.read()[known:])
+        )
+
+    async def keep_ordering(self, group: asyncio.TaskGroup, open_max: int, pause_s: float) -> None:
+        """Orders that wait for a lease to end hold up no others."""
+        while not self.is_closing:
+            if len(self.open) < open_max:
+                group.create_task(self.order(self.new_key()))
+            await asyncio.sleep(pause_s)
+
+    def new_key(self) -> str:
+        self._placed += 1
+        self.open.add(key := f"order-{self._placed}")
+        return key
+
+    async def order(self, key: str, **data: str) -> None:
+        placed = await self._emit(PLACED, key, {"key": key, **data})
+        payments: list[str] = []
+        self.orders[key] = Order(placed.run_ids, payments)
+        if len(placed.run_ids) != 2 * len(MODES):
+            raise Violation(f"{key} has started {placed.run_ids}")
+        runs = [await self._run(each) for each in placed.run_ids]
+        for name in WAITS:
+            for run in runs:
+                if run["functionId"].endswith("order"):
+                    await self._waits(run["id"], name)
+            # The earlier payments come again, and must not end this wait.
+            keys = [f"{key}/{each}" for each in WAITS[: len(payments) + 1]]
+            *again, new = [(await self._emit(PAID, each, {"key": key})).event_id for each in keys]
+            if again != payments:
+                raise Violation(f"the keys of the events {payments} have made {again}")
+            payments.append(new)
+        if (repeated := await self._emit(PLACED, key, {"key": key})) != placed:
+            raise Violation(f"the key of {placed} has made {repeated}")
+        self.open.remove(key)
 
     async def mark(self, name: str) -> int:
         """Publishes a message of no run, and returns its place in the topic."""

@@ -41,14 +41,20 @@ class Processes:
             process.wait()
         self._port.close()
 
+    def _program(self, place: int) -> Sequence[str]:
+        """The kind of process, its module, and the arguments after its URL."""
+        if place:
+            return "worker", "ironflow_app"
+        return "endpoint", "ironflow_app", str(self._port.numbers[0])
+
     def _start(self, place: int) -> None:
         self._started += 1
-        name = self.names[place] = f"{'worker' if place else 'endpoint'}-{self._started}"
-        given = [str(self._directory), name, self._urls[place]]
-        given += [] if place else [str(self._port.numbers[0])]
+        kind, module, *more = self._program(place)
+        name = self.names[place] = f"{kind}-{self._started}"
+        given = [str(self._directory), name, self._urls[place], *more]
         with self._log.open("ab") as log:
             self._running[place] = subprocess.Popen(
-                [sys.executable, "-m", "tests.chaos.ironflow_app", *given],
+                [sys.executable, "-m", f"tests.chaos.{module}", *given],
                 cwd=_ROOT,
                 stderr=log,
             )
@@ -77,13 +83,18 @@ class Processes:
             self.kill(self.names[self._rng.choice((0, 1, 1))])
 
     async def keep_pausing(self) -> None:
-        """The second worker, for about as long as a lease lasts."""
+        """The second worker."""
         while True:
             await asyncio.sleep(self._rng.uniform(10, 20))
-            process, name, since = self._running[2], self.names[2], time.monotonic()
-            process.send_signal(signal.SIGSTOP)
-            try:
-                await asyncio.sleep(_LEASE_S * self._rng.uniform(0.8, 1.6))
-            finally:
-                process.send_signal(signal.SIGCONT)
-                self.faults.append(Span("pause of the worker", name, since, time.monotonic()))
+            await self.pause(self.names[2])
+
+    async def pause(self, name: str) -> None:
+        """For about as long as a lease lasts."""
+        (process,) = (self._running[place] for place, its in self.names.items() if its == name)
+        since = time.monotonic()
+        process.send_signal(signal.SIGSTOP)
+        try:
+            await asyncio.sleep(_LEASE_S * self._rng.uniform(0.8, 1.6))
+        finally:
+            process.send_signal(signal.SIGCONT)
+            self.faults.append(Span("pause of the worker", name, since, time.monotonic()))

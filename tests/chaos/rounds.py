@@ -4,7 +4,7 @@ import asyncio
 import math
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -100,9 +100,16 @@ def schedule(settings: Settings, rng: Random) -> Iterator[list[str]]:
 
 
 async def run_faults(
-    cluster: ChaosCluster, load: Load, settings: Settings, rounds: Rounds, say: Say
+    cluster: ChaosCluster,
+    load: Load,
+    settings: Settings,
+    rounds: Rounds,
+    say: Say,
+    *,
+    after: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
-    """Injects and heals, until there were enough. After each, calls must succeed again."""
+    """Injects and heals, until there were enough. After each, calls must succeed again, and `after`
+    is awaited."""
     rng = Random(settings.seed)
     began = time.monotonic()
     for names in islice(schedule(settings, rng), settings.rounds_max):
@@ -127,6 +134,8 @@ async def run_faults(
                 rounds.lost += fault.losses
                 say(f"           lost: {fault.losses}")
         say(f"{time.monotonic() - began:7.1f} s, healed, {load.total - before} calls meanwhile")
+        if after is not None:
+            await after()
 
 
 def _draw(names: list[str], leaders: dict[int, int], rng: Random) -> dict[str, Fault]:

@@ -1,0 +1,38 @@
+"""Entities, projections, subscriptions and streaming workers of Ironflow's unmodified SDK, under
+real faults of nodes, engines and workers."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.chaos.rounds import Settings
+from tests.chaos.sourcing_accounts import run_sourcing
+from tests.chaos.test_chaos import say
+from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
+
+FIXED_SEED = 1
+NAMES = ("kill all engines", "kill a node")
+KILLS = (*NAMES, "kill an engine")
+
+
+@pytest.mark.early
+@pytest.mark.timeout(900)
+async def test_one_kill_of_each_kind(tmp_path: Path) -> None:
+    # The holder of the leases is killed last. Faults below half a second wait for no election.
+    settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 0.4), names=NAMES)
+    say(await run_sourcing(tmp_path, settings, say, is_long=False))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(0)
+async def test_for_minutes(
+    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
+) -> None:
+    # The SDK does not pass the links of Flo's clients.
+    of_links = ("refuse clients of a node", "cut requests to a node", "cut answers of a node")
+    names = [name for name in for_minutes.names if name not in of_links]
+    settings = replace(for_minutes, names=(*names, *KILLS, *KILLS, "pause an engine"))
+    with capsys.disabled():
+        say(f"\nseed {settings.seed}, everything is kept in {tmp_path}")
+        say(await run_sourcing(tmp_path, settings, say, is_long=True))
