@@ -309,7 +309,7 @@ def test_a_trail_has_filters_and_pages(http, env):
     assert trail(http, run, to_timestamp=before(patched))["events"] == events[:-2]
     for wrong, said in ("cursor", "no cursor"), ("to_timestamp", "give a time"):
         assert said in trail(http, run, 400, **{wrong: "x"})["message"]
-    assert "step not found" in call(http, "PatchStep", 404, step_id="none")["message"]
+    assert "is no step id" in call(http, "PatchStep", 400, step_id="none")["message"]
     http.headers["X-Ironflow-Environment-ID"] += "-other"
     trail(http, run, 404)
 

@@ -16,6 +16,7 @@ from flo.engine.ironflow.calls import (
     Rest,
     Route,
     Rpc,
+    invalid,
     not_found,
 )
 from flo.engine.ironflow.inputs import event_of_run, within_limit
@@ -233,9 +234,7 @@ async def patch(call: Call, request: Message) -> Message:
     step_id = request.get("step_id", "")
     run_id = step_id.partition(":")[0]
     if parse_id(run_id) is None:
-        raise not_found(
-            f"step not found: {step_id!r:.80} is no step id. Take one from the steps of the run"
-        )
+        raise invalid(f"{step_id!r:.80} is no step id: take one from the steps of the run")
     details = await read(call.gateway, run_id, with_steps=True)
     tries = steps.tries_of(run_id, details.steps, step_id)
     head = head_of("patched", request.get("reason", ""))

@@ -93,16 +93,17 @@ def test_a_silent_engine_is_down_and_later_killed_but_not_for_a_stall_of_its_nod
 
 def test_a_child_gets_the_files_and_the_path_of_its_node_and_no_secret():
     config = NodeConfig("data", secret=b"s" * 32, tls=TlsConfig("a.pem", "a.key", "ca.pem"))
-    command = child._command(SimpleNamespace(config=config, worker="w"))
+    command = child._command(SimpleNamespace(config=config, worker="w", folder="data/engine"))
     settings = json.loads(command[4])
     assert (settings["tls"], command[5:]) == (["a.pem", "a.key", "ca.pem"], sys.path)
-    assert settings.keys() == {"tls", "worker", "parent", "as_json", "origins", "hosts"}
+    assert settings.keys() == {"tls", "worker", "parent", "as_json", "origins", "hosts", "folder"}
 
 
 async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "gone"))
     access = SimpleNamespace(gate=Gate(), holds=[])
-    life = child.ChildEngine(SimpleNamespace(config=NodeConfig("data"), access=access, worker="w"))
+    site = SimpleNamespace(config=NodeConfig("data"), access=access, worker="w", folder=tmp_path)
+    life = child.ChildEngine(site)
     life.assign(Duty((1,)))
     await life.stop()
     assert life.ending().startswith("could not be started: [Errno 2]")
