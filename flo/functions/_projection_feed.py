@@ -25,10 +25,18 @@ _logger = logging.getLogger("flo.worker")
 
 
 class Item(NamedTuple):
-    position: StreamId
+    record: StreamRecord
     event: Event
     key: str
     """That of the state which it changes."""
+
+    @property
+    def position(self) -> StreamId:
+        return self.record.id
+
+    def anew(self) -> Event:
+        """For code that gets the event again: it may have changed the data, also as a state."""
+        return event_of(self.record) or self.event
 
 
 class Feed:
@@ -48,7 +56,7 @@ class Feed:
             if (event := event_of(record)) is None:
                 _logger.warning("record %d-%d of @events is no event, and is skipped", *record.id)
             else:
-                found.append(Item(record.id, event, self._key_of(event)))
+                found.append(Item(record, event, self._key_of(event)))
         return found
 
     def _key_of(self, event: Event) -> str:
@@ -116,7 +124,7 @@ def key_of(value: str | float) -> str:
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     text = value if isinstance(value, str) else json.dumps(value)
-    data = text.encode(errors="backslashreplace")
+    data = text.encode(errors="backslashreplace").replace(b"\0", rb"\x00")  # No row's key has NUL.
     if len(data) > KEY_BYTES_MAX:
         digest = blake2b(data, digest_size=16).hexdigest()
         return f"{data[: KEY_BYTES_MAX - 33].decode(errors='ignore')}#{digest}"

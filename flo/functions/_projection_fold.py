@@ -41,6 +41,8 @@ class Fold:
         self._known: dict[str, bytes | None] = {}
         """As JSON, so that code which changes a state and then fails leaves no trace."""
         self._known_bytes = 0
+        self._reached = stored.progress.position
+        """The code has had the events up to here."""
 
     async def apply(self, items: Sequence[Item]) -> tuple[int, dict[str, State]]:
         """How many of the first events it has applied, and the states to store. Raises StuckError
@@ -116,6 +118,9 @@ class Fold:
         else:
             assert projection._initial is not None
             state = projection._initial()
+        if item.position <= self._reached:
+            return projection._code(state, item.anew())
+        self._reached = item.position
         return projection._code(state, item.event)
 
     def _encoded(self, items: Sequence[Item], values: dict[str, object]) -> dict[str, State]:

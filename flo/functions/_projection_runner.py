@@ -147,7 +147,8 @@ class Runner:
         for done, item in enumerate(items):
             if done and (self._host.stopping or self._loop.time() >= until):
                 return done, {}
-            call = partial(projection._code, item.event)
+            # The first one may have failed before.
+            call = partial(projection._code, item.event if done else item.anew())
             try:
                 await (call() if projection._is_async else self._host.run_blocking(call))
             except Exception as error:

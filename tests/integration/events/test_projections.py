@@ -151,6 +151,40 @@ async def test_a_state_that_cannot_be_stored_stops_it_at_its_event(client, spoil
     assert await client.projections.get(last) == 4
 
 
+async def test_code_that_runs_again_gets_the_events_as_they_are_stored(client):
+    app, mailed, failures = App(), [], [OSError()]
+
+    @app.projection(on="order.*", initial=dict)
+    def cart(state, event):
+        if not state:
+            return event.data  # So later events change this one's data.
+        state["n"] += event.data["n"]
+        return state
+
+    @app.projection(on="order.*")
+    def mail(event):
+        n = event.data.pop("n", None)
+        if failures:
+            raise failures.pop()
+        mailed.append(n)
+
+    async def is_through():
+        return len(mailed) == 3
+
+    await append(client, {"n": 1}, {"n": 10}, {})
+    async with working(client, app):
+        await has_state(client, cart, "error")
+        await eventually("all are mailed", is_through)
+    assert (await client.projections.get(cart), mailed) == ({"n": 11}, [1, 10, None])
+
+
+async def test_a_key_may_have_a_nul(client):
+    app, seen = seeing(key="who")
+    await append(client, {"n": 1, "who": "a\0b"}, {"n": 2, "who": "a"})
+    async with working(client, app):
+        assert await fresh(client, seen, "a\0b") == Seen([1])
+
+
 async def test_more_states_than_a_commit_holds(client):
     app = App()
     wide = app.projection(on="order.*", initial=str, key="who", name="wide")(
