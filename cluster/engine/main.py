@@ -10,11 +10,12 @@ import os
 import resource
 import signal
 import socket
+import sqlite3
 import sys
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -34,6 +35,8 @@ from flo.engine.engine import FINISH_S, Engine
 
 HEARTBEAT_S = 0.5
 MEMORY_BYTES_MAX = 2 << 30
+SQL_MEMORY_BYTES_MAX = 512 << 20
+"""Of all SQL projections together. SQLite has this limit only for a whole process."""
 NICENESS = 5
 _OOM_SCORE_ADJ = "1000"
 """When the machine lacks memory, the kernel shall end the engine, and not its node."""
@@ -85,6 +88,8 @@ def _limit() -> None:
             resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, hard))
     with suppress(OSError):
         Path("/proc/self/oom_score_adj").write_text(_OOM_SCORE_ADJ)
+    with closing(sqlite3.connect(":memory:")) as db:
+        db.execute(f"PRAGMA hard_heap_limit = {SQL_MEMORY_BYTES_MAX}")
 
 
 async def _run(settings: dict[str, Any]) -> None:

@@ -4,6 +4,7 @@ import random
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 from ironflow.rpc import v1
@@ -226,6 +227,24 @@ def test_a_store_does_not_fill_the_disk(http, monkeypatch, limit, size):
     add(http, "a" * 100_000)
     assert f"{size} bytes" in ask(http, "QuerySQLProjection", 503, name="sums")["message"]
     assert status(http)["status"] == "error"
+
+
+def test_one_event_does_not_take_the_reserve_of_the_disk(http, monkeypatch):
+    disk = SimpleNamespace(f_bavail=store.FREE_BYTES_MIN + 100_000, f_frsize=1)
+    monkeypatch.setattr(store, "os", SimpleNamespace(statvfs=lambda _: disk))
+    create(http)
+    add(http, "a")
+    assert rows(http) == {"a": 1}
+    add(http, "b" * 100_000)
+    assert "the disk is full" in ask(http, "QuerySQLProjection", 503, name="sums")["message"]
+
+
+def test_json_patch_merges_within_its_limit(http):
+    create(http, handler="""INSERT INTO proj_sums VALUES (json_patch('{"a":1}', :data.k), 1)""")
+    add(http, {"a": None, "b": 2}, {str(each): 1 for each in range(1500)})
+    assert '{"b":2}' in rows(http)
+    for where, reason in {"json_patch(k, 'x')": "malformed", "json_patch(k, k)": "1501"}.items():
+        assert reason in ask(http, "QuerySQLProjection", 400, name="sums", where=where)["message"]
 
 
 def test_a_query_of_a_store_that_is_behind_tells_the_progress(http, monkeypatch):

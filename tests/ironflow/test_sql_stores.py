@@ -2,6 +2,8 @@
 
 import shutil
 import sqlite3
+import subprocess
+import sys
 from contextlib import ExitStack, closing, contextmanager
 
 import httpx
@@ -110,3 +112,27 @@ def test_files_go_when_their_projections_do(tmp_path, monkeypatch):
 
 async def _unheard(*_):
     """As if another node had got the deletion."""
+
+
+_SORT = """
+from cluster.engine import main
+from flo.engine.ironflow.sql.sandbox import CHANGE, Sandbox
+
+main.SQL_MEMORY_BYTES_MAX = 8 << 20
+main._limit()
+box = Sandbox()
+box.open(":memory:")
+with box.confined(CHANGE, 60):
+    box.run(
+        "WITH RECURSIVE c(i, s) AS (SELECT 1, ? UNION SELECT i + 1, s FROM c LIMIT 200)"
+        " SELECT max(i) FROM c",
+        ["a" * 100_000],
+    )
+"""
+
+
+def test_the_engines_process_limits_the_memory_and_temporary_tables_of_sql():
+    done = subprocess.run(
+        [sys.executable, "-c", _SORT], capture_output=True, text=True, check=False
+    )
+    assert "SqlError: it needs more memory" in done.stderr

@@ -1,6 +1,7 @@
 """Streaming workers: the official one, and one whose every message the test sends as JSON."""
 
 import asyncio
+import gzip
 import json
 import os
 import signal
@@ -14,7 +15,10 @@ from ironflow.worker import StreamingWorker, function
 import flo
 from bench.local_cluster import LocalCluster
 from flo.engine.ironflow import presence, probes, reports
+from flo.engine.ironflow.bodies import Body, Budget
+from flo.engine.ironflow.calls import Duplex
 from flo.engine.ironflow.connect import frame
+from flo.engine.ironflow.exchange import Exchange
 from flo.engine.ironflow.routes import ROUTES
 from flo.engine.ironflow.streaming import seats, session
 from flo.functions._log import Log
@@ -341,3 +345,22 @@ def test_the_capabilities_name_only_what_is_served(client):
     assert told["transports"] == ["connectrpc", "websocket", "http2"]
     served = {getattr(each, "method", "") for each in ROUTES}
     assert [name for name, rpc in probes.FEATURES.items() if rpc in served] == told["features"]
+
+
+async def test_other_calls_have_turns_between_the_messages_of_one_read():
+    head = [(b"content-type", b"application/connect+json"), (b"connect-content-encoding", b"gzip")]
+    scope, order = {"type": "http", "http_version": "2", "headers": head}, []
+
+    async def receive():
+        body = 2 * frame(gzip.compress(b"{}".ljust(100_000)), 1)
+        return {"type": "http.request", "body": body}
+
+    async def handle(_call, requests):
+        async for _ in requests:
+            order.append("message")
+            asyncio.get_running_loop().call_soon(order.append, "other")
+        yield {}
+
+    exchange = Exchange(scope, receive, asyncio.Queue().put, Body(Budget()))
+    await exchange.duplex(Duplex("WorkerService/Connect", handle), None)
+    assert order[:3] == ["message", "other", "message"]

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
@@ -378,3 +379,18 @@ async def test_a_webhook_of_the_sdks_handler(url, endpoint, env):
         assert await post("other", **good) == 404
     found = await asyncio.to_thread(events_in, endpoint, env)
     assert [(each.name, each.data) for each in found] == [("paid", [1])]
+
+
+def test_a_stranger_is_refused_before_a_large_body_is_read(http):
+    hook, address = Hook(http), (http.base_url.host, http.base_url.port)
+    for line, status in {
+        f"POST /api/v1/webhooks/{hook.id}?token=wrong": b"401",
+        "POST /api/v1/webhooks/none": b"404",
+        "GET /health": b"413",
+    }.items():
+        with socket.create_connection(address, 10) as wire:
+            head = f"{line} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 100000\r\n\r\n"
+            wire.sendall(head.encode())
+            assert wire.recv(100).split()[1] == status
+    assert hook.post({"text": "a" * 100_000}).status_code == 200
+    assert hook.log("status") == [("rejected",), ("accepted",)]

@@ -11,7 +11,7 @@ BODY_BYTES_MAX = 8 << 20
 """As it is sent, and inflated."""
 BODIES_BYTES_MAX = 128 << 20
 """Of all calls under way. Small bodies pass beyond it, so heartbeats do."""
-_SMALL_BYTES = 16 << 10
+SMALL_BYTES = 16 << 10
 _GZIP = 16 + zlib.MAX_WBITS
 
 Receive = Callable[[], Awaitable[Mapping[str, Any]]]
@@ -87,7 +87,7 @@ class Body:
         if size > self.most:
             raise _too_long(what, self.most)
         more = size - self._size
-        if size > _SMALL_BYTES and self._budget.taken + more > BODIES_BYTES_MAX:
+        if size > SMALL_BYTES and self._budget.taken + more > BODIES_BYTES_MAX:
             message = "too many large calls are under way: try again later, or at another node"
             raise ApiError("resource_exhausted", message)
         self._budget.taken += more

@@ -129,6 +129,8 @@ class Rest(NamedTuple):
     """For the body, if it has a limit of its own."""
     unread: Callable[[Call, ApiError], Awaitable[None]] | None = None
     """Hears of a body that is refused, and may raise another error."""
+    admit: Callable[[Call], Awaitable[object]] | None = None
+    """Of a route that needs no key: refuses strangers before a large body is read."""
 
 
 class Watch(NamedTuple):

@@ -7,7 +7,7 @@ from typing import Any, cast
 from websockets.frames import Frame, Opcode
 
 from flo.engine.ironflow import connect, errors, values
-from flo.engine.ironflow.bodies import Body, GoneError, Receive
+from flo.engine.ironflow.bodies import SMALL_BYTES, Body, GoneError, Receive
 from flo.engine.ironflow.calls import (
     ApiError,
     Batch,
@@ -20,6 +20,7 @@ from flo.engine.ironflow.calls import (
     Socket,
     Watch,
 )
+from flo.engine.ironflow.needs import PROBES
 
 Send = Callable[[dict[str, Any]], Awaitable[None]]
 Headers = list[tuple[bytes, bytes]]
@@ -27,6 +28,10 @@ Headers = list[tuple[bytes, bytes]]
 GONE = 499
 """The status that metrics give a call whose client has left."""
 _ITEMS_INLINE = 8
+_TURN_BYTES = 64 << 10
+"""Of the messages that a duplex call handles before other calls have their turn."""
+_MESSAGE_BYTES = 64
+"""What an empty message counts."""
 _JSON = (b"content-type", b"application/json")
 _RETRY_AFTER = (b"retry-after", b"1")
 _CHALLENGE = (b"www-authenticate", b"Bearer")
@@ -103,7 +108,10 @@ class Exchange:
         return await self.body.read(self._receive, self.headers)
 
     async def rest(self, route: Rest, call: Call) -> None:
-        self.body.most = route.bytes_max or self.body.most
+        # Large bodies share one budget, which callers without a key must not use up.
+        self.body.most = SMALL_BYTES if self.name in PROBES else route.bytes_max or self.body.most
+        if route.admit is not None and not _is_small(self.headers):
+            await route.admit(call)
         try:
             body = await self.read()
         except ApiError as error:
@@ -145,8 +153,13 @@ class Exchange:
             return
 
         async def requests() -> AsyncIterator[Message]:
+            size = 0
             async for data in connect.messages(self._receive, self.headers, self.body):
                 yield codec.decode(data)
+                # One window may hold a thousand compressed messages, and none waits for the socket.
+                if (size := size + _MESSAGE_BYTES + len(data)) > _TURN_BYTES:
+                    size = 0
+                    await asyncio.sleep(0)
 
         await self._stream(codec, lambda: route.handle(call, requests()))
 
@@ -270,6 +283,12 @@ def _framed(codec: connect.Codec, item: Message | Batch) -> bytes:
     if codec not in item.encoded:
         item.encoded[codec] = b"".join([connect.frame(codec.encode(each)) for each in item.items])
     return cast(bytes, item.encoded[codec])
+
+
+def _is_small(headers: Mapping[str, str]) -> bool:
+    length = headers.get("content-length", "")
+    is_known = length.isdecimal() and len(length) < 10 and "content-encoding" not in headers
+    return is_known and int(length) <= SMALL_BYTES
 
 
 def _headers(pairs: Headers) -> dict[str, str]:

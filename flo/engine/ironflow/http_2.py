@@ -312,7 +312,8 @@ class Http2Connection(asyncio.Protocol):
             self._cancel(stream)
 
     def _cancel(self, stream: _Stream) -> None:
-        if stream.task is not None and stream.unread and stream.has_answer_begun:
+        may_have_more = stream.unread or not stream.has_request_ended
+        if stream.task is not None and may_have_more and stream.has_answer_begun:
             # A worker that stops resets its stream right behind its last results.
             self._loop.call_later(_LAST_WORDS_S, stream.task.cancel)
         elif stream.task is not None:

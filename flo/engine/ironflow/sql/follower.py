@@ -130,7 +130,7 @@ class Follower:
                 return ()
             apply = partial(self.store.apply, records)
             count = await self._threads.run(apply, self.store.box, _STUCK_S)
-        except (SqlError, sqlite3.Error, OSError) as error:
+        except (SqlError, sqlite3.Error, OSError, MemoryError) as error:
             await self._fail(error)
             return ()
         self.error, self._failures = "", 0
@@ -157,6 +157,8 @@ class Follower:
             self.error = f"a handler has not ended within {_STUCK_S:g} s"
         elif isinstance(error, SqlError):
             self.error = str(error)
+        elif isinstance(error, MemoryError):
+            self.error = "other SQL has taken this node's memory"
         elif code_of(error) == sqlite3.SQLITE_FULL:
             self.error = f"the disk is full, or the store has {files.STORE_BYTES_MAX} bytes"
         else:

@@ -31,15 +31,17 @@ NO_CLOCK = (
 )
 _OF_MACHINE = ("now", "localtime", "utc", "subsec", "subsecond")
 _TRIMMED_MAX = 256
+_PATCH_STEPS_MAX = 4_000_000
 
 Function = Callable[..., Value]
 
 
-def of_text() -> list[tuple[str, int, Function]]:
+def replacements(plain: sqlite3.Connection) -> list[tuple[str, int, Function]]:
     """SQLite's own take quadratic time, and nothing can interrupt them."""
     strips = {"trim": str.strip, "ltrim": str.lstrip, "rtrim": str.rstrip}
     trims = [(name, 2, partial(_trim, strip)) for name, strip in strips.items()]
-    return [("instr", 2, _instr), ("replace", 3, _replace), *trims]
+    patch = partial(_patch, plain)
+    return [("instr", 2, _instr), ("replace", 3, _replace), ("json_patch", 2, patch), *trims]
 
 
 def time_of(plain: sqlite3.Connection, name: str, *given: Value) -> Value:
@@ -49,6 +51,17 @@ def time_of(plain: sqlite3.Connection, name: str, *given: Value) -> Value:
         raise SqlError(NO_CLOCK)
     row = plain.execute(f"SELECT {name}({','.join('?' * len(given))})", given).fetchone()
     result: Value = row[0]
+    return result
+
+
+def _patch(plain: sqlite3.Connection, target: Value, patch: Value) -> Value:
+    old, new = _text(target).count(":"), _text(patch).count(":")
+    if new * (old + new) > _PATCH_STEPS_MAX:
+        raise SqlError(f"json_patch() cannot merge {new} fields into {old}: patch fewer at once")
+    try:
+        result: Value = plain.execute("SELECT json_patch(?, ?)", (target, patch)).fetchone()[0]
+    except sqlite3.Error as error:
+        raise SqlError(f"json_patch(): {error}") from None
     return result
 
 

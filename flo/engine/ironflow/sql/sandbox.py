@@ -32,6 +32,7 @@ _LIMITS = {
     sqlite3.SQLITE_LIMIT_ATTACHED: 0,
 }
 _STEPS_PER_LOOK = 10_000
+_NO_MEMORY = "it needs more memory than the node has left for SQL: add an index, or do less"
 _OF_JSON = ("json_each", "json_tree")
 _OF_SCHEMA = ("sqlite_master", "sqlite_sequence")
 _INTERNAL = ("sqlite_", "pragma_", "dbstat", "flo_")
@@ -65,9 +66,12 @@ class Sandbox:
     def open(self, uri: str) -> None:
         self.db = self._connect(uri)
         self.db.text_factory = partial(bytes.decode, errors="replace")
+        # Where the process limits SQLite's memory. Nothing would limit its temporary files.
+        if any(most for (most,) in self.db.execute("PRAGMA hard_heap_limit")):
+            self.db.execute("PRAGMA temp_store = MEMORY")
         for limit, value in _LIMITS.items():
             self.db.setlimit(limit, value)
-        for name, count, function in functions.of_text():
+        for name, count, function in functions.replacements(self._connect(":memory:")):
             self.db.create_function(name, count, partial(self._call, function), deterministic=True)
 
     def fix_time(self) -> None:
@@ -112,7 +116,7 @@ class Sandbox:
                 raise
             if self._must_end():
                 self._objection = f"it takes more than {seconds:g} s: add an index, or do less"
-            raise SqlError(self._objection or str(error) or "out of memory") from None
+            raise SqlError(self._objection or str(error) or _NO_MEMORY) from None
         finally:
             self.db.set_authorizer(None)
             self.db.set_progress_handler(None, 0)

@@ -135,9 +135,13 @@ class Store:
         """Applies the first of the records, and says how many. If an event fails, those before it
         are kept, so that every node stops at the same rows."""
         disk = os.statvfs(self.path.parents[2])  # The data directory: the others may be gone.
-        if disk.f_bavail * disk.f_frsize < FREE_BYTES_MIN:
+        if (room := disk.f_bavail * disk.f_frsize - FREE_BYTES_MIN) < 0:
             raise OSError(errno.ENOSPC, f"its disk has less than {FREE_BYTES_MIN} bytes free")
         box, until, count = self.box, monotonic() + _TURN_S, 0
+        # One event may write gigabytes, and a new page is in the journal and then in the file.
+        (pages,) = box.db.execute("PRAGMA page_count").fetchone()
+        most = min(pages + room // 2 // _PAGE_BYTES, STORE_BYTES_MAX // _PAGE_BYTES)
+        box.db.execute(f"PRAGMA max_page_count = {most}").close()
         try:
             with box.db as db:
                 db.execute("BEGIN")

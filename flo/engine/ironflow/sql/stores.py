@@ -113,6 +113,8 @@ class Stores:
             return await self._readers.run(read, box, _STUCK_S)
         except TimeoutError:
             raise SqlError(f"the query has not ended within {_STUCK_S:g} s: do less") from None
+        except MemoryError:
+            raise ApiError("unavailable", "other SQL has taken the memory: try again") from None
 
     async def _behind(self, projections: Projections, stored: Stored) -> ApiError:
         position, _ = await self.progress(projections.gateway, stored)

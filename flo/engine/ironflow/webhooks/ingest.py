@@ -26,7 +26,7 @@ _REMEMBERED_MS = 4 * 86_400_000
 
 
 async def ingest(call: Call) -> Reply:
-    gateway, source, token = await _admit(call)
+    gateway, source, token = await admit(call)
     signed = post = Post.of(call.headers, call.body)
     if token.encode() in call.body:  # GitHub's first post quotes the URL.
         post = Post.of(call.headers, call.body.replace(token.encode(), HIDDEN.encode()))
@@ -50,12 +50,12 @@ async def ingest(call: Call) -> Reply:
 
 
 async def unread(call: Call, error: ApiError) -> None:
-    gateway, source, _ = await _admit(call)
+    gateway, source, _ = await admit(call)
     recorder = call.site.part(Recorder)
     await recorder.record(gateway, source, deliveries.REJECTED, {"error": error.message})
 
 
-async def _admit(call: Call) -> tuple[Gateway, Source, str]:
+async def admit(call: Call) -> tuple[Gateway, Source, str]:
     """The source, with its gateway and token. Raises ApiError."""
     source_id = call.path["provider"]
     namespace = sources.namespace_in(source_id)

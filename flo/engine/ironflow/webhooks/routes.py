@@ -160,6 +160,11 @@ ROUTES: tuple[Route, ...] = (
     Rpc("WebhookService/DeleteWebhookSource", _delete),
     Rpc("WebhookService/ListWebhookDeliveries", _list_deliveries),
     Rest(
-        "POST", "/api/v1/webhooks/{provider}", ingest.ingest, ingest.BODY_BYTES_MAX, ingest.unread
+        "POST",
+        "/api/v1/webhooks/{provider}",
+        ingest.ingest,
+        ingest.BODY_BYTES_MAX,
+        ingest.unread,
+        ingest.admit,
     ),
 )
