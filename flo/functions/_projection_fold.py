@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from functools import partial
+from time import monotonic
 from typing import Any, cast
 
 from flo.exceptions import ValidationError
@@ -19,6 +20,7 @@ _ROW_BYTES = 200
 """More than a state's row takes beside its key and data."""
 _READS_AT_ONCE = 50
 _CACHE_BYTES_MAX = 32 << 20
+_TURN_S = 0.005
 
 
 class StuckError(Exception):
@@ -93,11 +95,15 @@ class Fold:
             folded = await self._host.in_thread(partial(self._fold_blocking, items))
             return cast(dict[str, State], folded)
         values: dict[str, object] = {}
+        began = monotonic()
         for item in items:
             try:
                 values[item.key] = _given(await self._call(values, item))
             except Exception as error:
                 raise StuckError(item) from error
+            if monotonic() - began >= _TURN_S:  # Code that only computes would outlast the lease.
+                await asyncio.sleep(0)
+                began = monotonic()
         return self._encoded(items, values)
 
     def _fold_blocking(self, items: Sequence[Item]) -> dict[str, State]:

@@ -5,7 +5,6 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import count
 from typing import Any
 
 from flo._crew import LEAVE_S
@@ -91,12 +90,15 @@ class Runner:
 
     async def _keep(self) -> None:
         """Returns when the lease is lost."""
-        for looks in count(1):
+        renewed_s = self._loop.time()
+        while True:
             await asyncio.sleep(LOOK_S)
             stored = await self._projections.find(self._name)
             if stored is None or stored.progress.holder != self._token:
                 return
-            if not looks % _LOOKS_PER_RENEWAL:
+            # By the clock, as busy code makes a look take longer.
+            if self._loop.time() - renewed_s >= _LOOKS_PER_RENEWAL * LOOK_S:
+                renewed_s = self._loop.time()
                 await leases.renew(self._projections, self._name, self._token)
 
     async def _follow(self, stored: Stored) -> None:

@@ -178,6 +178,20 @@ async def test_code_that_runs_again_gets_the_events_as_they_are_stored(client):
     assert (await client.projections.get(cart), mailed) == ({"n": 11}, [1, 10, None])
 
 
+async def test_async_code_that_only_computes_lets_the_worker_renew_its_lease(client, monkeypatch):
+    monkeypatch.setattr("flo.functions._projection_fold._TURN_S", 0)
+    app, turns = App(), []
+
+    @app.projection(on="order.*", initial=list)
+    async def seen(state, event):
+        asyncio.get_running_loop().call_soon(turns.append, event.data)
+        return [*state, len(turns)]
+
+    await append(client, 1, 2, 3)
+    async with working(client, app):
+        assert await fresh(client, seen) == [0, 1, 2]
+
+
 async def test_a_key_may_have_a_nul(client):
     app, seen = seeing(key="who")
     await append(client, {"n": 1, "who": "a\0b"}, {"n": 2, "who": "a"})
