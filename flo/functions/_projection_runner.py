@@ -41,6 +41,7 @@ class Runner:
         self._token = leases.new_token()
         self._loop = asyncio.get_running_loop()
         self._said = ""
+        self._rebuilt = asyncio.Event()
         self.calm = asyncio.Event()
         """Set while a cancel would interrupt no handler, and repeat no effect."""
         self.calm.set()
@@ -67,7 +68,8 @@ class Runner:
         if (stored := await leases.acquire(self._projections, stored, self._token)) is None:
             return None
         self._said = ""
-        tasks = [self._loop.create_task(each) for each in (self._follow(stored), self._keep())]
+        work = (self._follow(stored), self._keep(), self._sweep())
+        tasks = [self._loop.create_task(each) for each in work]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -101,12 +103,18 @@ class Runner:
                 renewed_s = self._loop.time()
                 await leases.renew(self._projections, self._name, self._token)
 
+    async def _sweep(self) -> None:
+        """Beside the events, which would wait for it as long as there are many former states."""
+        while True:
+            self._rebuilt.clear()
+            await self._projections.sweep()
+            await self._rebuilt.wait()
+
     async def _follow(self, stored: Stored) -> None:
         """Raises ConflictError if the projection was changed from outside."""
         feed, log = Feed(stored.definition), self._projections.log
         fold = Fold(self._host, self._projection, self._projections, stored)
         position, saved_s = stored.progress.position, self._loop.time()
-        await self._projections.sweep()
         while True:
             was_rebuilding = stored.progress.is_rebuilding
             records = await log.read(position, None, int(1000 * SAVE_S))
@@ -117,7 +125,7 @@ class Runner:
             elif position > stored.progress.position and self._loop.time() - saved_s >= SAVE_S:
                 stored, saved_s = await self._save(stored, position, {}), self._loop.time()
             if was_rebuilding and not stored.progress.is_rebuilding:
-                await self._projections.sweep()
+                self._rebuilt.set()
 
     async def _work_off(
         self, stored: Stored, fold: Fold, items: list[Item], end: StreamId
@@ -131,11 +139,8 @@ class Runner:
                 is_managed = self._projection._initial is not None
                 done, states = await (fold.apply if is_managed else self._react)(items)
                 position = end if done == len(items) else items[done - 1].position
-                stored, items, failures = (
-                    await self._save(stored, position, states),
-                    items[done:],
-                    0,
-                )
+                stored = await self._save(stored, position, states)
+                items, failures = items[done:], 0
             except StuckError as stuck:
                 stored, failures = await self._complain(stored, stuck), failures + 1
             finally:
