@@ -10,8 +10,8 @@
  * reads is the text of POWER_BOOT_ID. While there is a file POWER_LIES no sync makes anything durable.
  *
  * Not modelled, and aborted on when met below POWER_ROOT: O_SYNC and O_DSYNC, pwritev, shared
- * writable mappings (but LMDB's lock file, which is no data), rmdir, truncate, link, fallocate,
- * copy_file_range. Not seen at all: descriptors duplicated with dup, stdio, io_uring.
+ * writable mappings (but LMDB's lock file and SQLite's -shm, which are no data), rmdir, truncate,
+ * link, fallocate, copy_file_range. Not seen at all: descriptors duplicated with dup, stdio, io_uring.
  *
  * A block (4 KiB) is kept once between two syncs of its file: of several writes to it only what was
  * there before the first can come back; with POWER_EVERY in the environment it is kept each time, so
@@ -272,6 +272,11 @@ int fdatasync(int fd) { return synced(fd, SYS_fdatasync); }
 
 /* --- names --- */
 
+static int is_data(const char *name) {
+    size_t length = strlen(name);
+    return strcmp(name, "lock.mdb") && (length < 4 || strcmp(name + length - 4, "-shm"));
+}
+
 static int opened(int directory, const char *path, int flags, mode_t mode) {
     char full[PATH_MAX];
     struct stat found;
@@ -282,7 +287,7 @@ static int opened(int directory, const char *path, int flags, mode_t mode) {
     int error = errno, tracked = 0;
     if (fd >= 0 && fd < FDS) {
         inodes[fd] = 0;
-        tracked = path_of(fd, full) && below_root(full) && strcmp(name_of(full), "lock.mdb");
+        tracked = path_of(fd, full) && below_root(full) && is_data(name_of(full));
     }
     if (tracked) {
         if (fd >= FDS || fstat(fd, &found)) die(full);

@@ -307,7 +307,8 @@ class _Scene:
             f"events: {len(log)}, runs: {len(runs)}, of which {len(traffic.paused)} were injected",
             f"steps: {len(bodies)}, bodies that ran again: {bodies.total() - len(bodies)},"
             f" last steps that were lost with a stream: {unlisted}",
-            f"appends: {traffic.total}, of which {traffic.counts['repeated']} were sent again",
+            f"appends: {traffic.total}, of which {traffic.counts['repeated']} were sent again,"
+            f" and {sum(not each.told.sequence for each in traffic.appends)} got no sequence",
             f"webhooks: {len(traffic.webhooks)} deliveries in {posts} answered posts",
             f"states read: {len(readers.readings)}, SQL queries: {len(readers.queries)}",
             f"rebuilds: {dict(Counter(name for name, *_ in readers.rebuilds))}",

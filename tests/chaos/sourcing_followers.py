@@ -99,6 +99,7 @@ class Group:
 
     async def create(self) -> None:
         fields = {"ack_mode": "ACK_MODE_MANUAL", "max_redeliveries": -1, "redeliver_delay_ms": 2000}
+        fields["max_inflight"] = 10  # More would come again before a slow member has reached them.
         given = request(v1.CreateConsumerGroupRequest, name=_GROUP, pattern=_ALL, **fields)
         try:
             await self._calls.rpc(lambda rpc: rpc.pubsub.create_consumer_group(given))

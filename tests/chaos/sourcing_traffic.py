@@ -58,7 +58,7 @@ class Traffic(Clerk):
             known[account] = append.told.version
             if self._rng.random() < _AGAIN:
                 again = await self._insist(account, key, append.expected[-1])
-                if again.told != append.told:
+                if again.told._replace(sequence=0) != append.told._replace(sequence=0):
                     raise Violation(f"the key of {append.told} has made {again.told}")
                 self.counts["repeated"] += 1
             await asyncio.sleep(self._rng.uniform(0, 3 * _PAUSE_S))

@@ -71,6 +71,16 @@ def test_entities(appends, events, log, verdict):
         judge.judge_entities(appends, entity(*events), log)
 
 
+def test_an_answer_may_lack_the_sequence_but_has_no_other():
+    def judge_with(sequence):
+        appends = [Append(A._replace(sequence=sequence), [0]), *APPENDS[1:]]
+        judge.judge_entities(appends, entity(A, B, C), LOG)
+
+    judge_with(0)
+    with pytest.raises(Violation, match="was answered with"):
+        judge_with(B.sequence)
+
+
 @spoilt
 def test_a_state_at_the_end(events):
     with pytest.raises(Violation, match=r"fold|lacks"):

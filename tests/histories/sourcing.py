@@ -36,6 +36,7 @@ class Append(NamedTuple):
     """One key, tried until it was acknowledged."""
 
     told: Entry
+    """Its sequence is 0 if an outage kept the node from looking it up after the commit."""
     expected: Sequence[int]
     """The versions that its last try, and those without an answer, have expected."""
 
@@ -91,7 +92,7 @@ def judge_entities(
     keys = [each.key for each in log if each.name == CHANGED]
     judge_book("appends in the log", [each.told.key for each in appends], keys)
     for told, expected in appends:
-        if logged[told.key] != told:
+        if told not in (logged[told.key], logged[told.key]._replace(sequence=0)):
             raise Violation(f"an append was answered with {told}, and is {logged[told.key]}")
         if ANY_VERSION not in expected and told.version - 1 not in expected:
             raise Violation(f"{told} has expected only the versions {expected}")
