@@ -27,7 +27,7 @@ PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts bench clean
+.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -133,6 +133,9 @@ event-accounts: $(STAMP) ## the same for events, schedules and workflows; engine
 
 ironflow-accounts: $(STAMP) ## the same for Ironflow's SDK: workers, an endpoint, buckets and watches (MINUTES=15, SEED=42)
 	@$(BIN)/pytest tests/chaos/test_ironflow_accounts.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
+
+sourcing-accounts: $(STAMP) ## the same for entities, projections, subscriptions and streaming workers (MINUTES=15, SEED=42)
+	@$(BIN)/pytest tests/chaos/test_sourcing_accounts.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
 
 bench: $(STAMP) ## measure this machine, against a cluster that it starts (ARGS="--help" lists what else there is)
 	@$(BIN)/python -m bench $(or $(ARGS),run)

@@ -32,6 +32,7 @@ from cluster.errors import StartError
 from cluster.log_lines import log_to_stderr
 from flo.client import FloClient
 from flo.engine.engine import FINISH_S, Engine
+from flo.exceptions import FloError
 
 HEARTBEAT_S = 0.5
 MEMORY_BYTES_MAX = 2 << 30
@@ -40,6 +41,7 @@ SQL_MEMORY_BYTES_MAX = 512 << 20
 NICENESS = 5
 _OOM_SCORE_ADJ = "1000"
 """When the machine lacks memory, the kernel shall end the engine, and not its node."""
+_REFUSAL_S = 1.0
 _OWN_NODE = "own-node:1"
 """Only a name: the engine's client opens no connection over a network."""
 _TICK_S = 0.1
@@ -92,12 +94,24 @@ def _limit() -> None:
         db.execute(f"PRAGMA hard_heap_limit = {SQL_MEMORY_BYTES_MAX}")
 
 
+async def _connected(client: FloClient, parent: int) -> FloClient:
+    """It waits for a node that stands still, as at any later time. One that refuses is stopping."""
+    while True:
+        began = time.monotonic()
+        try:
+            return await client.connect()
+        except FloError:
+            if time.monotonic() - began < _REFUSAL_S or os.getppid() != parent:
+                raise
+
+
 async def _run(settings: dict[str, Any]) -> None:
     loop = asyncio.get_running_loop()
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     outbox = Outbox(node)
     keys = KeyCopy(outbox)
-    async with FloClient(_OWN_NODE, tracing=False, connector=PairConnector(outbox)) as client:
+    client = FloClient(_OWN_NODE, tracing=False, connector=PairConnector(outbox))
+    async with await _connected(client, settings["parent"]):
         engine = Engine(client, settings["worker"].encode())
         serving = asyncio.create_task(engine.run())
         listener: asyncio.Future[socket.socket] = loop.create_future()

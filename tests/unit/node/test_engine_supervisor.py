@@ -1,17 +1,20 @@
 """When a node starts, gives up and replaces its engine."""
 
 import json
+import os
 import sys
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cluster.access_config import TlsConfig
 from cluster.config import NodeConfig
-from cluster.engine import child
+from cluster.engine import child, main
 from cluster.engine.duties import Duty
 from cluster.engine.supervisor import EngineState, Supervisor
 from cluster.gate.gate import Gate
+from flo import ConnectionFailedError
 from flo.wire import engine_messages as engine
 from flo.wire.deliveries import report
 from flo.wire.engine_terms import ENGINE
@@ -97,6 +100,15 @@ def test_a_child_gets_the_files_and_the_path_of_its_node_and_no_secret():
     settings = json.loads(command[4])
     assert (settings["tls"], command[5:]) == (["a.pem", "a.key", "ca.pem"], sys.path)
     assert settings.keys() == {"tls", "worker", "parent", "as_json", "origins", "hosts", "folder"}
+
+
+async def test_a_child_waits_for_a_node_that_stands_still_but_not_for_one_that_refuses(monkeypatch):
+    seconds = iter([0, 5, 5, 10, 10, 10.1])
+    monkeypatch.setattr(main, "time", SimpleNamespace(monotonic=lambda: next(seconds)))
+    client = SimpleNamespace(connect=AsyncMock(side_effect=ConnectionFailedError("no answer")))
+    with pytest.raises(ConnectionFailedError):
+        await main._connected(client, os.getppid())
+    assert client.connect.await_count == 3
 
 
 async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
