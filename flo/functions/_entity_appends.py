@@ -17,6 +17,7 @@ from flo.exceptions import (
 from flo.functions._arguments import name_of
 from flo.functions._entity_line import Place
 from flo.functions._entity_rows import TOMBSTONE, Entity, info_of, links_of
+from flo.functions._entity_sequences import Sequences
 from flo.functions._event_records import Event, Subject, decode_event, encode_event
 from flo.functions._event_search import find_event
 from flo.functions._events import runs_of
@@ -28,7 +29,6 @@ from flo.wire.engine_terms import EVENTS
 from flo.wire.run_ids import parse_id
 from flo.wire.run_terms import REPORT_BYTES_MAX
 from flo.wire.status import Ran, Reason
-from flo.wire.stream_messages import StreamId
 
 DEFAULT_TYPE = "entity"
 RECORD_BYTES_MAX = REPORT_BYTES_MAX // 2 - (4 << 10)
@@ -61,6 +61,7 @@ class _Door:
 
 
 _doors: WeakValueDictionary[tuple[Gateway, str], _Door] = WeakValueDictionary()
+_sequences: WeakValueDictionary[Gateway, Sequences] = WeakValueDictionary()
 
 
 async def append(
@@ -96,43 +97,47 @@ class Append:
         self._expected = expected
         self._sift = sift
         self._key = None if event.key is None else entity.keys + event.key.encode()
-        self._log = Log(entity.gateway, EVENTS)
         self._place = Place(entity)
 
     async def run(self) -> Appended:
         entity = self._entity
         await entity.gateway.events.keep_all()
-        async with _doors.setdefault((entity.gateway, entity.id), _Door()).passed():
-            after = None
-            try:
-                event, after = await self._commit()
-            finally:
-                if after is None:
-                    await self._place.leave()
+        sequences = _sequences.setdefault(entity.gateway, Sequences(entity.gateway))
+        await sequences.prepare()
+        with sequences.wanting(self._event.id):
+            async with _doors.setdefault((entity.gateway, entity.id), _Door()).passed():
+                is_new = False
+                try:
+                    event, is_new = await self._commit()
+                finally:
+                    if not is_new:
+                        await self._place.leave()
+            sequence = 0
+            # The event is stored: an error now would make its caller append it again.
+            with suppress(FloError):
+                sequence = await (sequences.of(event.id) if is_new else self._search(event.id))
         assert event.entity is not None, "it is the record of an entity"
-        sequence = await self._sequence(event.id, after)
-        return Appended(event.id, event.entity.version, sequence, runs_of(event), after is None)
+        return Appended(event.id, event.entity.version, sequence, runs_of(event), not is_new)
 
-    async def _commit(self) -> tuple[Event, StreamId | None]:
-        """The event and a position before its record; None if its key has appended it earlier."""
+    async def _commit(self) -> tuple[Event, bool]:
+        """The event, and whether it is new; otherwise its key has appended it earlier."""
         entity, has_lost = self._entity, False
         while True:
             head = await entity.get(entity.head)
             # After the head: a repetition must not be refused for the version that it has made.
             if (first := await self._first()) is not None:
-                return first, None
+                return first, False
             info = self._next(None if head is None else info_of(head))
             if has_lost or await self._place.is_needed():
                 await self._place.wait()
                 has_lost = False
                 continue
-            after = (await self._log.info()).last
             event = self._event._replace(entity=Subject(info.id, info.type, info.version))
             # Whoever writes the key writes the head too, so the head's version stands for both.
             expected = {entity.head: 0 if head is None else head.version}
             writes = partial(self._writes, info)
             with suppress(ConflictError):
-                return await entity.gateway.events.post(event, self._sift, expected, writes), after
+                return await entity.gateway.events.post(event, self._sift, expected, writes), True
             has_lost = True
 
     async def _first(self) -> Event | None:
@@ -186,13 +191,6 @@ class Append:
             writes.append(SystemChange(link, b"", LINK_KEEP_MS))
         return *writes, *self._place.leaving
 
-    async def _sequence(self, event_id: str, after: StreamId | None) -> int:
-        # The event is stored: an error now would make its caller append it again.
-        with suppress(FloError):
-            log = self._log
-            found = await (
-                find_event(log, event_id) if after is None else log.find(event_id, after)
-            )
-            if found is not None:
-                return sequence_of(found.id)
-        return 0
+    async def _search(self, event_id: str) -> int:
+        found = await find_event(Log(self._entity.gateway, EVENTS), event_id)
+        return 0 if found is None else sequence_of(found.id)

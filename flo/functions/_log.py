@@ -79,6 +79,11 @@ def public(event: Recorded, data: object, sequence: int = 0) -> Event:
     return Event(event.id, event.name, data, event.time_ms, sequence, *about, *event.entity or ())
 
 
+def id_in(record: StreamRecord) -> bytes:
+    """Without decoding it; anything for what is no event."""
+    return record.payload[7:64].partition(b'"')[0]
+
+
 def has_id(record: StreamRecord, event_id: str) -> bool:
     return record.payload.startswith(b'{"id":"%b"' % event_id.encode(errors="replace"))
 

@@ -20,7 +20,8 @@ DECIDED = {
         /v1/queues/{{queue}} /v1/queues/{{queue}}/messages /v1/queues/{{queue}}/dead /v1/streams
         /v1/streams/{{stream}} /v1/streams/{{stream}}/records /v1/streams/{{stream}}/follow
         /v1/streams/{{stream}}/groups {GROUP} {GROUP}/pending {GROUP}/dead /v1/functions /v1/runs
-        /v1/runs/{{run}} /v1/runs/{{run}}/result /v1/actions /v1/workers /v1/workflows
+        /v1/runs/{{run}} /v1/runs/{{run}}/result /v1/runs/{{run}}/history /v1/actions /v1/workers
+        /v1/workflows
         /v1/workflows/{{workflow}} /v1/workflows/{{workflow}}/program /v1/workflow-runs
         /v1/workflow-runs/{{run}} /v1/workflow-runs/{{run}}/history /v1/schedules
         /v1/redis/{{database}}/keys /v1/redis/{{database}}/keys/{{key}}
@@ -36,6 +37,7 @@ DECIDED = {
         /v1/streams/{{stream}}/trim {GROUP}/read {GROUP}/ack {GROUP}/nack {GROUP}/touch
         {GROUP}/claim {GROUP}/requeue /v1/functions/{{function}}/runs
         /v1/runs/{{run}}/messages/{{message}} /v1/runs/{{run}}/cancel /v1/runs/{{run}}/retry
+        /v1/runs/{{run}}/steps/{{step}}/patch
         /v1/runs/{{run}}/pause /v1/runs/{{run}}/resume /v1/actions/{{action}}/invoke
         /v1/workflows/{{workflow}}/disable /v1/workflows/{{workflow}}/enable
         /v1/workflows/{{workflow}}/runs /v1/workflow-runs/{{run}}/signals/{{signal}}
@@ -53,6 +55,7 @@ RIGHTS = ("read", "write", "admin")
 # The namespaces of two Redis databases, so that the same keys try those routes too.
 OWN, OTHER = 1, 2
 EXAMPLES = {"run": "r" + "0" * 26, "id": "999999", "ttl": "1s", "keep": "1", "key": "style.css"}
+EXAMPLES["step"] = "0"
 BODIES = {
     "get_keys": {"keys": ["a"]},
     "commit": {"operations": [{"incr": {"key": "n"}}]},

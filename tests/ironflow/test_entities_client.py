@@ -39,6 +39,19 @@ async def stored(client):
     return [each.key.removeprefix(prefix) for each in rows]
 
 
+async def test_appends_that_overlap_each_get_the_sequence_of_their_record(own):
+    async def lane(number):
+        made = []
+        for n in range(8):
+            made.append(await own.entities.append(f"o{(number + n) % 5}", "changed"))
+            await own.emit("other")
+        return made
+
+    made = [each for some in await asyncio.gather(*map(lane, range(8))) for each in some]
+    in_log = {each.id: each.sequence for each in await logged(own) if each.entity_id}
+    assert {each.id: each.sequence for each in made} == in_log
+
+
 async def test_both_sides_see_each_others_entities(own, http, endpoint, env):
     first = await own.entities.append("o1", "placed", {"n": 1}, type="order", metadata={"by": "me"})
     second = streams(http, "AppendEvent", entity_id="o1", event_name="paid", expected_version=1)
