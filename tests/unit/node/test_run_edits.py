@@ -69,12 +69,13 @@ def test_wrong_edits_change_nothing(runs):
         encode_edit(b"{\n}", b"")
 
 
-def test_edits_count_towards_the_bytes_of_a_run(runs, monkeypatch):
-    monkeypatch.setattr(terms, "RUN_BYTES_MAX", 3 * HEAD_BYTES_MAX)
-    run = waiting(runs)
-    assert [edit(runs, run, 0, b"%d" % n).changed for n in range(2)] == [True, True]
-    assert "bytes of data" in edit(runs, run, 0, b"2").message
-    assert runs.get(run).steps[0].output == b"1"
+def test_edits_count_towards_the_bytes_of_a_run(runs):
+    # The first edit keeps a small output, and takes the minimum. Without that one more would fit.
+    size = terms.RUN_BYTES_MAX // 17 - HEAD_BYTES_MAX // 20
+    run, outputs = waiting(runs), [b"%c" % (65 + n) * size for n in range(17)]
+    assert all(edit(runs, run, 0, each).changed for each in outputs[:16])
+    assert "bytes of data" in edit(runs, run, 0, outputs[16]).message
+    assert runs.get(run).steps[0].output == outputs[15]
 
 
 async def test_later_notes_push_out_all_but_edits(runs):
