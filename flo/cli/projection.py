@@ -107,6 +107,7 @@ def rebuild(settings: Settings, name: str, *, wait: bool) -> None:
     """Have the workers apply all events to new states. An external projection repeats its effects.
 
     With --wait the exit code is 1 if an error or a pause stops it. Ctrl-C ends only the waiting.
+    It does not wait for a SQL projection, which each node rebuilds when it is queried.
 
     \b
     JSON: {"name", "mode", "state", "on", "version", "has_runner", "sequence", "behind", "error",

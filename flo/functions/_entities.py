@@ -28,8 +28,6 @@ from flo.wire.run_terms import ITEMS_MAX
 
 STATE_BYTES_MAX = 1000 << 10
 
-_DELETIONS_MAX = 256
-"""Of one commit."""
 _SMALL_PAGE_BYTES = 64 << 10
 
 
@@ -134,7 +132,7 @@ async def delete(
 
 async def _remove(entity: Entity, prefix: bytes, kept: bytes = b"") -> None:
     while True:
-        rows = (await page(entity.gateway, prefix, b"", _DELETIONS_MAX)).rows
+        rows = (await page(entity.gateway, prefix, b"", system.WRITES_MAX)).rows
         writes = tuple([SystemChange(row.key, None) for row in rows if row.key != kept])
         if not writes:
             return

@@ -10,7 +10,8 @@ from flo.exceptions import ValidationError
 from flo.functions._host import Host
 from flo.functions._projection_feed import Item
 from flo.functions._projection_rows import STATE_BYTES_MAX, State, Stored
-from flo.functions._projections import WRITES_MAX, Projections
+from flo.functions._projections import Projections
+from flo.functions._system import WRITES_MAX
 from flo.functions.projection import Projection
 
 _KEYS_MAX = WRITES_MAX - 2

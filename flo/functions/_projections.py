@@ -30,8 +30,6 @@ from flo.wire.stream_messages import StreamId
 
 PROJECTIONS_MAX = 1000
 PATTERNS_MAX = 256
-WRITES_MAX = 256
-"""Of one commit."""
 DEFINITION_BYTES_MAX = 128 << 10
 
 Change = tuple[Progress, Sequence[SystemChange]]
@@ -198,7 +196,7 @@ class Projections:
         """Removes the states that no projection has any more. Several may do so at once."""
         for old in await system.scan(self.gateway, self.slot, rows.OLD):
             prefix = rows.states_of(old.key.removeprefix(rows.OLD).decode())
-            while found := (await self.page(prefix, limit=WRITES_MAX)).rows:
+            while found := (await self.page(prefix, limit=system.WRITES_MAX)).rows:
                 await self._remove(found)
             await self._remove((old,))
 

@@ -12,6 +12,9 @@ from flo.wire.run_terms import ITEMS_MAX
 if TYPE_CHECKING:
     from flo.functions._gateway import Gateway
 
+WRITES_MAX = 256
+"""Of one commit, which also expects at most so many versions."""
+
 
 async def get(gateway: Gateway, slot: int, key: bytes) -> SystemRow | None:
     page: SystemRows = await gateway.ask(SystemRead(gateway.namespace, slot, key), slot)

@@ -8,9 +8,9 @@ the record's key, so a consumer group can keep the order of each topic.
 import json
 
 from flo.functions._event_records import Event, encode_event, new_event_id
+from flo.wire.engine_terms import TOPICS as TOPICS
 from flo.wire.stream_messages import StreamAppend, StreamItem
 
-TOPICS = b"@topics"
 PUBLISHED = "topic:"
 
 

@@ -72,6 +72,7 @@ class ProjectionOperations:
         """Has the workers apply all events again, to initial states; `status` shows the progress.
 
         Reads see the new states as they grow. A projection without states repeats its effects.
+        Only Ironflow's API shows the progress of a SQL projection.
 
         Example:
             print((client.projections.rebuild(orders)).name)  # orders

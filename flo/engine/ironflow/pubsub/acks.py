@@ -34,7 +34,7 @@ from flo.wire.group_messages import (
     SettledRecord,
 )
 from flo.wire.outcomes import Outcome
-from flo.wire.run_terms import ITEMS_MAX, NAME_BYTES_MAX
+from flo.wire.run_terms import NAME_BYTES_MAX
 from flo.wire.stream_messages import StreamId
 
 POLL_S = 0.1
@@ -122,14 +122,14 @@ class Holder:
         gateway = self.call.gateway
         slot = gateway.home(TOPICS)
         with suppress(FloError):  # An outage must not end the subscription.
-            rows = (await system.scan(gateway, slot, _note_key(self.id)))[:ITEMS_MAX]
+            rows = await system.scan(gateway, slot, _note_key(self.id))
             for row in rows:
                 *fields, attempt = json.loads(row.value)
                 held = self.held.get((ack := Ack(*fields)).event_id)
                 if held is not None and attempt in (0, held.delivery.attempt):
                     self.take(ack)
-            if rows:
-                read = {row.key: row.version for row in rows}
+            for first in range(0, len(rows), system.WRITES_MAX):
+                read = {row.key: row.version for row in rows[first : first + system.WRITES_MAX]}
                 await system.commit(
                     gateway, slot, read, tuple([SystemChange(key, None) for key in read])
                 )

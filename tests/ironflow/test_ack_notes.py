@@ -1,0 +1,28 @@
+"""The notes by which a subscriber learns of acknowledgements at other engines."""
+
+from types import SimpleNamespace
+
+from flo import FloClient
+from flo.engine.ironflow.pubsub import acks
+from flo.functions import _system as system
+from flo.functions._topics import TOPICS
+from flo.wire.engine_messages import SystemChange
+
+
+async def test_more_notes_than_a_commit_holds_are_each_taken_and_removed(endpoint, env):
+    """One that stayed would answer the event's next delivery too."""
+    async with FloClient(endpoint, namespace=env) as client:
+        gateway = client.runs._gateway
+        slot, ids = gateway.home(TOPICS), [f"e{n}" for n in range(300)]
+        holder = acks.Holder(SimpleNamespace(gateway=gateway), "sub_1", gets_notes=True)
+        held = acks.Held(SimpleNamespace(attempt=1), 0)
+        holder.held = dict.fromkeys([*ids, "unanswered"], held)
+        notes = [
+            SystemChange(acks._note_key("sub_1", each), b'["%b","nak",0,0]' % each.encode())
+            for each in ids
+        ]
+        for some in (notes[:150], notes[150:]):
+            await system.commit(gateway, slot, {}, tuple(some))
+        await holder.read_notes()
+        assert list(holder.held) == ["unanswered"]
+        assert await system.scan(gateway, slot, acks._note_key("sub_1")) == []
