@@ -62,6 +62,12 @@ LEVELS: tuple[Level, ...] = (
         " deleted; runs keep more notes, and are announced in `@topics`; a pause may free a place"
         " in a lane, and a lane may stay with its worker.",
     ),
+    Level(
+        12,
+        "0.10.0",
+        "Redis hashes, sets, lists and streams; blocking pops; scripts and their effects;"
+        " published messages between nodes.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -85,6 +91,9 @@ ACCESS: Final = 10
 
 HISTORY: Final = 11
 """From this level on events can be kept for good, and runs announce and record their changes."""
+
+SCRIPTS: Final = 12
+"""From this level on there are all types of Redis, blocking pops, scripts and publications."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

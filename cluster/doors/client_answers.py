@@ -123,7 +123,6 @@ class ClientAnswers:
         "_flush_scheduled",
         "_gateway",
         "_given",
-        "_is_gone",
         "_made_bytes",
         "_on_flush",
         "_on_stall",
@@ -138,6 +137,7 @@ class ClientAnswers:
         "_written_bytes",
         "blocked",
         "caller",
+        "is_gone",
         "is_paused",
         "pinging",
     )
@@ -176,7 +176,7 @@ class ClientAnswers:
         self.is_paused = False
         """The client does not read its answers: run no more of its requests."""
         self._given = Given(gateway.router)
-        self._is_gone = False
+        self.is_gone = False
         """Nothing may be delivered to the client any more."""
         self.pinging = 0
         """Unanswered requests during which the client promised pings."""
@@ -243,7 +243,7 @@ class ClientAnswers:
         and the answer is that there was nothing."""
         if is_repeatable(received):
             return answer
-        if self._is_gone:
+        if self.is_gone:
             taken = give_back(self._gateway.router, received.body, answer)
             return without_deliveries(answer) if taken else answer
         context = received.context
@@ -264,7 +264,7 @@ class ClientAnswers:
 
     def leave(self) -> None:
         """The client sends nothing more, and has probably disconnected."""
-        self._is_gone = True
+        self.is_gone = True
         self.stop_blocking()
 
     def reply(self, answer: bytes) -> None:

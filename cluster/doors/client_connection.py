@@ -326,6 +326,10 @@ class ClientConnection(asyncio.BufferedProtocol):
     def is_behind(self) -> bool:
         return self._read_paused or has_send_queue(self._transport)
 
+    @property
+    def is_gone(self) -> bool:
+        return self._answers.is_gone
+
     def seen(self) -> Seen:
         protocol, library, name = self._requests.door.introduce()
         return Seen(

@@ -114,6 +114,11 @@ class Link(Protocol):
         """Whether answers wait for the client to read, or its requests for the node."""
         ...
 
+    @property
+    def is_gone(self) -> bool:
+        """Whether the client sends nothing more, so that nothing may be taken for it."""
+        ...
+
     def cut_off(self, why: str) -> None:
         """Disconnects, and logs what the client has done."""
         ...

@@ -14,18 +14,19 @@ from cluster.partition.applying import Applying
 from cluster.partition.breaking import BROKEN, tell_of
 from cluster.partition.commits import Collecting
 from cluster.partition.expansions import expand_all
+from cluster.partition.proposing import Proposing
 from cluster.partition.reads import TRANSACT, CallWaiter, PartitionReads, Waiter
+from cluster.partition.rounds import Rounds
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.stamps import Stamps
 from cluster.partition.too_new import TooNew
 from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
 from cluster.partition.waiting import Waiting
-from cluster.partition.waiting_commands import WaitingCommands, tell_refused
+from cluster.partition.waiting_commands import WaitingCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
-from cluster.raft.types import LogFullError, NodeId, NotLeaderError
+from cluster.raft.types import NodeId
 from cluster.room import Room
-from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
 from flo.wire.status import Reason
 
@@ -64,8 +65,6 @@ class Partition:
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
     _apply_due = True
-    _time_due = False
-    """True when a timer or expiry is due: an entry has to carry the current time."""
     _led_term = 0
     _leader_seen: "NodeId" = 0
 
@@ -126,6 +125,15 @@ class Partition:
             stamps=self.stamps,
             clock=clock,
             limits=limits,
+        )
+        self.rounds = Rounds(self._commands, group, replica, clock)
+        self._proposing = Proposing(
+            group,
+            self._commands,
+            self._reads,
+            rounds=self.rounds,
+            stamps=self.stamps,
+            applying=self.applying,
         )
 
     # --- requests ---
@@ -282,36 +290,12 @@ class Partition:
     # --- proposing ---
 
     def _needs_entry(self) -> bool:
-        is_wanted = self._commands.are_queued or self._reads.need_entry or self._time_due
-        return is_wanted and not self.is_held
+        return not self.is_held and self._proposing.is_needed
 
     def _propose(self) -> None:
-        commands, reads = self._commands, self._reads
         if len(self.waiting):
-            self.waiting.wake_early(commands.announced())
-        while commands.are_queued or reads.need_entry or self._time_due:
-            self._time_due = False
-            batch = commands.next_batch()
-            try:
-                if self.disk_full:
-                    raise LogFullError
-                stamp_ms = self.stamps.now_ms()
-                position = self.group.propose(encode_entry(stamp_ms, batch.commands))
-            except (NotLeaderError, LogFullError) as error:
-                commands.refused(batch)
-                tell_refused(batch.waiters + reads.take_needing_entry(), error)
-                return
-            except (ValueError, OverflowError):
-                # A bug, such as an entry too long for the log: nothing was appended.
-                logger.exception("partition %d: an entry was not proposed", self.partition_id)
-                commands.refused(batch)
-                for waiter in batch.waiters:
-                    waiter.on_result((Reason.INTERNAL,))
-                continue
-            self.stamps.follow(stamp_ms)
-            commands.proposed(batch, position)
-            if reads.need_entry:
-                reads.wait_for_entry(position.index)
+            self.waiting.wake_early(self._commands.announced())
+        self._proposing.run()
 
     # --- applying ---
 
@@ -339,7 +323,7 @@ class Partition:
         self.waiting.wake(self.replica.take_touched())
         if self.replica.timers_due_ms <= self.replica.stamp_ms:
             # One entry runs a limited number of timers: propose the next entry at once.
-            self._time_due = group.accepts_proposals and group.is_ready
+            self._proposing.time_due = group.accepts_proposals and group.is_ready
         self._apply_due = group.commit_index > group.applied_index
         return self._apply_due
 
@@ -355,10 +339,10 @@ class Partition:
     def look_at_time(self) -> None:
         """Has an empty entry carry the time if something is due: at once if calls are blocked,
         else after `_HOUSEKEEPING_MS`, as any command does it too."""
-        self._time_due = False
+        self._proposing.time_due = False
         if not self.broken and self.group.accepts_proposals and self.group.is_ready:
             behind_ms = self.stamps.now_ms() - self.replica.due_ms
-            self._time_due = behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
+            self._proposing.time_due = behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
 
     # --- leadership ---
 

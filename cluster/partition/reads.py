@@ -281,7 +281,9 @@ class PartitionReads:
     def _view(self, txn: "ReadTransaction", stamp_ms: int, now_ms: int | None) -> View:
         replica = self._replica
         due_ms = replica.timers_due_ms
-        return View(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
+        view = View(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
+        view.partition, view.partition_count = self._partition_id, replica.partition_count
+        return view
 
     def query(self, view: View, code: int, args: Sequence[object]) -> Result:
         """Runs one query. Reads change nothing, so a bug costs only this answer, not the

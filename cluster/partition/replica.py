@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 from contextlib import ExitStack
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
+from cluster.primitives.redis.rounds import Round
 from cluster.state.errors import StoreFull, UnknownCommand
 from cluster.state.overlay import Overlay
 from cluster.state.store import LATER_TABLES, Table
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from types import TracebackType
 
+    from cluster.primitives.context import Context
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
     from cluster.state.recent import RecentChanges
@@ -145,6 +147,14 @@ class Replica:
     def recent(self) -> RecentChanges:
         """The latest changes of keys, for reads that ask what has changed."""
         return self._machine.recent
+
+    @property
+    def partition_count(self) -> int:
+        return cast("Context", self._machine.context).posts.partition_count
+
+    def begin_round(self, txn: ReadTransaction, stamp_ms: int) -> Round:
+        """A round of scripts above the applied state, which `view` has given as `txn`."""
+        return Round(cast("Context", self._machine.context), txn, stamp_ms)
 
     def listen(self, *, listening: bool) -> None:
         """Sets whether calls are blocked here; see `Context.listening`."""

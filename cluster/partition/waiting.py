@@ -8,7 +8,7 @@ call in line; the ending call never does so itself. A call that was refused temp
 retried with a tick.
 
 A topic that begins with `p` is woken by every topic `k` (a key) that continues it; a NUL at its end
-stands for the end of the key.
+stands for the end of the key. A Redis command may wait for any of several keys: see `_line_of`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from bisect import insort
 from heapq import heapify, heappop, heappush
 from itertools import count, islice
 from typing import TYPE_CHECKING, Protocol
+
+from cluster.primitives.redis.topics import POPS, STREAM_READS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -129,8 +131,9 @@ class Waiting:
             lines: dict[bytes, list[Patient]] = {}
             # Sorted, so that a simulation is reproducible.
             for follower in sorted(self._followers.get(topic, ())):
-                for call in self._parked[follower]:
-                    lines.setdefault(topic if self.is_early else line_of(call), []).append(call)
+                calls = self._parked[follower]
+                line = topic if self.is_early else _line_of(calls[0], topic)
+                lines.setdefault(line, []).extend(calls[:served] if calls[0].is_write else calls)
             for line, calls in lines.items():
                 self._wake_first(sorted(calls, key=_ticket_of), served, line)
 
@@ -247,10 +250,12 @@ class Waiting:
                 del self._followers[each]
 
 
-def line_of(call: Patient) -> bytes:
-    """The line of a call. Among calls woken by a wider topic, those of one line share what is
-    served."""
-    return call.topics[-2:][0]
+def _line_of(call: Patient, touched: bytes) -> bytes:
+    """Among calls woken by a wider topic, those of one line share what is served."""
+    topics = call.topics
+    if topics[0].startswith(POPS):
+        return touched
+    return topics[0] if topics[0].startswith(STREAM_READS) else topics[-2]
 
 
 def _ticket_of(call: Patient) -> int:

@@ -1,11 +1,12 @@
 """The unanswered commands of one partition: queued here, or in the log."""
 
+from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.load import Load
 from cluster.partition.pace import Pace
-from cluster.primitives.table import announced_by, work_of
+from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingTable
 from cluster.raft.types import NotLeaderError
 from flo.wire.status import Reason
@@ -42,6 +43,17 @@ class Batch:
         self.waiters = waiters
         self.nbytes = nbytes
         """Size of the commands plus the cost of applying them, in bytes; see `work_of`."""
+
+
+class Scripted:
+    """A command that waits for a round of scripts."""
+
+    __slots__ = ("command", "size", "waiter")
+
+    def __init__(self, command: "Command", size: int, waiter: "Waiter") -> None:
+        self.command = command
+        self.size = size
+        self.waiter = waiter
 
 
 class Proposed:
@@ -83,16 +95,18 @@ class WaitingCommands:
         self._waiters: list[Waiter] = []
         self._sizes: list[int] = []
         self._queue_bytes = 0
+        self.scripted: deque[Scripted] = deque()
+        self._scripted_bytes = 0
         self._in_log: PendingTable[Proposed] = PendingTable()
         self._in_log_commands = 0
         self._in_log_bytes = 0
 
     def __len__(self) -> int:
-        return len(self._queue) + self._in_log_commands
+        return len(self._queue) + len(self.scripted) + self._in_log_commands
 
     @property
     def are_queued(self) -> bool:
-        """Whether commands wait to be proposed."""
+        """Whether commands without scripts wait to be proposed."""
         return bool(self._queue)
 
     def announced(self) -> dict[bytes, int]:
@@ -102,14 +116,18 @@ class WaitingCommands:
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
         """Queues a command; false when the limits do not allow it."""
         size += work_of(command) + _OVERHEAD_BYTES
-        nbytes = self._queue_bytes + self._in_log_bytes + size
+        nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
         if not self._pace.allows(len(self), nbytes) or not self._room.has(size):
             return False
+        self._room.take(size)
+        if is_scripted(command):
+            self.scripted.append(Scripted(command, size, waiter))
+            self._scripted_bytes += size
+            return True
         self._queue.append(command)
         self._waiters.append(waiter)
         self._sizes.append(size)
         self._queue_bytes += size
-        self._room.take(size)
         return True
 
     def withdraw(self, waiter: "Waiter") -> bool:
@@ -133,6 +151,34 @@ class WaitingCommands:
             return self._cut_batch()
         self._queue, self._waiters, self._sizes, self._queue_bytes = [], [], [], 0
         return Batch(commands, waiters, nbytes)
+
+    def has_room_in(self, batch: Batch) -> bool:
+        return len(batch.commands) < self._limits.batch_commands_max
+
+    def move_scripted(self, batch: Batch, effects: "Command") -> None:
+        """Takes the oldest command with scripts, and adds its effects to the batch."""
+        scripted = self.scripted.popleft()
+        self._scripted_bytes -= scripted.size
+        batch.commands.append(effects)
+        batch.waiters.append(scripted.waiter)
+        batch.nbytes += scripted.size
+
+    def drop_scripted(self) -> "Waiter":
+        """Removes the oldest command with scripts; the caller tells its waiter."""
+        scripted = self.scripted.popleft()
+        self._scripted_bytes -= scripted.size
+        self._room.give(scripted.size)
+        return scripted.waiter
+
+    def fill(self, batch: Batch, nbytes: int) -> None:
+        """Adds the queue to a batch of effects with so many bytes, if it all fits."""
+        limits, count = self._limits, len(batch.commands) + len(self._queue)
+        is_short = nbytes + self._queue_bytes <= limits.batch_bytes_max
+        if is_short and count <= limits.batch_commands_max:
+            others = self.next_batch()
+            batch.commands += others.commands
+            batch.waiters += others.waiters
+            batch.nbytes += others.nbytes
 
     def refused(self, batch: Batch) -> None:
         """Releases the budget of a batch that was not proposed; the caller tells its waiters."""
@@ -176,6 +222,8 @@ class WaitingCommands:
         in_log = [waiter for each in self._in_log.drop_all() for waiter in each.waiters]
         queued, self._waiters, self._queue, self._sizes = self._waiters, [], [], []
         self._in_log_commands = self._in_log_bytes = self._queue_bytes = 0
+        while self.scripted:
+            queued.append(self.drop_scripted())
         return in_log, queued
 
     def _cut_batch(self) -> Batch:

@@ -41,6 +41,7 @@ class Context(BaseContext):
     __slots__ = (
         "bounds",
         "changed",
+        "effects_run",
         "expiry",
         "functions",
         "graves",
@@ -86,6 +87,8 @@ class Context(BaseContext):
         """Bytes of dead letters that the current log entry may still copy."""
         self.redis_work = 0
         """Keys and elements that the Redis commands of the current log entry have touched."""
+        self.effects_run = 0
+        """Commands of the current log entry that have made the changes of scripts."""
         self.is_sweeping = False
         """Whether keys of a flushed database may be left."""
 
@@ -121,7 +124,7 @@ class Context(BaseContext):
         self.posts.begin_entry()
         self.bounds.room = COUNTED_BYTES_MAX
         self.letters_room = LETTERS_BYTES_MAX
-        self.redis_work = 0
+        self.redis_work = self.effects_run = 0
 
     def end_entry(
         self, commands: Sequence[DecodedCommand], rows_of: Callable[[DecodedCommand], int]
@@ -153,6 +156,16 @@ class Context(BaseContext):
         if not self.one_revision:
             self.revision += 1
         return self.revision
+
+    def flush_streams(self) -> None:
+        """Writes the records of streams and groups, so that `undo_streams` returns to them."""
+        self.streams.flush(self.txn)
+        self.groups.flush(self.txn)
+
+    def undo_streams(self) -> None:
+        """Forgets their changes in memory, after an overlay was dropped."""
+        self.streams.load()
+        self.groups.load()
 
     @contextmanager
     def as_one(self, txn: WriteTransaction) -> Generator[None]:

@@ -96,9 +96,11 @@ class Operation(NamedTuple):
     finds: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether a command with these arguments would find something. If not, a blocking call is
     parked without a log entry."""
-    announces: Callable[..., bytes] | None = None
-    """The topic that a command will most likely touch, or nothing. A call that is blocked on it is
-    proposed behind the command, in the same entry, which saves it a commit."""
+    announces: Callable[..., Topics] | None = None
+    """The topics that a command will most likely touch. A call that is blocked on one is proposed
+    behind the command, in the same entry, which saves it a commit."""
+    is_scripted: Callable[..., bool] | None = None
+    """Whether a command has scripts: the leader runs them, and proposes their effects instead."""
 
     txn: Callable[..., int | None] | None = None
     """The id of the transaction in the request."""

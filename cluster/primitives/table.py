@@ -34,7 +34,7 @@ from cluster.state.machine import Rules, StateMachine
 from flo.wire.registry import OPS
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence, Sized
+    from collections.abc import Callable, Sequence, Sized
 
     from cluster.primitives.operation import Topics
     from cluster.state.commands import Command, OpenSessionCommand, Result
@@ -84,6 +84,9 @@ _COSTS: dict[object, int] = {
 _NEEDS: Final = {code: each.needs for code, each in COMMANDS.items() if each.needs}
 _TOPICS: Final = {each.code: each.waits_for for each in OPERATIONS if each.waits_for}
 _ANNOUNCING: Final = {code: each.announces for code, each in COMMANDS.items() if each.announces}
+_SCRIPTED: Final[dict[object, Callable[..., bool]]] = {
+    code: each.is_scripted for code, each in COMMANDS.items() if each.is_scripted
+}
 _LISTS_AT: Final[dict[object, tuple[int, ...]]] = {
     code: each.lists_at for code, each in COMMANDS.items()
 }
@@ -127,9 +130,16 @@ def announced_by(commands: list[Command]) -> dict[bytes, int]:
     topics: dict[bytes, int] = {}
     for command in commands:
         announces = _ANNOUNCING.get(cast(int, command[0]))
-        if announces is not None and (topic := announces(command)):
-            topics[topic] = topics.get(topic, 0) + 1
+        if announces is not None:
+            for topic in announces(command):
+                topics[topic] = topics.get(topic, 0) + 1
     return topics
+
+
+def is_scripted(command: Command) -> bool:
+    """See `Operation.is_scripted`."""
+    test = _SCRIPTED.get(command[0])
+    return test is not None and test(command)
 
 
 def takes_turns(code: int) -> bool:

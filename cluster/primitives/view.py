@@ -33,7 +33,16 @@ class View:
     latest changes of its keys.
     """
 
-    __slots__ = ("_now_ms", "_recent", "_stamp_ms", "_timers_due_ms", "_txn", "level")
+    __slots__ = (
+        "_now_ms",
+        "_recent",
+        "_stamp_ms",
+        "_timers_due_ms",
+        "_txn",
+        "level",
+        "partition",
+        "partition_count",
+    )
 
     def __init__(
         self,
@@ -48,6 +57,8 @@ class View:
         self._txn = txn
         self._recent = recent
         self.level = level
+        self.partition = 0
+        self.partition_count = 1
         self._timers_due_ms = timers_due_ms
         self._stamp_ms = stamp_ms
         self._now_ms = stamp_ms if now_ms is None else now_ms

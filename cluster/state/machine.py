@@ -83,6 +83,11 @@ class StateMachine:
         self._context = context
 
     @property
+    def context(self) -> BaseContext:
+        """To be read between entries; only they change it."""
+        return self._context
+
+    @property
     def stamp_ms(self) -> int:
         """The applied time, unix milliseconds; it never goes back."""
         return self._context.stamp_ms

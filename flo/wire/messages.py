@@ -38,7 +38,7 @@ from flo.wire.kv_watch_messages import (
     KvWatch,
 )
 from flo.wire.queue_messages import QueueBody, QueueResult
-from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.redis_messages import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.run_messages import RunBody, RunResult
 from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.stream_messages import StreamBody, StreamResult
@@ -318,6 +318,8 @@ Body: TypeAlias = (
     | EngineBody
     | RedisRead
     | RedisWrite
+    | RedisTake
+    | RedisAwait
     | ActionBody
     | WorkerBody
     | WorkflowBody

@@ -9,6 +9,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 REDIS_READ: Final = 0xF060
 REDIS_WRITE: Final = 0xF061
+REDIS_TAKE: Final = 0xF064
+REDIS_AWAIT: Final = 0xF065
 
 DATABASES: Final = tuple([b"redis%d" % number for number in range(16)])
 """The namespaces of the numbered databases."""
@@ -21,7 +23,9 @@ RESP3: Final = 2
 """Flag: the replies are in RESP3, not RESP2."""
 ATOMIC: Final = 4
 """Flag: the commands are a transaction."""
-FLAGS_MAX: Final = TAGGED | RESP3 | ATOMIC
+SCRIPTED: Final = 8
+"""Flag of a `RedisWrite`: there are scripts among the commands, so the leader runs them first."""
+FLAGS_MAX: Final = TAGGED | RESP3 | ATOMIC | SCRIPTED
 
 COMMANDS_MAX: Final = 10_000
 """Commands in one request, and watched keys."""
@@ -49,6 +53,27 @@ class RedisWrite(NamedTuple):
     flags: int
     commands: bytes
     watched: Watched = ()
+
+
+class RedisTake(NamedTuple):
+    """One blocking command that takes something, such as BLPOP. It waits for `wait_ms`, whatever
+    its own timeout says; if nothing came, its reply is empty."""
+
+    namespace: bytes
+    slot: int
+    flags: int
+    commands: bytes
+    wait_ms: int = 0
+
+
+class RedisAwait(NamedTuple):
+    """The same for a command that changes nothing, such as XREAD."""
+
+    namespace: bytes
+    slot: int
+    flags: int
+    commands: bytes
+    wait_ms: int = 0
 
 
 class RedisReplies(NamedTuple):

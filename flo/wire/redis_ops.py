@@ -14,6 +14,7 @@ from flo.wire.limits import (
     U16_MAX,
     U32_MAX,
     U64_MAX,
+    WAIT_MS_MAX,
 )
 from flo.wire.run_ops import SLOT_READ, SLOT_WRITE, packed_row
 from flo.wire.shapes import Answer, Blob, Int, Many, Pair, Record
@@ -29,9 +30,13 @@ WATCHED: Final = Many(
 )
 READ: Final = Record(redis.RedisRead, *_COMMON)
 WRITE: Final = Record(redis.RedisWrite, *_COMMON, WATCHED)
+TAKE: Final = Record(redis.RedisTake, *_COMMON, Int(0, WAIT_MS_MAX))
+AWAIT: Final = Record(redis.RedisAwait, *_COMMON, Int(0, WAIT_MS_MAX))
 REPLIES: Final = Answer(redis.RedisReplies, replies=Many(_BYTES, redis.COMMANDS_MAX))
 
 ROWS: Final[tuple[Op, ...]] = (
     packed_row(redis.REDIS_READ, "redis.read", SLOT_READ, READ, REPLIES),
     packed_row(redis.REDIS_WRITE, "redis.write", SLOT_WRITE, WRITE, REPLIES),
+    packed_row(redis.REDIS_TAKE, "redis.take", SLOT_WRITE, TAKE, REPLIES),
+    packed_row(redis.REDIS_AWAIT, "redis.await", SLOT_READ, AWAIT, REPLIES),
 )

@@ -1,4 +1,4 @@
-"""Decodes the replies to Redis commands (RESP2)."""
+"""Decodes the replies to Redis commands (RESP2, and the doubles of RESP3 as their text)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def _decode(data: bytes, start: int, depth: int) -> tuple[object, int]:
     if line_end < 0:
         raise ValueError(f"the line at byte {start} of the reply has no end")
     kind, line, at = data[start : start + 1], data[start + 1 : line_end], line_end + 2
-    if kind == b"+":
+    if kind in (b"+", b","):
         return line, at
     if kind == b"-":
         return ReplyError(line.decode("utf-8", "replace")), at

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.cursors import Cursors
-from cluster.primitives.redis.operations import homes
 from cluster.primitives.redis.replies import CommandError, shown
+from cluster.primitives.redis.running import homes
 from flo.wire.redis_messages import DATABASES, RESP3, TAGGED
 from flo.wire.routing import partition_of
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from cluster.clock import Clock
     from cluster.config import NodeConfig
     from cluster.doors.door import Link
+    from cluster.doors.runner import RequestRunner
     from cluster.gate.counts import Tally
     from cluster.primitives.redis.command import Command, Words
 
@@ -106,10 +107,11 @@ class Transaction:
 
 
 class Client:
-    def __init__(self, server: Server, link: Link) -> None:
+    def __init__(self, server: Server, runner: RequestRunner, link: Link) -> None:
         server.connections += 1
         self.id = server.connections
         self.server = server
+        self.runner = runner
         self.link = link
         self.caller = link.caller
         self.connected_at = self.heard_at = server.clock.monotonic()

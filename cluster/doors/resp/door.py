@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.connection import Introduction, text_of
 from cluster.doors.door import Received, Replied, SerialDoor
-from cluster.doors.resp import transactions
+from cluster.doors.resp import blocking, transactions
 from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
+from cluster.doors.resp.pubsub import publish_from
 from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
@@ -24,7 +25,7 @@ from cluster.gate.refusals import UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.state.packing import pack
 from flo.wire.access_messages import WRITE
-from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.redis_messages import SCRIPTED, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ class RespDoor(SerialDoor):
     def __init__(self, server: Server, runner: RequestRunner, link: Link) -> None:
         self.runner = runner
         self.awaited = 0
-        self._client = Client(server, link)
+        self._client = Client(server, runner, link)
         self._queue: deque[Words | Fault] = deque()
         self._reader = Reader(self._queue, server.config.limits.value_bytes_max)
         self._burst = Burst(server.clock)
@@ -73,6 +74,7 @@ class RespDoor(SerialDoor):
         """The commands under way, and since when."""
         self._batch_max = BATCH_COMMANDS_MAX
         self._writes = False
+        self._has_scripts = False
         """Of the request under way."""
         self._steps: Steps[bytes] | None = None
         self._asks: list[Ask] = []
@@ -196,7 +198,7 @@ class RespDoor(SerialDoor):
     def _home_of(self, row: Command, words: Words) -> int:
         """The partition that runs the whole command."""
         space = self._client.space
-        if row.run is None or row.name in _IN_STEPS:
+        if row.run is None or row.blocks is not None or row.name in _IN_STEPS:
             return _AT_NODE
         if space.is_tagged:
             return space.partition
@@ -208,6 +210,8 @@ class RespDoor(SerialDoor):
     def _server_of(self, row: Command, words: Words) -> Serve:
         if isinstance(row, NodeCommand):
             return row.serve
+        if row.blocks is not None:
+            return partial(blocking.serve, row)
         serve = _IN_STEPS.get(row.name) or WHOLE.get(row.name) or SPLIT.get(row.name)
         if serve is None:
             self._client.space.common_home(row.keys_in(words))
@@ -220,6 +224,7 @@ class RespDoor(SerialDoor):
         self, items: list[Received | Replied], row: Command, words: Words, home: int
     ) -> bytes:
         self._batch, self._names, self._writes = [words], [row.name], row.is_write
+        self._has_scripts = row.is_script
         if self._queue:
             self._extend_batch(home)
         self.awaited = 1
@@ -228,6 +233,8 @@ class RespDoor(SerialDoor):
             return self._end_batch(refusal)
         client, packed = self._client, pack(self._batch)
         namespace, flags = client.space.namespace, client.flags
+        if self._has_scripts:
+            flags |= SCRIPTED
         body: RedisRead | RedisWrite
         if self._writes:
             body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))
@@ -251,6 +258,7 @@ class RespDoor(SerialDoor):
             if row.is_write and not may_write:
                 return
             self._writes = self._writes or row.is_write
+            self._has_scripts = self._has_scripts or row.is_script
             batch.append(words)
             self._names.append(row.name)
             queue.popleft()
@@ -262,6 +270,8 @@ class RespDoor(SerialDoor):
             reply = self._burst.refuse(outcome)
             return b"".join([self._say(name, reply, outcome) for name in self._names])
         replies = outcome.replies
+        if self._has_scripts:
+            replies = publish_from(self._client, replies)
         if len(replies) < len(batch):
             self._queue.extendleft(reversed(batch[len(replies) :]))
             # What a partition puts off has taken room in its log nevertheless.
@@ -289,7 +299,7 @@ class RespDoor(SerialDoor):
         refusal = self._burst.standing_refusal()
         if refusal is not None:
             return self._step([refusal for _ in asks])
-        self.awaited, self._writes = len(asks), type(asks[0].body) is RedisWrite
+        self.awaited, self._writes = len(asks), type(asks[0].body) in (RedisWrite, RedisTake)
         for place, ask in enumerate(asks):
             encode = partial(self._end_part, place)
             items.append(Received(ask.body, ask.context, ASKER, encode, minds_room=True))

@@ -18,30 +18,10 @@ NO_AUTH: Final = (
 )
 _SHOWN_BYTES: Final = 128
 _INSTEAD: Final = {
-    "this release has no scripts; use WATCH and MULTI": (
-        "EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO MODULE"
-    ),
-    "this release has no hashes; use a key for each field, or JSON in a string": (
-        "HSET HSETNX HMSET HGET HMGET HGETALL HDEL HEXISTS HLEN HKEYS HVALS HSTRLEN HINCRBY"
-        " HINCRBYFLOAT HRANDFIELD HSCAN"
-    ),
-    "this release has no sets; use a sorted set": (
-        "SADD SREM SMEMBERS SISMEMBER SMISMEMBER SCARD SPOP SRANDMEMBER SMOVE SSCAN SINTER SUNION"
-        " SDIFF SINTERSTORE SUNIONSTORE SDIFFSTORE SINTERCARD"
-    ),
-    "this release has no lists; use a sorted set, or the queues of Flo's own client": (
-        "LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LLEN LRANGE LINDEX LSET LINSERT LREM LTRIM LPOS LMOVE"
-        " RPOPLPUSH LMPOP BLPOP BRPOP BLMOVE BRPOPLPUSH BLMPOP"
-    ),
-    "use ZPOPMIN or ZPOPMAX": "BZPOPMIN BZPOPMAX BZMPOP ZMPOP",
-    "read the values, and compute this in the client": (
-        "ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZINTERCARD SORT SORT_RO LCS"
-    ),
-    "use the streams of Flo's own client": (
-        "SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE PUBLISH PUBSUB SSUBSCRIBE SUNSUBSCRIBE"
-        " SPUBLISH XADD XLEN XRANGE XREVRANGE XREAD XTRIM XINFO XGROUP XREADGROUP XACK XPENDING"
-        " XCLAIM XAUTOCLAIM XDEL XSETID"
-    ),
+    "use EVAL": "FUNCTION FCALL FCALL_RO MODULE",
+    "a script ends by itself within 300 ms, and has no debugger": "SCRIPT|KILL SCRIPT|DEBUG",
+    "read the values, and compute this in the client": "LCS",
+    "a stream loses records at its front only. Use XTRIM": "XDEL XSETID",
     "every write is on disk before its reply": "SAVE BGSAVE BGREWRITEAOF LASTSAVE WAITAOF",
     "nodes replicate by themselves; connect to any node as to a single Redis": (
         "REPLICAOF SLAVEOF FAILOVER PSYNC SYNC REPLCONF ROLE CLUSTER SENTINEL ASKING READONLY"

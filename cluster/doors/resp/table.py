@@ -73,7 +73,7 @@ def _info_of(row: Command, resp3: bool) -> bytes:
         [
             bulk(row.name.encode()),
             integer(row.arity),
-            set_of([status(flag.encode()) for flag in row.flags], resp3),
+            set_of([status(flag.encode()) for flag in row.flags if flag != "script"], resp3),
             *[integer(position) for position in row.keys],
             *[set_of([], resp3)] * 3,  # ACL categories, tips, key specifications
             array([_info_of(each, resp3) for each in _SUBCOMMANDS.get(row.name, [])]),
@@ -123,7 +123,7 @@ def _get_keys(_client: Client, words: Words) -> bytes:
     row = find(words[2:])
     if row is None:
         raise CommandError("ERR Invalid command specified")
-    if not row.keys[0]:
+    if not row.has_keys:
         raise CommandError("ERR The command has no key arguments")
     if not row.takes(len(words) - 2):
         raise CommandError("ERR Invalid number of arguments specified for command")

@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.client import Transaction
 from cluster.doors.resp.errors import refused
+from cluster.doors.resp.pubsub import publish_from
 from cluster.doors.resp.reader import bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
 from cluster.gate.ask import Ask
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
 from cluster.state.packing import pack
-from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, RedisRead, RedisWrite
+from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, SCRIPTED, RedisRead, RedisWrite
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
         return refuse(client, _OTHER_DATABASE)
     if row.name in ("hello", "client|reply"):
         return refuse(client, "ERR Command not allowed inside a transaction")
-    if row.run is not None and not row.keys[0] and not client.space.is_tagged:
+    if row.run is not None and not row.has_keys and not client.space.is_tagged:
         return refuse(client, f"CROSSSLOT '{row.name}' needs all partitions: send it outside MULTI")
     if not _is_too_large(client, transaction):
         transaction.queued.append((row, words))
@@ -133,7 +134,7 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
     outcomes = yield from run_all(_requests(client, transaction))
     for outcome in outcomes:
         if not isinstance(outcome, Refusal):
-            replies = outcome.replies
+            replies = publish_from(client, outcome.replies)
         elif outcome.reason == Reason.CAS_MISMATCH:
             return null_array(client.resp3)
         else:
@@ -174,6 +175,8 @@ def _requests(client: Client, transaction: Transaction) -> list[Ask]:
     commands = [words for row, words in transaction.queued if row.run is not None]
     keys = [key for row, words in transaction.queued for key in row.keys_in(words)]
     home = space.common_home((*watched, *keys))
+    if any(row.is_script for row, _ in transaction.queued):
+        flags |= SCRIPTED
     if watched or any(row.is_write for row, _ in transaction.queued):
         # No replies would mean that it was put off, so there is always a command.
         packed = pack(commands or [(b"type", next(iter(watched)))])

@@ -31,6 +31,10 @@ KIND_AT: Final = 55
 KIND_MASK: Final = 15
 STRING: Final = 1
 ZSET: Final = 2
+HASH: Final = 3
+SET: Final = 4
+LIST: Final = 5
+STREAM: Final = 6
 """Kinds of keys that Redis clients write; all above `STRING` are collections. Other keys have 0."""
 
 _LARGE: Final = Struct("<Q")

@@ -6,7 +6,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import STRING, ZSET
+from cluster.primitives.kv.kept import HASH, LIST, SET, STREAM, STRING, ZSET
 from cluster.primitives.redis.database import WRITE_COST
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
 from cluster.state.checksum import seal, unseal
@@ -18,7 +18,15 @@ if TYPE_CHECKING:
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.redis.database import Database
 
-TYPE_NAMES: Final = {0: b"string", STRING: b"string", ZSET: b"zset"}
+TYPE_NAMES: Final = {
+    0: b"string",
+    STRING: b"string",
+    ZSET: b"zset",
+    HASH: b"hash",
+    SET: b"set",
+    LIST: b"list",
+    STREAM: b"stream",
+}
 
 _HEAD: Final = Struct("<8sQQ")  # id, elements, bytes of the elements
 _ELEMENTS: Final = Table.ELEMENTS

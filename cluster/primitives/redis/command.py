@@ -28,17 +28,67 @@ KEY_PAIRS: Final = (1, -1, 2)
 """Positions of keys, as `COMMAND` tells them: first, last, step."""
 
 
+class Wait:
+    """What a blocking command waits for: data in one of `keys`, which have this `kind`.
+
+    `timeout_ms` is 0 for no limit. Commands with different `line`s do not take each other's data,
+    as readers of different groups. `resolve` is a read whose reply is the command to wait with, if
+    this one refers to the present, as `$` does. `give_back` makes of the decoded reply a command
+    that returns what was taken for a client that is gone.
+    """
+
+    __slots__ = ("give_back", "keys", "kind", "line", "resolve", "timeout_ms")
+
+    def __init__(
+        self,
+        kind: int,
+        keys: Words,
+        timeout_ms: int,
+        *,
+        line: bytes = b"",
+        resolve: Words = (),
+        give_back: Callable[[object], Words] | None = None,
+    ) -> None:
+        self.kind = kind
+        self.keys = keys
+        self.timeout_ms = timeout_ms
+        self.line = line
+        self.resolve = resolve
+        self.give_back = give_back
+
+
+def counted_keys(at: int, *, target: bool = False) -> Callable[[Words], Words]:
+    """Finds keys that follow their number in word `at`; with `target`, word 1 is a key too."""
+
+    def find(words: Words) -> Words:
+        text = words[at] if at < len(words) else b""
+        count = int(text) if len(text) < 20 and text.isdigit() else 0
+        keys = words[at + 1 : at + 1 + count] if at + count < len(words) else ()
+        return words[1:2] + keys if target else keys
+
+    return find
+
+
 class Command:
     """`usage` is the name and the syntax of the arguments. `arity` counts the words, the name
     included; if it is negative, there may be more. `flags` are those of Redis, such as "write".
 
     `run` makes the reply in a partition of at least this `level`. Commands of the connection have
-    none.
+    none. `find_keys` replaces `keys` if their positions depend on the words; it never raises.
+
+    `blocks` tells what the command waits for, if anything, or raises `CommandError`. Its `run`
+    never waits: a null reply means that there is nothing yet.
+
+    Two flags are our own: "script" for what only the leader can run, and "noscript" for what a
+    script must not call.
     """
 
     __slots__ = (
         "arity",
+        "blocks",
+        "find_keys",
         "flags",
+        "is_script",
         "is_sub",
         "is_write",
         "keys",
@@ -59,6 +109,8 @@ class Command:
         *,
         keys: tuple[int, int, int] = ONE_KEY,
         level: int = REDIS,
+        find_keys: Callable[[Words], Words] | None = None,
+        blocks: Callable[[Words], Wait | None] | None = None,
     ) -> None:
         name, _, syntax = usage.partition(" ")
         self.name = name.lower()
@@ -71,11 +123,20 @@ class Command:
         self.summary = summary
         self.keys = keys
         self.level = level
+        self.find_keys = find_keys
+        self.blocks = blocks
+        self.is_script = "script" in self.flags
+
+    @property
+    def has_keys(self) -> bool:
+        return self.keys[0] > 0 or self.find_keys is not None
 
     def takes(self, words: int) -> bool:
         return words == self.arity or 0 < -self.arity <= words
 
     def keys_in(self, words: Words) -> Words:
+        if self.find_keys is not None:
+            return self.find_keys(words)
         first, last, step = self.keys
         if last < 0:
             return words[first : len(words) + last + 1 : step]

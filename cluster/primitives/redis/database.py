@@ -7,18 +7,20 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.kept import STRING
+from cluster.primitives.kv.kept import LIST, STRING, ZSET
 from cluster.primitives.kv.traces import leave_trace, may_have_lived
 from cluster.primitives.redis import replies
 from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
+from cluster.primitives.redis.topics import note_growth
 from cluster.primitives.view import ClockBehindError
 from flo.wire.redis_messages import ATOMIC, RESP3, TAG, TAGGED
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
+    from cluster.primitives.redis.scripting import Scripting
     from cluster.state.store import ReadTransaction
 
 ELEMENTS_MAX: Final = 100_000
@@ -50,7 +52,10 @@ class Database:
         "_last_key",
         "_last_stored",
         "_stamp_ms",
+        "changes",
+        "draw",
         "elements",
+        "extra_work",
         "is_atomic",
         "is_tagged",
         "namespace",
@@ -59,6 +64,7 @@ class Database:
         "prefix",
         "resp3",
         "revision",
+        "scripting",
         "txn",
         "value_bytes_max",
     )
@@ -78,6 +84,14 @@ class Database:
         self.value_bytes_max = 0
         self.elements = 0
         self.nbytes = 0
+        self.extra_work = 0
+        """Work that no limit of elements counts: the time of scripts."""
+        self.changes = 0
+        """Grows with every change."""
+        self.draw = -1
+        """If not negative, the seed of random numbers: a script's effect draws the same twice."""
+        self.scripting: Scripting | None = None
+        """Set where scripts may run, which is never in a log entry."""
         self._stamp_ms = stamp_ms
         self._context: Context | None = None
         self._has_written = False
@@ -93,6 +107,12 @@ class Database:
         """The context for a change."""
         assert self._context is not None, "a read changes nothing"
         self._has_written = True
+        self.changes += 1
+        return self._context
+
+    @property
+    def context(self) -> Context | None:
+        """None in a read. Unlike `writing`, it announces no change."""
         return self._context
 
     # --- limits ---
@@ -108,8 +128,8 @@ class Database:
 
     def take_work(self) -> int:
         """Starts the limits anew; returns the work so far, in elements."""
-        work = self.elements + (self.nbytes >> 12)
-        self.elements = self.nbytes = 0
+        work = self.elements + (self.nbytes >> 12) + self.extra_work
+        self.elements = self.nbytes = self.extra_work = 0
         self._has_written = False
         return work
 
@@ -150,6 +170,8 @@ class Database:
         self.spend(0, WRITE_COST * len(value))
         if kind <= STRING:  # Other namespaces keep the history that they are set to.
             kind = STRING if self.is_tagged else 0
+        elif kind in (LIST, ZSET):
+            note_growth(context, kind, self.prefix + key, stored, value)
         self.forget()
         kv.store(
             context, self.prefix + key, stored, expires_at_ms, value, counter=counter, kind=kind
@@ -215,6 +237,8 @@ class Database:
 
     def dice(self) -> Dice:
         """In a log entry all replicas draw the same."""
+        if self.draw >= 0:
+            return Dice(b"%d effect %d" % (self.now_ms, self.draw))
         number = next(_READS_WITH_DICE) if self._context is None else self._context.new_id()
         return Dice(b"%d %d" % (self.now_ms, number))
 

@@ -119,7 +119,12 @@ def _watch(db: Database, words: Words) -> bytes:
 
 
 WATCH: Final = Command(
-    "WATCH key [key ...]", -2, "", _watch, "Makes EXEC fail if a key changes.", keys=ALL_KEYS
+    "WATCH key [key ...]",
+    -2,
+    "noscript",
+    _watch,
+    "Makes EXEC fail if a key changes.",
+    keys=ALL_KEYS,
 )
 _SECOND: Final = (2, 2, 1)
 KEY_COMMANDS: Final = [

@@ -5,8 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.expiring import EXPIRY_COMMANDS
+from cluster.primitives.redis.hashes import HASH_COMMANDS
 from cluster.primitives.redis.keys import KEY_COMMANDS, WATCH
-from cluster.primitives.redis.listing import LISTING_COMMANDS
+from cluster.primitives.redis.listing import INTERNAL_COMMANDS, LISTING_COMMANDS
+from cluster.primitives.redis.lists import LIST_COMMANDS
+from cluster.primitives.redis.scripts import SCRIPT_COMMANDS, SCRIPT_INTERNALS
+from cluster.primitives.redis.sets import SET_COMMANDS
+from cluster.primitives.redis.streams.table import STREAM_COMMANDS, STREAM_INTERNALS
 from cluster.primitives.redis.strings import STRING_COMMANDS
 from cluster.primitives.redis.zset_reads import ZSET_READS
 from cluster.primitives.redis.zset_writes import ZSET_WRITES
@@ -17,7 +22,12 @@ if TYPE_CHECKING:
 GROUPS: Final = {
     "string": STRING_COMMANDS,
     "generic": KEY_COMMANDS + EXPIRY_COMMANDS + LISTING_COMMANDS,
+    "hash": HASH_COMMANDS,
+    "list": LIST_COMMANDS,
+    "set": SET_COMMANDS,
     "sorted-set": ZSET_WRITES + ZSET_READS,
+    "stream": STREAM_COMMANDS,
+    "scripting": SCRIPT_COMMANDS,
     "transactions": [WATCH],
 }
 """By the names of groups in `COMMAND DOCS`."""
@@ -37,3 +47,8 @@ def look_up(commands: dict[bytes, Command], words: Words) -> Command | None:
     if found is not None:
         return None if found.is_sub else found
     return commands.get(b"|".join(words[:2]).lower())
+
+
+PUBLIC: Final = by_name(list(GROUPS.values()))
+COMMANDS: Final = PUBLIC | by_name([INTERNAL_COMMANDS, SCRIPT_INTERNALS, STREAM_INTERNALS])
+"""With those that only nodes send."""

@@ -136,11 +136,11 @@ def _take_topics(args: Sequence[Any]) -> Topics:
     return b"t" + want + worker, WORKER_TOPIC + worker, *functions[:-1], b"l" + want, functions[-1]
 
 
-def _started_topic(command: Fields) -> bytes:
+def _started_topic(command: Fields) -> Topics:
     namespace, _, function, _, delay_ms, _, labels, _ = command[4:]
     if function.startswith(WORKFLOW):
-        return ENGINE_TOPIC
-    return b"" if delay_ms or labels else function_key(namespace, function)
+        return (ENGINE_TOPIC,)
+    return () if delay_ms or labels else (function_key(namespace, function),)
 
 
 def _change_topics(args: Sequence[Any]) -> Topics:

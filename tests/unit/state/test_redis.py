@@ -7,7 +7,7 @@ import pytest
 from cluster.levels import RUNS
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
-from cluster.primitives.redis.operations import ENTRY_WORK_MAX
+from cluster.primitives.redis.running import ENTRY_WORK_MAX
 from cluster.primitives.table import new_machine
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.memory_store import MemoryStore

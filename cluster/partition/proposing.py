@@ -1,0 +1,87 @@
+"""Makes log entries of a leader's queued commands."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from cluster.partition.waiting_commands import tell_refused
+from cluster.raft.types import LogFullError, NotLeaderError
+from cluster.state.commands import encode_entry
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from cluster.partition.applying import Applying
+    from cluster.partition.reads import PartitionReads
+    from cluster.partition.rounds import Rounds
+    from cluster.partition.stamps import Stamps
+    from cluster.partition.waiting_commands import Batch, WaitingCommands
+    from cluster.raft.group import RaftGroup
+
+logger = logging.getLogger("flo.partition")
+
+
+class Proposing:
+    def __init__(
+        self,
+        group: RaftGroup,
+        commands: WaitingCommands,
+        reads: PartitionReads,
+        *,
+        rounds: Rounds,
+        stamps: Stamps,
+        applying: Applying,
+    ) -> None:
+        self.time_due = False
+        """True when a timer or expiry is due: an entry has to carry the current time."""
+        self._group = group
+        self._commands = commands
+        self._reads = reads
+        self._rounds = rounds
+        self._stamps = stamps
+        self._applying = applying
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether `run` has something to do now."""
+        if self._rounds.is_due:
+            return self._rounds.may_begin or self._applying.disk_full
+        return self._commands.are_queued or self._reads.need_entry or self.time_due
+
+    def run(self) -> None:
+        commands = self._commands
+        if self._applying.disk_full:
+            while commands.scripted:
+                commands.drop_scripted().on_result((Reason.WRITES_STOPPED,))
+        elif self._rounds.is_due and self._rounds.may_begin:
+            stamp_ms = self._stamps.now_ms()
+            if not self._propose(self._rounds.run(stamp_ms), stamp_ms):
+                return
+        while commands.are_queued or self._reads.need_entry or self.time_due:
+            if not self._propose(commands.next_batch(), self._stamps.now_ms()):
+                return
+
+    def _propose(self, batch: Batch, stamp_ms: int) -> bool:
+        """False if no further entry can be proposed now."""
+        commands, reads = self._commands, self._reads
+        self.time_due = False
+        try:
+            if self._applying.disk_full:
+                raise LogFullError
+            position = self._group.propose(encode_entry(stamp_ms, batch.commands))
+        except (NotLeaderError, LogFullError) as error:
+            commands.refused(batch)
+            tell_refused(batch.waiters + reads.take_needing_entry(), error)
+            return False
+        except (ValueError, OverflowError):
+            # A bug, such as an entry too long for the log: nothing was appended.
+            logger.exception("partition %d: an entry was not proposed", self._group.config.group_id)
+            commands.refused(batch)
+            for waiter in batch.waiters:
+                waiter.on_result((Reason.INTERNAL,))
+            return True
+        self._stamps.follow(stamp_ms)
+        commands.proposed(batch, position)
+        if reads.need_entry:
+            reads.wait_for_entry(position.index)
+        return True

@@ -1,0 +1,140 @@
+"""Scripts run at the leader only, in *rounds*; the log has their effects.
+
+A round runs requests on an overlay above the applied state. Each becomes a command `EFFECTS`, with
+the Redis commands that changed something and with its result. These commands begin the entry that
+follows the applied one, which has the time of the round, so they find what the scripts found.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
+
+from cluster.primitives.context import Context
+from cluster.primitives.redis import running
+from cluster.primitives.redis.database import Database
+from cluster.primitives.redis.replies import TooMuchError, error
+from cluster.primitives.redis.running import ENTRY_WORK_MAX, PIPELINE_BYTES_MAX, PIPELINE_WORK_MAX
+from cluster.primitives.redis.script_calls import EFFECTS_BYTES_MAX, ScriptCalls, draw_of
+from cluster.state.commands import REPLIES
+from cluster.state.overlay import Overlay
+from cluster.state.packing import pack, unpack
+from flo.wire.redis_messages import TAGGED
+
+if TYPE_CHECKING:
+    from cluster.primitives.redis.command import Words
+    from cluster.state.commands import Command, Result
+    from cluster.state.store import ReadTransaction
+    from flo.wire.redis_messages import Watched
+
+WriteCommand: TypeAlias = "tuple[int, int, int, int, bytes, int, bytes, Watched, int]"
+"""namespace, flags, commands, watched keys, and the size limit of values at the client's node"""
+EffectsCommand: TypeAlias = tuple[int, int, int, int, bytes, int, int, bytes, bytes, int]
+"""namespace, flags, place, commands (or nothing), result, size limit of values. The *place* counts
+the earlier commands of the round that have effects."""
+
+EFFECTS: Final = 0xF066
+_ROUND_BYTES_MAX: Final = 512 << 10
+"""After so many bytes of commands, a round begins no further request."""
+_REPLY_TOO_LONG: Final = (
+    f"ERR the reply has more than {EFFECTS_BYTES_MAX >> 20} MiB: send this apart from scripts"
+)
+
+
+def apply_effects(context: Context, command: EffectsCommand) -> Result:
+    _, _, _, _, namespace, flags, place, packed, result, value_bytes_max = command
+    if place != context.effects_run:
+        # The session has held an earlier one back, as a repetition. This one has seen its effects.
+        return running.NOT_YET
+    commands = running.decode(packed) if packed else None
+    if commands is not None:
+        context.effects_run += 1
+        db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
+        db.write_in(context, value_bytes_max)
+        for number, words in enumerate(commands):
+            db.draw = draw_of(place, number)
+            running.run(db, words)
+            context.redis_work += 1 + db.take_work()
+    return cast("Result", unpack(result))
+
+
+class Round:
+    """`applied` is the context of the state machine, whose state is `txn`."""
+
+    def __init__(self, applied: Context, txn: ReadTransaction, stamp_ms: int) -> None:
+        self._partition = applied.posts.partition
+        self._partition_count = applied.posts.partition_count
+        self._context = context = Context(self._partition, self._partition_count)
+        context.txn = Overlay(txn)
+        context.stamp_ms = max(stamp_ms, applied.stamp_ms)
+        context.level = applied.level
+        context.revision = applied.revision
+        context.last_id = applied.last_id
+        context.one_revision = True  # No script sees the history of a key.
+        self._place = 0
+        self.nbytes = 0
+        """Of the commands that `run` has returned."""
+        self.is_over = False
+        """True if no further request may run."""
+
+    def run(self, asked: Command) -> Command:
+        """Runs a request, and returns the command for the log."""
+        _, session, sequence, floor, namespace, flags, packed, watched, value_bytes_max = cast(
+            "WriteCommand", asked
+        )
+        context = self._context
+        context.revision += 1
+        db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
+        db.write_in(context, value_bytes_max)
+        db.scripting = calls = ScriptCalls(self._partition, self._partition_count, self._place)
+        result = pack(self._run(db, calls, running.decode(packed), watched))
+        effects = pack(calls.effects) if calls.effects else b""
+        place = self._place
+        if effects:
+            self._place += 1
+        self.nbytes += len(effects) + len(result)
+        is_full = context.redis_work >= ENTRY_WORK_MAX or self.nbytes >= _ROUND_BYTES_MAX
+        self.is_over = is_full or calls.is_spoiled
+        head = (EFFECTS, session, sequence, floor)
+        return (*head, namespace, flags & TAGGED, place, effects, result, value_bytes_max)
+
+    def _run(
+        self, db: Database, calls: ScriptCalls, commands: tuple[Words, ...] | None, watched: Watched
+    ) -> Result:
+        if commands is None:
+            return running.MALFORMED
+        if not running.is_here(db, commands, self._context):
+            return running.ELSEWHERE
+        if not db.is_atomic:
+            return 0, REPLIES, self._pipeline(db, calls, commands)
+        try:
+            for key, version in watched:
+                if db.has_changed(key, version):
+                    return running.CHANGED
+            replies = running.run_all(db, commands)
+            calls.count(sum([len(reply) for reply in replies]))
+        except TooMuchError as excess:
+            calls.effects, calls.is_spoiled = [], True
+            return running.undone(excess)
+        self._context.redis_work += len(commands) + len(watched) + db.take_work()
+        return 0, REPLIES, replies
+
+    def _pipeline(
+        self, db: Database, calls: ScriptCalls, commands: tuple[Words, ...]
+    ) -> tuple[bytes, ...]:
+        """Runs the first commands, at least one."""
+        replies: list[bytes] = []
+        work = nbytes = 0
+        for words in commands:
+            effects = len(calls.effects)
+            reply = running.run(db, words)
+            if len(reply) > EFFECTS_BYTES_MAX:
+                del calls.effects[effects:]
+                reply, calls.is_spoiled = error(_REPLY_TOO_LONG), True
+            replies.append(reply)
+            work += 1 + db.take_work()
+            nbytes += len(reply)
+            is_full = work >= PIPELINE_WORK_MAX or nbytes + calls.nbytes >= PIPELINE_BYTES_MAX
+            if is_full or calls.is_spoiled:
+                break
+        self._context.redis_work += work
+        return tuple(replies)

@@ -1,0 +1,136 @@
+"""Runs the commands of a request by their rows: in a read, in a log entry, or in a round."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+from cluster.levels import NEWEST
+from cluster.primitives.redis.database import check_reply
+from cluster.primitives.redis.replies import CommandError, TooMuchError, error
+from cluster.primitives.redis.table import COMMANDS, look_up
+from cluster.state.commands import REPLIES
+from cluster.state.packing import unpack
+from flo.wire.redis_messages import COMMANDS_MAX, DATABASES, TAG
+from flo.wire.routing import partition_of
+from flo.wire.status import Reason
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.redis.command import Command, Words
+    from cluster.primitives.redis.database import Database
+    from cluster.state.commands import Result
+
+ENTRY_WORK_MAX: Final = 20_000
+"""After this many keys and elements, a log entry begins no further Redis command."""
+PIPELINE_WORK_MAX: Final = 4096
+PIPELINE_BYTES_MAX: Final = 256 << 10
+"""After this much work, or so many bytes of replies, a request begins no further command."""
+
+NOT_YET: Final[Result] = (0, REPLIES, ())
+CHANGED: Final[Result] = (int(Reason.CAS_MISMATCH), b"a watched key has changed")
+MALFORMED: Final[Result] = (int(Reason.MALFORMED), b"these are no lists of a command's words")
+ELSEWHERE: Final[Result] = (int(Reason.WRONG_ROUTING_KEY), b"a key lives in another partition")
+_UNKNOWN: Final = "ERR the partition does not know this command: finish the upgrade of all nodes"
+
+
+def run_pipeline(db: Database, commands: tuple[Words, ...]) -> Result:
+    """Runs the first commands, at least one."""
+    replies: list[bytes] = []
+    work = nbytes = 0
+    for words in commands:
+        reply = run(db, words)
+        replies.append(reply)
+        work += 1 + db.take_work()
+        nbytes += len(reply)
+        if work >= PIPELINE_WORK_MAX or nbytes >= PIPELINE_BYTES_MAX:
+            break
+    context = db.context
+    if context is not None:
+        context.redis_work += work
+    return 0, REPLIES, tuple(replies)
+
+
+def run_all(db: Database, commands: tuple[Words, ...]) -> tuple[bytes, ...]:
+    """The replies of a transaction. Raises `TooMuchError`."""
+    replies: list[bytes] = []
+    nbytes = 0
+    for words in commands:
+        replies.append(run(db, words))
+        nbytes += len(replies[-1])
+        check_reply(nbytes)
+    return tuple(replies)
+
+
+def run(db: Database, words: Words) -> bytes:
+    """The reply of one command. Raises `TooMuchError` only if the database `is_atomic`."""
+    row, context = look_up(COMMANDS, words), db.context
+    if row is None or row.run is None or row.level > (NEWEST if context is None else context.level):
+        return error(_UNKNOWN)
+    mistake = row.mistake_in(words, db.namespace, db.is_tagged)
+    if mistake is not None:
+        return error(mistake)
+    try:
+        return run_row(db, row, words)
+    except CommandError as failure:
+        if db.is_atomic and isinstance(failure, TooMuchError):
+            raise
+        return error(str(failure))
+
+
+def run_row(db: Database, row: Command, words: Words) -> bytes:
+    """Runs a command without a mistake in its words. Raises `CommandError`."""
+    assert row.run is not None, "only the node serves this command"
+    if row.is_write:
+        if db.context is None:
+            raise CommandError("ERR a read cannot carry a command that writes")
+        for at in range(2, len(words)):
+            db.check_value(len(words[at]))
+    scripting = db.scripting
+    if scripting is not None and row.is_write and not row.is_script:
+        return scripting.record(db, row, words)
+    if scripting is None and row.is_script:
+        raise CommandError("ERR a request with scripts needs the flag SCRIPTED")
+    return row.run(db, words)
+
+
+def undone(excess: TooMuchError) -> Result:
+    """The result of a transaction that has exceeded a limit."""
+    return int(Reason.TXN_TOO_LARGE), str(excess).removeprefix("ERR ").encode()
+
+
+def decode(packed: bytes) -> tuple[Words, ...] | None:
+    """None for anything else than commands: Flo's own clients may send any bytes."""
+    try:
+        commands = unpack(packed)
+    except (ValueError, TypeError):
+        return None
+    if type(commands) is not tuple or not 0 < len(commands) <= COMMANDS_MAX:
+        return None
+    for words in commands:
+        if type(words) is not tuple or not words:
+            return None
+        for word in words:
+            if type(word) is not bytes:
+                return None
+    return commands
+
+
+def is_here(db: Database, commands: tuple[Words, ...], context: Context) -> bool:
+    """Whether all their keys live in the context's partition."""
+    here, count = context.posts.partition, context.posts.partition_count
+    if db.is_tagged:
+        return homes(count).get(db.namespace) == here
+    for words in commands:
+        row = look_up(COMMANDS, words)
+        if row is not None and row.level <= context.level:
+            for key in row.keys_in(words):
+                if partition_of(db.namespace, key, count) != here:
+                    return False
+    return True
+
+
+@cache
+def homes(partition_count: int) -> dict[bytes, int]:
+    """The partitions of the numbered databases."""
+    return {namespace: partition_of(namespace, TAG, partition_count) for namespace in DATABASES}

@@ -1,0 +1,172 @@
+"""Runs the commands that scripts call, and notes the effects of their request."""
+
+from __future__ import annotations
+
+from functools import partial
+from time import thread_time
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.redis.publications import with_publications
+from cluster.primitives.redis.replies import (
+    ZERO,
+    CommandError,
+    TooMuchError,
+    bulk,
+    bulks,
+    error,
+    shown,
+    status,
+)
+from cluster.primitives.redis.running import run, run_row
+from cluster.primitives.redis.scripting import Scripting
+from cluster.primitives.redis.table import PUBLIC, look_up
+from flo.wire.redis_messages import COMMANDS_MAX
+from flo.wire.routing import partition_of
+
+if TYPE_CHECKING:
+    from cluster.primitives.redis.command import Command, Words
+    from cluster.primitives.redis.database import Database
+    from cluster.primitives.redis.scripting import Script
+
+SECONDS_MAX: Final = 0.3
+"""Processor time of a script with its commands, or of all scripts of a transaction. Followers hear
+nothing meanwhile, and begin an election after half a second at the earliest."""
+EFFECTS_BYTES_MAX: Final = 4 << 20
+"""Of the commands that a script or transaction writes with or publishes, and its replies."""
+_WORD_BYTES: Final = 5
+_WORK_PER_S: Final = 200_000
+"""Elements that take as long as a second of a script."""
+
+_TOO_LARGE: Final = (
+    f"ERR script too large: its writes, messages and reply have more than {EFFECTS_BYTES_MAX >> 20}"
+    f" MiB or {COMMANDS_MAX} commands; work in smaller parts"
+)
+_NOT_ALLOWED: Final = "ERR This Redis command is not allowed from script"
+_READ_ONLY: Final = "ERR Write commands are not allowed from read-only scripts."
+_WRONG_ARITY: Final = "ERR Wrong number of args calling Redis command from script"
+_AT_NODE: Final = {
+    b"time": (1,),
+    b"ping": (1, 2),
+    b"echo": (2,),
+    b"publish": (3,),
+    b"spublish": (3,),
+}
+"""Commands of the node that scripts may call, with their numbers of words."""
+
+
+class ScriptCalls(Scripting):
+    """The scripts of one request. `place` counts the earlier requests of its round with effects."""
+
+    def __init__(self, partition: int, partition_count: int, place: int = 0) -> None:
+        self.effects: list[Words] = []
+        """The commands that have changed something, in order."""
+        self.nbytes = 0
+        self.is_spoiled = False
+        """A script has exceeded a limit: the state shows changes that are not among `effects`."""
+        self._partition = partition
+        self._partition_count = partition_count
+        self._place = place
+        self._seconds = 0.0
+        self._published: list[Words] = []
+
+    def run(self, db: Database, script: Script, *, may_write: bool) -> bytes:
+        was_atomic, resp3, began = db.is_atomic, db.resp3, thread_time()
+        effects, nbytes = len(self.effects), self.nbytes
+        seconds = SECONDS_MAX - self._seconds if was_atomic else SECONDS_MAX
+        db.is_atomic, self._published = True, []
+        try:
+            reply = script.run(partial(self._call, db, may_write), seconds)
+            self.count(len(reply))
+        except TooMuchError:
+            del self.effects[effects:]
+            self.nbytes, self.is_spoiled = nbytes, True
+            raise
+        finally:
+            took = thread_time() - began
+            self._seconds += took
+            db.extra_work += int(took * _WORK_PER_S)
+            db.is_atomic, db.resp3 = was_atomic, resp3
+        return with_publications(reply, self._published)
+
+    def run_effect(self, db: Database, words: Words) -> bytes:
+        return run(db, words)
+
+    def record(self, db: Database, row: Command, words: Words) -> bytes:
+        assert row.run is not None, "only the node serves this command"
+        changes, db.draw = db.changes, draw_of(self._place, len(self.effects))
+        try:
+            reply = row.run(db, words)
+        finally:
+            db.draw = -1
+        if db.changes != changes:
+            self.effects.append(words)
+            self.nbytes += _bytes_of(words)
+            if db.is_atomic:
+                self.count(0)
+        return reply
+
+    def count(self, nbytes: int) -> None:
+        """Adds bytes that the log entry has to carry. Raises `TooMuchError`."""
+        self.nbytes += nbytes
+        if self.nbytes > EFFECTS_BYTES_MAX or len(self.effects) > COMMANDS_MAX:
+            raise TooMuchError(_TOO_LARGE)
+
+    def _call(self, db: Database, may_write: bool, words: Words, resp3: bool) -> bytes:
+        db.resp3 = resp3
+        row = look_up(PUBLIC, words)
+        try:
+            if row is None:
+                return self._call_node(db, may_write, words)
+            self._check(db, row, words)
+            if row.is_write and not may_write:
+                return error(_READ_ONLY)
+            return run_row(db, row, words)
+        except TooMuchError:
+            raise
+        except CommandError as failure:
+            return error(str(failure))
+
+    def _check(self, db: Database, row: Command, words: Words) -> None:
+        if not row.takes(len(words)):
+            raise CommandError(_WRONG_ARITY)
+        if row.is_script or "noscript" in row.flags:
+            raise CommandError(_NOT_ALLOWED)
+        mistake = row.mistake_in(words, db.namespace, db.is_tagged)
+        if mistake is not None:
+            raise CommandError(mistake)
+        if db.is_tagged:
+            return
+        if not row.has_keys:
+            raise CommandError(f"CROSSSLOT '{row.name}' needs all partitions: send it by itself")
+        for key in row.keys_in(words):
+            if partition_of(db.namespace, key, self._partition_count) != self._partition:
+                raise CommandError(
+                    f"CROSSSLOT '{shown(key)}' lives in another partition than the script's keys:"
+                    " give them one tag, or use a numbered database"
+                )
+
+    def _call_node(self, db: Database, may_write: bool, words: Words) -> bytes:
+        name = words[0].lower()
+        if name not in _AT_NODE:
+            raise CommandError("ERR Unknown Redis command called from script")
+        if len(words) not in _AT_NODE[name]:
+            raise CommandError(_WRONG_ARITY)
+        if name == b"time":
+            return bulks([b"%d" % (db.now_ms // 1000), b"%d" % (db.now_ms % 1000 * 1000)])
+        if len(words) < 3:
+            return bulk(words[1]) if len(words) == 2 else status(b"PONG")
+        if not may_write:
+            raise CommandError(_READ_ONLY)
+        db.check_value(len(words[2]))
+        self.count(_bytes_of(words))
+        self._published.append((name, words[1], words[2]))
+        return ZERO  # Nobody has it before the commit.
+
+
+def draw_of(place: int, effect: int) -> int:
+    """The seed of an effect; see `Database.draw`."""
+    return place * (COMMANDS_MAX + 1) + effect
+
+
+def _bytes_of(words: Words) -> int:
+    return sum([len(word) + _WORD_BYTES for word in words])

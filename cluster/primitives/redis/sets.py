@@ -1,0 +1,7 @@
+"""Commands on sets."""
+
+from typing import Final
+
+from cluster.primitives.redis.command import Command
+
+SET_COMMANDS: Final[list[Command]] = []
