@@ -111,7 +111,7 @@ class Round:
                 if db.has_changed(key, version):
                     return running.CHANGED
             replies = running.run_all(db, commands)
-            calls.count(sum([len(reply) for reply in replies]))
+            calls.check(sum([len(reply) for reply in replies]))
         except TooMuchError as excess:
             calls.effects, calls.is_spoiled = [], True
             return running.undone(excess)
@@ -127,7 +127,7 @@ class Round:
         for words in commands:
             effects = len(calls.effects)
             reply = running.run(db, words)
-            if len(reply) > EFFECTS_BYTES_MAX:
+            if calls.nbytes + nbytes + len(reply) > EFFECTS_BYTES_MAX:
                 del calls.effects[effects:]
                 reply, calls.is_spoiled = error(_REPLY_TOO_LONG), True
             replies.append(reply)

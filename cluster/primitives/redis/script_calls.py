@@ -31,8 +31,9 @@ if TYPE_CHECKING:
 SECONDS_MAX: Final = 0.3
 """Processor time of a script with its commands, or of all scripts of a transaction. Followers hear
 nothing meanwhile, and begin an election after half a second at the earliest."""
-EFFECTS_BYTES_MAX: Final = 4 << 20
-"""Of the commands that a script or transaction writes with or publishes, and its replies."""
+EFFECTS_BYTES_MAX: Final = 3 << 20
+"""Of the commands that a script or transaction writes with or publishes, and its replies. With the
+rest of its round they must fit in a log entry."""
 _WORD_BYTES: Final = 5
 _WORK_PER_S: Final = 200_000
 """Elements that take as long as a second of a script."""
@@ -76,7 +77,7 @@ class ScriptCalls(Scripting):
         db.is_atomic, self._published = True, []
         try:
             reply = script.run(partial(self._call, db, may_write), seconds)
-            self.count(len(reply))
+            self.check(len(reply))
         except TooMuchError:
             del self.effects[effects:]
             self.nbytes, self.is_spoiled = nbytes, True
@@ -86,6 +87,7 @@ class ScriptCalls(Scripting):
             self._seconds += took
             db.extra_work += int(took * _WORK_PER_S)
             db.is_atomic, db.resp3 = was_atomic, resp3
+        self.nbytes -= sum([_bytes_of(each) for each in self._published])  # The reply has them.
         return with_publications(reply, self._published)
 
     def run_effect(self, db: Database, words: Words) -> bytes:
@@ -102,13 +104,12 @@ class ScriptCalls(Scripting):
             self.effects.append(words)
             self.nbytes += _bytes_of(words)
             if db.is_atomic:
-                self.count(0)
+                self.check(0)
         return reply
 
-    def count(self, nbytes: int) -> None:
-        """Adds bytes that the log entry has to carry. Raises `TooMuchError`."""
-        self.nbytes += nbytes
-        if self.nbytes > EFFECTS_BYTES_MAX or len(self.effects) > COMMANDS_MAX:
+    def check(self, reply_bytes: int) -> None:
+        """Raises `TooMuchError` unless a log entry can carry the effects and such replies."""
+        if self.nbytes + reply_bytes > EFFECTS_BYTES_MAX or len(self.effects) > COMMANDS_MAX:
             raise TooMuchError(_TOO_LARGE)
 
     def _call(self, db: Database, may_write: bool, words: Words, resp3: bool) -> bytes:
@@ -117,7 +118,7 @@ class ScriptCalls(Scripting):
         try:
             if row is None:
                 return self._call_node(db, may_write, words)
-            self._check(db, row, words)
+            self._allow(db, row, words)
             if row.is_write and not may_write:
                 return error(_READ_ONLY)
             return run_row(db, row, words)
@@ -126,7 +127,7 @@ class ScriptCalls(Scripting):
         except CommandError as failure:
             return error(str(failure))
 
-    def _check(self, db: Database, row: Command, words: Words) -> None:
+    def _allow(self, db: Database, row: Command, words: Words) -> None:
         if not row.takes(len(words)):
             raise CommandError(_WRONG_ARITY)
         if row.is_script or "noscript" in row.flags:
@@ -158,7 +159,8 @@ class ScriptCalls(Scripting):
         if not may_write:
             raise CommandError(_READ_ONLY)
         db.check_value(len(words[2]))
-        self.count(_bytes_of(words))
+        self.nbytes += _bytes_of(words)
+        self.check(0)
         self._published.append((name, words[1], words[2]))
         return ZERO  # Nobody has it before the commit.
 
