@@ -55,12 +55,14 @@ class Rounds:
         batch = Batch([], [], 0)
         with self._replica.view() as (txn, _):
             current = self._replica.begin_round(txn, stamp_ms)
-            while commands.scripted and not current.is_over and commands.has_room_in(batch):
+            while commands.scripted and commands.has_room_in(batch, current.nbytes):
                 try:
                     commands.move_scripted(batch, current.run(commands.scripted[0].command))
                 except BUGS:
                     logger.exception("a script failed")
                     commands.drop_scripted().on_result((Reason.INTERNAL,))
+                    break
+                if current.is_over:
                     break
         now = self._clock.monotonic()
         if now - began > _LONG_S:

@@ -33,8 +33,6 @@ EffectsCommand: TypeAlias = tuple[int, int, int, int, bytes, int, int, bytes, by
 the earlier commands of the round that have effects."""
 
 EFFECTS: Final = 0xF066
-_ROUND_BYTES_MAX: Final = 512 << 10
-"""After so many bytes of commands, a round begins no further request."""
 _REPLY_TOO_LONG: Final = (
     f"ERR the reply has more than {EFFECTS_BYTES_MAX >> 20} MiB: send this apart from scripts"
 )
@@ -92,8 +90,7 @@ class Round:
         if effects:
             self._place += 1
         self.nbytes += len(effects) + len(result)
-        is_full = context.redis_work >= ENTRY_WORK_MAX or self.nbytes >= _ROUND_BYTES_MAX
-        self.is_over = is_full or calls.is_spoiled
+        self.is_over = context.redis_work >= ENTRY_WORK_MAX or calls.is_spoiled
         head = (EFFECTS, session, sequence, floor)
         return (*head, namespace, flags & TAGGED, place, effects, result, value_bytes_max)
 
