@@ -6,12 +6,23 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
 from typing import NamedTuple
 
+from tests.resp.area import header, shape, unordered
+from tests.resp.areas import AREAS
 from tests.resp.connection import Command, Connection, Reply, words
 from tests.resp.scenarios import DATABASES, Step
 
 SPREAD = "default"
 _SHRINK_S = 20
-_CURSOR_PLACES = {b"SCAN": 1, b"ZSCAN": 2}
+_SCAN_WIDTHS = {b"SCAN": 1, b"ZSCAN": 2} | {
+    name: width for area in AREAS for name, width in area.scans.items()
+}
+_NORMALISERS = {
+    b"KEYS": unordered,
+    **dict.fromkeys(words("RANDOMKEY ZRANDMEMBER HELLO TIME"), shape),
+    **{name: each for area in AREAS for name, each in area.normalisers.items()},
+}
+_CONTENTS = ["TYPE key", "GET key", "PEXPIRETIME key", "ZCARD key", "ZRANGE key 0 -1 WITHSCORES"]
+_CONTENTS += [line for area in AREAS for line in area.contents]
 _UNITS_MS = {b"TTL": 1000, b"PTTL": 1, b"EXPIRETIME": 1000, b"PEXPIRETIME": 1}
 _YEAR_2199_MS = 7_226_582_400_000
 """A later expiry was given as an absolute time, and is compared exactly."""
@@ -99,7 +110,7 @@ def _exchange(clients: list[Connection], steps: Sequence[Step]) -> Iterator[tupl
     pipeline: list[Step] = []
     for number, step in enumerate(steps, start=1):
         pipeline.append(step)
-        is_scan = step.command[0].upper() in _CURSOR_PLACES
+        is_scan = step.command[0].upper() in _SCAN_WIDTHS
         continues = number < len(steps) and steps[number].connection == step.connection
         if step.is_pipelined and continues and not is_scan:
             continue
@@ -114,7 +125,7 @@ def _exchange(clients: list[Connection], steps: Sequence[Step]) -> Iterator[tupl
 
 def _finish_scan(client: Connection, command: Command, page: Reply) -> Reply:
     """Follows the cursor, and returns all that was found in sorted order."""
-    place = _CURSOR_PLACES[command[0].upper()]
+    place = 1 if command[0].upper() == b"SCAN" else 2
     found: set[bytes] = set()
     while True:
         cursor, elements = page.items
@@ -126,7 +137,7 @@ def _finish_scan(client: Connection, command: Command, page: Reply) -> Reply:
 
 def _scanned(command: Command, page: Reply) -> set[bytes]:
     """The keys of a page, or its members with their scores."""
-    width = 1 if command[0].upper() == b"SCAN" else 2
+    width = _SCAN_WIDTHS[command[0].upper()]
     raws = [each.raw for each in page.items[1].items]
     return {b"".join(raws[at : at + width]) for at in range(0, len(raws), width)}
 
@@ -153,7 +164,7 @@ def _unpack_transactions(replies: Iterator[tuple[Step, Reply]]) -> Iterator[tupl
         elif name == b"MULTI" and reply.text == b"OK":
             queued[connection].clear()
         if name == b"EXEC" and reply.items:
-            yield command, Reply(_header(reply))
+            yield command, Reply(header(reply))
             yield from zip(queued[connection], reply.items, strict=False)
         else:
             yield command, reply
@@ -165,8 +176,8 @@ def _contents(client: Connection, database: int | str) -> Iterator[tuple[Command
     yield words("KEYS *"), keys
     commands = [words("DBSIZE")]
     for key in sorted(keys.texts):
-        commands += [(name, key) for name in words("TYPE GET PEXPIRETIME ZCARD")]
-        commands.append((b"ZRANGE", key, *words("0 -1 WITHSCORES")))
+        for line in _CONTENTS:
+            commands.append(tuple(key if each == b"key" else each for each in words(line)))
     client.send(commands)
     for command in commands:
         yield command, client.read()
@@ -177,25 +188,15 @@ def _is_equivalent(command: Command, redis: Reply, flo: Reply, elapsed_ms: float
     name = command[0].upper()
     if redis.kind != flo.kind or redis.kind == b"-":
         return False
-    if name == b"KEYS":
-        return sorted(redis.items) == sorted(flo.items)
-    if name in _CURSOR_PLACES and redis.items and flo.items:
+    if name in _NORMALISERS:
+        return _NORMALISERS[name](command, redis) == _NORMALISERS[name](command, flo)
+    if name in _SCAN_WIDTHS and redis.items and flo.items:
         return _pages_agree(command, redis, flo)
-    if name in (b"RANDOMKEY", b"ZRANDMEMBER", b"HELLO", b"TIME"):
-        return _shape(redis) == _shape(flo)
     if name in _UNITS_MS:
         unit_ms = _UNITS_MS[name]
         low_ms, high_ms = sorted(int(each.text) * unit_ms for each in (redis, flo))
         return 0 < low_ms < _YEAR_2199_MS and high_ms - low_ms <= elapsed_ms + unit_ms
     return False
-
-
-def _shape(reply: Reply) -> object:
-    return reply.kind, _header(reply) in (b"$-1", b"*-1"), [_shape(each) for each in reply.items]
-
-
-def _header(reply: Reply) -> bytes:
-    return reply.raw.partition(b"\r\n")[0]
 
 
 def _show(*parts: bytes) -> str:

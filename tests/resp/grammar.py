@@ -1,7 +1,8 @@
 """Random commands, valid and invalid.
 
 In a form, a word in lower case is a method of `Arguments`, and `[a|b c]` stands for up to three of
-its alternatives, in any order and with repetitions.
+its alternatives, in any order and with repetitions. `<a>` stands for a number from 1 to 3 and that
+many `a`. An `Area` adds forms and words.
 """
 
 import platform
@@ -10,6 +11,7 @@ import struct
 from collections.abc import Sequence
 from random import Random
 
+from tests.resp.area import Area
 from tests.resp.connection import Command, words
 
 _EXPIRY = "EX seconds|PX millis|EXAT at_seconds|PXAT at_millis"
@@ -134,96 +136,113 @@ TIME_STEP_S = 1000
 class Arguments:
     """Draws from few keys and members, so that commands meet each other's data."""
 
-    def __init__(self, rng: Random, tag: bytes = b"", *, is_spread: bool = False) -> None:
-        self._rng = rng
+    def __init__(
+        self, rng: Random, tag: bytes = b"", *, is_spread: bool = False, areas: Sequence[Area] = ()
+    ) -> None:
+        self.rng = rng
         names = [each for each in _NAMES if each or not is_spread]
         self.keys = [tag + each for each in rng.sample(names, 4) + rng.sample(_LONG_NAMES, 2)]
         rng.shuffle(self.keys)
+        types = [name for area in areas for name in area.types]
+        self.keys_of = {
+            name: [tag + each for each in words(f"{name}:1 {name}:2")] for name in types
+        }
+        self.keys += [key for keys in self.keys_of.values() for key in keys]
+        self._words = {name: draw for area in areas for name, draw in area.words.items()}
         self.equal_scores, self.always_string = tag + b"equal", tag + b"text"
         self.members = rng.sample(_MEMBERS, 10)
         self._durations: set[int] = set()
 
     def command(self, form: str) -> Command:
         def choose(group: re.Match[str]) -> str:
-            count = self._rng.choice((0, 0, 1, 1, 1, 2, 2, 3))
-            return " ".join(self._rng.choices(group[1].split("|"), k=count))
+            count = self.rng.choice((0, 0, 1, 1, 1, 2, 2, 3))
+            return " ".join(self.rng.choices(group[1].split("|"), k=count))
 
-        return tuple(self._word(each) for each in re.sub(r"\[(.*?)]", choose, form).split())
+        def repeat(group: re.Match[str]) -> str:
+            count = self.rng.randint(1, 3)
+            return " ".join([str(count), *[group[1]] * count])
+
+        form = re.sub(r"<(.*?)>", repeat, re.sub(r"\[(.*?)]", choose, form))
+        return tuple(self.word(each) for each in form.split())
 
     def garbled(self, command: Command) -> Command:
         """Arguments keep their places: none becomes a key or a short time to live."""
-        place = self._rng.randint(1, len(command))
+        place = self.rng.randint(1, len(command))
         if place == len(command):
             return (*command, min(self.keys, key=len))
         is_key = command[place] in (*self.keys, self.equal_scores, self.always_string)
         if is_key or command[0].upper() == b"CLIENT":
             return command[:place]
-        rest = (self._rng.choice(_JUNK), *command[place + 1 :])
-        return command[:place] + self._rng.choice(((), rest))
+        rest = (self.rng.choice(_JUNK), *command[place + 1 :])
+        return command[:place] + self.rng.choice(((), rest))
 
-    def _word(self, word: str) -> bytes:
+    def word(self, word: str) -> bytes:
+        if word in self.keys_of:
+            return self.mostly(self.rng.choice(self.keys_of[word]), self.keys)
+        if word in self._words:
+            return self._words[word](self)
         if word.islower():
             return getattr(self, word)()
-        return self._mostly(word.encode(), words(f"{word.lower()} {word.title()}"))
+        return self.mostly(word.encode(), words(f"{word.lower()} {word.title()}"))
 
-    def _mostly(self, usual: bytes, *rare: Sequence[bytes]) -> bytes:
+    def mostly(self, usual: bytes, *rare: Sequence[bytes]) -> bytes:
         for choices in rare:
-            if self._rng.random() < 0.08:
-                return self._rng.choice(choices)
+            if self.rng.random() < 0.08:
+                return self.rng.choice(choices)
         return usual
 
     def key(self) -> bytes:
-        return self._rng.choice(self.keys)
+        return self.rng.choice(self.keys)
 
     def string(self) -> bytes:
-        return self._mostly(self._rng.choice(self.keys[:3]), self.keys)
+        return self.mostly(self.rng.choice(self.keys[:3]), self.keys)
 
     def zset(self) -> bytes:
-        return self._mostly(self._rng.choice(self.keys[4:]), self.keys)
+        return self.mostly(self.rng.choice(self.keys[4:6]), self.keys)
 
     def lexical(self) -> bytes:
-        return self._mostly(self.equal_scores, [self.always_string])
+        return self.mostly(self.equal_scores, [self.always_string])
 
     def name(self) -> bytes:
-        return self._rng.choice(_NAMES)
+        return self.rng.choice(_NAMES)
 
     def member(self) -> bytes:
-        return self._mostly(self._rng.choice(self.members), _MEMBERS)
+        return self.mostly(self.rng.choice(self.members), _MEMBERS)
 
     def value(self) -> bytes:
-        binary = self._rng.randbytes(self._rng.choice((0, 1, 8, 50, 3000)))
-        return self._rng.choice((binary, self.integer(), self.integer(), self.long_double()))
+        binary = self.rng.randbytes(self.rng.choice((0, 1, 8, 50, 3000)))
+        return self.rng.choice((binary, self.integer(), self.integer(), self.long_double()))
 
     def integer(self) -> bytes:
-        return self._mostly(b"%d" % self._rng.randint(-9, 9), _INTEGERS, _INTEGERS, _NO_INTEGERS)
+        return self.mostly(b"%d" % self.rng.randint(-9, 9), _INTEGERS, _INTEGERS, _NO_INTEGERS)
 
     def index(self) -> bytes:
-        return self._mostly(self.count(), _INTEGERS, [b"0"], [b"-1"])
+        return self.mostly(self.count(), _INTEGERS, [b"0"], [b"-1"])
 
     def count(self) -> bytes:
-        reach = self._rng.choice((2, 2, 8, 160))
-        return self._mostly(b"%d" % self._rng.randint(-reach, 2 * reach), _NO_INTEGERS)
+        reach = self.rng.choice((2, 2, 8, 160))
+        return self.mostly(b"%d" % self.rng.randint(-reach, 2 * reach), _NO_INTEGERS)
 
     def offset(self) -> bytes:
-        return self._mostly(self.count(), [b"0", b"5000"])
+        return self.mostly(self.count(), [b"0", b"5000"])
 
     def score(self) -> bytes:
-        rng = self._rng
+        rng = self.rng
         any_double = struct.unpack("d", rng.randbytes(8))[0]
         decimal = rng.randint(-99_999, 99_999) / 10 ** rng.randrange(9)
         drawn = words(f"{any_double} {decimal}")
-        return self._mostly(b"%d" % rng.randint(-3, 3), _FLOATS, _FLOATS[:2], drawn, _NO_FLOATS)
+        return self.mostly(b"%d" % rng.randint(-3, 3), _FLOATS, _FLOATS[:2], drawn, _NO_FLOATS)
 
     def long_double(self) -> bytes:
-        digits = self._rng.randrange(1, 25)
-        decimal = b"%de-%d" % (self._rng.randint(-(10**digits), 10**digits), digits // 2)
-        return self._mostly(self._rng.choice((decimal, self.score())), _LONG_DOUBLES, _FLOATS)
+        digits = self.rng.randrange(1, 25)
+        decimal = b"%de-%d" % (self.rng.randint(-(10**digits), 10**digits), digits // 2)
+        return self.mostly(self.rng.choice((decimal, self.score())), _LONG_DOUBLES, _FLOATS)
 
     def low(self) -> bytes:
-        return self._rng.choice((b"-inf", self.score(), b"(" + self.score()))
+        return self.rng.choice((b"-inf", self.score(), b"(" + self.score()))
 
     def high(self) -> bytes:
-        return self._rng.choice((b"+inf", self.score(), b"(" + self.score()))
+        return self.rng.choice((b"+inf", self.score(), b"(" + self.score()))
 
     def first(self) -> bytes:
         return self._lexical_bound(b"-")
@@ -232,33 +251,33 @@ class Arguments:
         return self._lexical_bound(b"+")
 
     def _lexical_bound(self, end: bytes) -> bytes:
-        usual = self._rng.choice((end, b"[" + self.member(), b"(" + self.member()))
-        return self._mostly(usual, (b"", *words("+ - +a -a a ( [")))
+        usual = self.rng.choice((end, b"[" + self.member(), b"(" + self.member()))
+        return self.mostly(usual, (b"", *words("+ - +a -a a ( [")))
 
     def glob(self) -> bytes:
-        start = self._mostly(b"", self.keys, [self.key()[:3]], [b"*"])
-        return start + b"".join(self._rng.choices(_GLOB_PARTS, k=self._rng.randrange(5)))
+        start = self.mostly(b"", self.keys, [self.key()[:3]], [b"*"])
+        return start + b"".join(self.rng.choices(_GLOB_PARTS, k=self.rng.randrange(5)))
 
     def type(self) -> bytes:
-        return self._rng.choice(words("string zset ZSET hash nothing"))
+        return self.rng.choice(words("string zset ZSET hash set list stream nothing"))
 
     def _duration_s(self) -> int:
-        while (steps := self._rng.randrange(1, 100_000)) in self._durations:
+        while (steps := self.rng.randrange(1, 100_000)) in self._durations:
             pass
         self._durations.add(steps)
         return steps * TIME_STEP_S
 
     def seconds(self) -> bytes:
         overflowing = (b"%d" % (2**63 // 1000), b"%d" % (2**63 - 1))
-        return self._mostly(b"%d" % self._duration_s(), _NO_TIMES, overflowing)
+        return self.mostly(b"%d" % self._duration_s(), _NO_TIMES, overflowing)
 
     def millis(self) -> bytes:
-        return self._mostly(b"%d000" % self._duration_s(), _NO_TIMES, [b"%d" % (2**63 - 1)])
+        return self.mostly(b"%d000" % self._duration_s(), _NO_TIMES, [b"%d" % (2**63 - 1)])
 
     def at_seconds(self) -> bytes:
-        usual = b"%d" % (_YEAR_2200_S + self._rng.randrange(3))
-        return self._mostly(usual, _NO_TIMES, (b"1", b"%d" % (2**63 // 1000 + 1)))
+        usual = b"%d" % (_YEAR_2200_S + self.rng.randrange(3))
+        return self.mostly(usual, _NO_TIMES, (b"1", b"%d" % (2**63 // 1000 + 1)))
 
     def at_millis(self) -> bytes:
-        usual = b"%d" % (_YEAR_2200_S * 1000 + self._rng.choice((0, 1, 499, 500, 999, 1000)))
-        return self._mostly(usual, _NO_TIMES, [b"1"])
+        usual = b"%d" % (_YEAR_2200_S * 1000 + self.rng.choice((0, 1, 499, 500, 999, 1000)))
+        return self.mostly(usual, _NO_TIMES, [b"1"])

@@ -5,12 +5,15 @@ from random import Random
 from typing import NamedTuple
 
 from tests.resp import grammar
+from tests.resp.areas import AREAS
 from tests.resp.connection import Command, words
 
 DATABASES = (0, 1, 15)
 _BLOCKS = 120
 _GROUPS = (grammar.STRINGS, grammar.KEYS, grammar.SORTED_SETS, grammar.LEXICAL)
 _ONE_PARTITION = ("MSETNX", "RENAME", "COPY", "ZRANGESTORE")
+_ONE_PARTITION += tuple(start for area in AREAS for start in area.one_partition)
+_AREA_OF = {form: area for area in AREAS for form in area.forms}
 
 
 class Step(NamedTuple):
@@ -29,10 +32,11 @@ class Scenario:
         self._rng = rng = Random(f"{seed} {protocol} {is_spread}")
         self._protocol = protocol
         self._is_spread = is_spread
-        self._any = grammar.Arguments(rng, is_spread=is_spread)
-        self._together = grammar.Arguments(rng, b"{t}") if is_spread else self._any
+        self._any = grammar.Arguments(rng, is_spread=is_spread, areas=AREAS)
+        self._together = grammar.Arguments(rng, b"{t}", areas=AREAS) if is_spread else self._any
         # Each seed stresses other groups.
-        self._forms = [form for group in _GROUPS for form in group * rng.choice((1, 1, 8))]
+        groups = [*_GROUPS, *(area.forms for area in AREAS)]
+        self._forms = [form for group in groups for form in group * rng.choice((1, 1, 8))]
         self._forms += grammar.CONNECTION + (() if is_spread else grammar.DATABASE)
         self._pipelining = rng.choice((0.3, 0.9, 0.97))
         self._connection = 0
@@ -40,6 +44,7 @@ class Scenario:
         blocks = {
             self._plain: 60,
             self._fill: 6,
+            self._fill_area: 2 * len(AREAS),
             self._scan: 8,
             self._transaction: 6,
             self._watch: 12,
@@ -47,6 +52,8 @@ class Scenario:
             self._misplace: 1,
             self._change_database: 0 if is_spread else 2,
         }
+        for area in AREAS:
+            self._add(*area.fill(self._together))
         for block in [self._fill, *rng.choices(list(blocks), list(blocks.values()), k=_BLOCKS)]:
             if rng.random() < 0.1:
                 self._connection ^= 1
@@ -63,6 +70,8 @@ class Scenario:
         command = arguments.command(form)
         if self._rng.random() < 0.07:
             command = arguments.garbled(command)
+        if form in _AREA_OF:
+            return _AREA_OF[form].adjust(command)
         if form.startswith(("ZRANK", "ZREVRANK")):
             command = command[:3]  # Redis 7.2 takes one more argument.
         if form.startswith("SET ") and b"1" in command[4:]:
@@ -89,6 +98,9 @@ class Scenario:
         key = arguments.zset()
         self._add((b"DEL", key), (b"ZADD", key, *scored), (b"ZADD", arguments.equal_scores, *equal))
         self._add((b"SET", arguments.always_string, b"text"))
+
+    def _fill_area(self) -> None:
+        self._add(*self._rng.choice(AREAS).fill(self._rng.choice((self._any, self._together))))
 
     def _transaction(self) -> None:
         rng = self._rng

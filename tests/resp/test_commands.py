@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from tests.resp.areas import AREAS
 from tests.resp.comparison import Comparison
 from tests.resp.connection import words
 from tests.resp.scenarios import Scenario, Step
@@ -32,6 +33,7 @@ SCRIPTS = (
     "ZADD z 1 a; MULTI; COPY z y; FLUSHDB; ZADD z 2 b; FLUSHDB; ZADD y 3 c; DBSIZE; EXEC",
     "MULTI; SET a 1; QUIT",
     f"NOTHING a\0b {'k' * 130} c",
+    *(script for area in AREAS for script in area.scripts),
 )
 TESTED_BELOW = words("client|id client|info command|count command|list")
 MOSTLY_UNSERVED = words("object memory slowlog function module")
