@@ -176,8 +176,9 @@ def _contents(client: Connection, database: int | str) -> Iterator[tuple[Command
     yield words("KEYS *"), keys
     commands = [words("DBSIZE")]
     for key in sorted(keys.texts):
-        for line in _CONTENTS:
-            commands.append(tuple(key if each == b"key" else each for each in words(line)))
+        commands += [
+            tuple(key if each == b"key" else each for each in words(line)) for line in _CONTENTS
+        ]
     client.send(commands)
     for command in commands:
         yield command, client.read()
