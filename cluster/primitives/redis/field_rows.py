@@ -1,0 +1,93 @@
+"""A hash, or a set, which is a hash with empty values. Each field has one row:
+
+m, digest of the field        length of the field, field, value
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv.kept import HASH, SET
+from cluster.primitives.kv.past import digest_of
+from cluster.primitives.redis.collection import Collection
+from cluster.primitives.redis.database import WRITE_COST
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from cluster.primitives.redis.database import Database
+
+_LENGTH_BYTES: Final = 4
+_END: Final = b"n"
+
+
+def open_hash(db: Database, key: bytes) -> Fields:
+    return Fields(db, key, HASH, db.find(key))
+
+
+def open_set(db: Database, key: bytes) -> Fields:
+    return Fields(db, key, SET, db.find(key))
+
+
+def split(row: bytes) -> tuple[bytes, bytes]:
+    """The field and the value."""
+    end = _LENGTH_BYTES + int.from_bytes(row[:_LENGTH_BYTES], "little")
+    return row[_LENGTH_BYTES:end], row[end:]
+
+
+class Fields(Collection):
+    """`nbytes` counts fields and values. Changes meet their limits before the first write, and the
+    caller calls `save` after them."""
+
+    __slots__ = ()
+
+    def value(self, field: bytes) -> bytes | None:
+        row = self._row(b"m" + digest_of(field))
+        return None if row is None else row[_LENGTH_BYTES + len(field) :]
+
+    def store(self, values: dict[bytes, bytes]) -> int:
+        """Sets fields, and returns how many are new. A set is not changed by a member it has."""
+        changes: list[tuple[bytes, bytes, int]] = []
+        for field, value in values.items():
+            place = b"m" + digest_of(field)
+            old = self._row(place)
+            if old is None or self.kind == HASH:
+                row = len(field).to_bytes(_LENGTH_BYTES, "little") + field + value
+                self.db.spend(0, WRITE_COST * len(row))
+                changes.append((place, row, 0 if old is None else len(old)))
+        before = self.count
+        for place, row, old_bytes in changes:
+            self.put(place, row, is_new=not old_bytes)
+            self.nbytes += len(row) - (old_bytes or _LENGTH_BYTES)
+            if not old_bytes:
+                self.count += 1
+        return self.count - before
+
+    def remove(self, fields: Sequence[bytes]) -> int:
+        """Returns how many were there."""
+        sizes: dict[bytes, int] = {}
+        for field in fields:
+            place = b"m" + digest_of(field)
+            row = self._row(place)
+            if row is not None:
+                sizes[place] = len(row) - _LENGTH_BYTES
+        for place, size in sizes.items():
+            self.delete(place)
+            self.nbytes -= size
+        self.count -= len(sizes)
+        return len(sizes)
+
+    def items(self) -> list[tuple[bytes, bytes]]:
+        """All fields with their values."""
+        self.db.spend(self.count, 0)
+        return [split(row) for _, row in self.rows(b"m", _END)]
+
+    def by_digest(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Digests from `start` on, with rows for `split`. The caller accounts for their number."""
+        for place, row in self.rows(b"m" + start, _END):
+            yield place[1:], row
+
+    def _row(self, place: bytes) -> bytes | None:
+        row = self.get(place)
+        self.db.spend(1, 0 if row is None else len(row))
+        return row
