@@ -38,19 +38,32 @@ class Collection:
     Whoever changes rows keeps `count` and `nbytes` true, and calls `save`.
     """
 
-    __slots__ = ("_id", "_is_changed", "count", "db", "expires_at_ms", "key", "kind", "nbytes")
+    __slots__ = (
+        "_id",
+        "_is_changed",
+        "count",
+        "db",
+        "expires_at_ms",
+        "extra",
+        "key",
+        "kind",
+        "nbytes",
+    )
 
     def __init__(self, db: Database, key: bytes, kind: int, record: Record | None) -> None:
         """Without a `record`, it is a new one that replaces whatever the key holds."""
         if record is not None and record.kind != kind:
             raise CommandError(WRONG_TYPE)
-        head: tuple[bytes, int, int] = (b"", 0, 0) if record is None else _HEAD.unpack(record.head)
+        packed = b"" if record is None else record.head
+        head: tuple[bytes, int, int] = _HEAD.unpack_from(packed) if packed else (b"", 0, 0)
         self.db = db
         self.key = key
         self.kind = kind
         self._id = head[0]
         self.count = head[1]
         self.nbytes = head[2]
+        self.extra = packed[_HEAD.size :]
+        """The rest of the head, for what only this kind needs."""
         self.expires_at_ms = 0 if record is None else record.expires_at_ms
         self._is_changed = False
 
@@ -90,7 +103,7 @@ class Collection:
     def save(self) -> None:
         """Gives the key a new version, if a row has changed."""
         if self._is_changed and self.count:
-            head = _HEAD.pack(self._id, self.count, self.nbytes)
+            head = _HEAD.pack(self._id, self.count, self.nbytes) + self.extra
             self.db.put(self.key, head, self.expires_at_ms, self.kind)
         elif self._is_changed:
             self.db.delete(self.key, with_elements=False)
@@ -99,6 +112,7 @@ class Collection:
         self.db.spend(self.count, WRITE_COST * self.nbytes)
         copy = Collection(self.db, key, self.kind, None)
         copy.count, copy.nbytes, copy.expires_at_ms = self.count, self.nbytes, self.expires_at_ms
+        copy.extra = self.extra
         for place, value in list(self.rows(b"", b"\xff")):
             copy.put(place, value, is_new=True)
         copy.save()

@@ -9,6 +9,7 @@ from cluster.primitives.redis.hashes import HASH_COMMANDS
 from cluster.primitives.redis.keys import KEY_COMMANDS, WATCH
 from cluster.primitives.redis.listing import INTERNAL_COMMANDS, LISTING_COMMANDS
 from cluster.primitives.redis.lists import LIST_COMMANDS
+from cluster.primitives.redis.pops import LIST_POPS, ZSET_POPS
 from cluster.primitives.redis.scripts import SCRIPT_COMMANDS, SCRIPT_INTERNALS
 from cluster.primitives.redis.sets import SET_COMMANDS
 from cluster.primitives.redis.streams.table import STREAM_COMMANDS, STREAM_INTERNALS
@@ -23,9 +24,9 @@ GROUPS: Final = {
     "string": STRING_COMMANDS,
     "generic": KEY_COMMANDS + EXPIRY_COMMANDS + LISTING_COMMANDS,
     "hash": HASH_COMMANDS,
-    "list": LIST_COMMANDS,
+    "list": LIST_COMMANDS + LIST_POPS,
     "set": SET_COMMANDS,
-    "sorted-set": ZSET_WRITES + ZSET_READS,
+    "sorted-set": ZSET_WRITES + ZSET_READS + ZSET_POPS,
     "stream": STREAM_COMMANDS,
     "scripting": SCRIPT_COMMANDS,
     "transactions": [WATCH],

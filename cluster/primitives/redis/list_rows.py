@@ -1,0 +1,239 @@
+"""A list. Each element is a row whose place is its *position*, a signed 64-bit number.
+
+Pushes leave a gap between positions, so that an insertion rarely moves other elements. The head
+has, for each side, the position of the end and the number of *even* elements: those that follow
+each other from that end with the full gap. Their positions are computed; others take a walk.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from cluster.primitives.kv.kept import LIST
+from cluster.primitives.redis.collection import Collection
+from cluster.primitives.redis.database import ELEMENTS_MAX, WRITE_COST
+from cluster.primitives.redis.replies import CommandError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from cluster.primitives.kv.keyspace import Record
+    from cluster.primitives.redis.database import Database
+
+Item: TypeAlias = tuple[int, bytes]
+"""A position and its element."""
+
+LEFT: Final = 0
+RIGHT: Final = 1
+"""The sides. Index 0 is at the left."""
+
+GAP: Final = 1 << 20
+POSITION_MAX: Final = (1 << 63) - 1
+_OUTWARDS: Final = (-GAP, GAP)
+_PLACE: Final = Struct(">?q")  # The sign comes first, so that places sort as positions do.
+_ENDS: Final = Struct("<qqQQ")
+_WORN_OUT: Final = "ERR the list has no position left at this end: move its elements to a new key"
+
+
+def open_list(db: Database, key: bytes) -> ListRows:
+    return ListRows(db, key, db.find(key))
+
+
+class ListRows(Collection):
+    """Methods that read spend elements and bytes; `push` leaves that to `afford`."""
+
+    __slots__ = ("_ends", "_even")
+
+    def __init__(self, db: Database, key: bytes, record: Record | None) -> None:
+        """Without a `record`, it is a new one that replaces whatever the key holds."""
+        super().__init__(db, key, LIST, record)
+        fields: tuple[int, int, int, int] = _ENDS.unpack(self.extra) if self.extra else (0, 0, 0, 0)
+        self._ends = [fields[0], fields[1]]
+        self._even = [fields[2], fields[3]]
+
+    def save(self) -> None:
+        self.extra = _ENDS.pack(*self._ends, *self._even)
+        super().save()
+
+    # --- reading ---
+
+    def elements(self, first: int, last: int) -> list[bytes]:
+        """Those from index `first` to `last`, both included; none if `first` is greater."""
+        return [item[1] for item in self.items(first, last)]
+
+    def items(self, first: int, last: int) -> list[Item]:
+        """Walks from the nearest even element."""
+        if first > last:
+            return []
+        assert first >= 0, "the index is before the list"
+        assert last < self.count, "the index is behind the list"
+        count, behind = last - first + 1, self.count - 1 - last
+        if _uneven(first, self._even[LEFT]) <= _uneven(behind, self._even[RIGHT]):
+            return self._read(LEFT, first, count)
+        return self._read(RIGHT, behind, count)[::-1]
+
+    def peek(self, side: int, count: int) -> list[Item]:
+        """At most so many from one end, the outermost first."""
+        return self._read(side, 0, min(count, self.count)) if count and self.count else []
+
+    def walk(self, side: int) -> Iterator[Item]:
+        """All, beginning at this end."""
+        for item in self._walk(side, self._ends[side]):
+            self.db.spend(1, 0)
+            yield item
+
+    def _read(self, side: int, distance: int, count: int) -> list[Item]:
+        skipped = _uneven(distance, self._even[side])
+        self.db.spend(skipped + count, 0)
+        start = self._ends[side] - _OUTWARDS[side] * (distance - skipped)
+        if skipped + count == 1:
+            return [self._item_at(start)]
+        found: list[Item] = []
+        for item in self._walk(side, start):
+            if skipped:
+                skipped -= 1
+                continue
+            found.append(item)
+            if len(found) == count:
+                break
+        return found
+
+    def _item_at(self, position: int) -> Item:
+        element = self.get(_place_of(position))
+        assert element is not None, "the list has no row at this position"
+        self.db.spend(0, len(element))
+        return position, element
+
+    def _walk(self, side: int, start: int) -> Iterator[Item]:
+        stop = self._ends[1 - side]
+        low, high = _place_of(min(start, stop)), _place_of(max(start, stop))
+        for place, element in self.rows(low, high, back=side == RIGHT):
+            position: int = _PLACE.unpack(place)[1]
+            yield position, element
+            if position == stop:  # The store would first skip all rows that were popped there.
+                return
+
+    # --- changing ---
+
+    def afford(self, side: int, elements: Sequence[bytes]) -> None:
+        """Raises what stands in the way of this push."""
+        self.db.spend(len(elements), WRITE_COST * sum([len(element) for element in elements]))
+        self._check_room(side, len(elements))
+
+    def push(self, side: int, elements: Sequence[bytes]) -> None:
+        """Adds them one after another at this end."""
+        if not self.count:
+            self._ends[side], self._ends[1 - side] = -_OUTWARDS[side], 0
+            self._even = [0, 0]
+        for element in elements:
+            self._ends[side] += _OUTWARDS[side]
+            self.put(_place_of(self._ends[side]), element, is_new=True)
+            self.nbytes += len(element)
+        self.count += len(elements)
+        self._even[side] += len(elements)
+        self._settle()
+
+    def replace(self, item: Item, element: bytes) -> None:
+        self.put(_place_of(item[0]), element, is_new=False)
+        self.nbytes += len(element) - len(item[1])
+
+    def pop(self, side: int, items: list[Item]) -> None:
+        """Removes what `peek` has returned."""
+        self.remove(items, side, 0, len(items))
+
+    def remove(self, items: list[Item], side: int, before: int, span: int) -> None:
+        """Removes items that lie among `span` elements, which follow `before` from this side."""
+        if not items:
+            return
+        kept = [before, self.count - before - span]
+        for position, element in items:
+            self.delete(_place_of(position))
+            self.nbytes -= len(element)
+        self.count -= len(items)
+        if not self.count:
+            return
+        for end in (LEFT, RIGHT):
+            untouched = kept[0 if end == side else 1]
+            if untouched:
+                self._even[end] = min(self._even[end], untouched)
+            elif span == len(items) < self._even[end]:
+                self._even[end] -= span
+                self._ends[end] -= _OUTWARDS[end] * span
+            else:
+                self._even[end] = 1
+                self._ends[end] = next(self._walk(end, self._ends[end]))[0]
+        self._settle()
+
+    def insert(self, before: list[int], element: bytes) -> None:
+        """Adds an element behind those at the positions `before`, which begin at the left end.
+
+        If the gap is used up, the nearest of them are spread out. So the work is at most that of
+        the search for the place, and logarithmic on average (Dietz and Sleator's rule).
+        """
+        index = len(before)
+        if index in (0, self.count):
+            self.afford(RIGHT if index else LEFT, [element])
+            self.push(RIGHT if index else LEFT, [element])
+            return
+        right = next(self._walk(LEFT, before[-1] + 1))[0]
+        moves = 0
+        while moves < index and 2 * (right - before[-1 - moves]) < (moves + 2) ** 2:
+            moves += 1
+        if moves == index:
+            self._check_room(LEFT, index + 1)
+        step = GAP if moves == index else (right - before[-1 - moves]) // (moves + 2)
+        moved = [self._item_at(position) for position in before[index - moves :]]
+        elements = [*[item[1] for item in moved], element]
+        self.db.spend(0, WRITE_COST * sum([len(each) for each in elements]))
+        for item in moved:
+            self.delete(_place_of(item[0]))
+        start = right - step * len(elements)
+        for at, each in enumerate(elements):
+            self.put(_place_of(start + step * at), each, is_new=True)
+        if moves == index:
+            self._ends[LEFT], self._even[LEFT] = start, index + 2
+        else:
+            self._even[LEFT] = min(self._even[LEFT], index - moves)
+        self._even[RIGHT] = min(self._even[RIGHT], self.count - index)
+        self.count += 1
+        self.nbytes += len(element)
+        self._settle()
+
+    def trim(self, first: int, last: int) -> None:
+        """Keeps the indexes from `first` to `last`, and saves. If those are few, they are copied
+        to a new list, and the old one becomes garbage."""
+        kept = last - first + 1
+        if kept <= 0:
+            self.db.delete(self.key)
+        elif self.count - kept > min(WRITE_COST * kept, ELEMENTS_MAX):
+            elements = self.elements(first, last)
+            self.db.spend(0, WRITE_COST * sum([len(element) for element in elements]))
+            fresh = ListRows(self.db, self.key, None)
+            fresh.expires_at_ms = self.expires_at_ms
+            fresh.push(RIGHT, elements)
+            fresh.save()
+        else:
+            left, right = self.peek(LEFT, first), self.peek(RIGHT, self.count - 1 - last)
+            self.pop(LEFT, left)
+            self.pop(RIGHT, right)
+            self._is_changed = True  # WATCH notices even a trim that removes nothing.
+            self.save()
+
+    def _check_room(self, side: int, count: int) -> None:
+        if abs(self._ends[side] + _OUTWARDS[side] * count) > POSITION_MAX:
+            raise CommandError(_WORN_OUT)
+
+    def _settle(self) -> None:
+        """What is even from one end to the other is so from both."""
+        if max(self._even) >= self.count:
+            self._even = [self.count, self.count]
+
+
+def _uneven(distance: int, even: int) -> int:
+    """The steps from the last even element to the one at this distance from the same end."""
+    return max(0, distance - even + 1)
+
+
+def _place_of(position: int) -> bytes:
+    return _PLACE.pack(position >= 0, position)
