@@ -35,6 +35,10 @@ def split(row: bytes) -> tuple[bytes, bytes]:
     return row[_LENGTH_BYTES:end], row[end:]
 
 
+def _row_of(field: bytes, value: bytes) -> bytes:
+    return len(field).to_bytes(_LENGTH_BYTES, "little") + field + value
+
+
 class Fields(Collection):
     """`nbytes` counts fields and values. Changes meet their limits before the first write, and the
     caller calls `save` after them."""
@@ -52,7 +56,7 @@ class Fields(Collection):
             place = b"m" + digest_of(field)
             old = self._row(place)
             if old is None or self.kind == HASH:
-                row = len(field).to_bytes(_LENGTH_BYTES, "little") + field + value
+                row = _row_of(field, value)
                 self.db.spend(0, WRITE_COST * len(row))
                 changes.append((place, row, 0 if old is None else len(old)))
         before = self.count
@@ -67,15 +71,28 @@ class Fields(Collection):
         """Returns how many were there."""
         sizes: dict[bytes, int] = {}
         for field in fields:
-            place = b"m" + digest_of(field)
-            row = self._row(place)
+            row = self._row(b"m" + digest_of(field))
             if row is not None:
-                sizes[place] = len(row) - _LENGTH_BYTES
-        for place, size in sizes.items():
-            self.delete(place)
-            self.nbytes -= size
-        self.count -= len(sizes)
+                sizes[field] = len(row) - _LENGTH_BYTES
+        for field, size in sizes.items():
+            self.take_out(field, size)
         return len(sizes)
+
+    def take_out(self, field: bytes, nbytes: int) -> None:
+        """Removes a field that was just read, and has so many bytes with its value."""
+        self.delete(b"m" + digest_of(field))
+        self.count -= 1
+        self.nbytes -= nbytes
+
+    def replace(self, values: dict[bytes, bytes]) -> None:
+        """Saves this new collection, with fields that were read before, in place of its key."""
+        self.count = len(values)
+        self.nbytes = sum([len(field) + len(value) for field, value in values.items()])
+        self.db.spend(0, WRITE_COST * self.nbytes)
+        self.db.delete(self.key)
+        for field, value in values.items():
+            self.put(b"m" + digest_of(field), _row_of(field, value), is_new=True)
+        self.save()
 
     def items(self) -> list[tuple[bytes, bytes]]:
         """All fields with their values."""

@@ -14,6 +14,8 @@ INT_MIN: Final = -(2**63)
 INT_MAX: Final = 2**63 - 1
 NO_INTEGER: Final = "ERR value is not an integer or out of range"
 NO_FLOAT: Final = "ERR value is not a valid float"
+DIGIT_COST: Final = 512
+"""Arithmetic on a digit of a fraction takes as long as reading so many bytes."""
 
 _FLOAT_BYTES_MAX: Final = 5119
 _FLOAT: Final = re.compile(
@@ -62,7 +64,10 @@ def to_float(text: bytes, problem: str = NO_FLOAT, *, saturates: bool = False) -
 
 def add_decimals(value: bytes, increment: bytes) -> bytes:
     """The sum for INCRBYFLOAT. Fractions make it the same on every processor."""
-    first, second = _to_long(value), _to_long(increment)
+    return add_longs(to_long(value), to_long(increment))
+
+
+def add_longs(first: Fraction | None, second: Fraction | None) -> bytes:
     total = None if first is None or second is None else _rounded(first + second)
     if total is None or abs(total) >= _LONG_END:
         raise CommandError("ERR increment would produce NaN or Infinity")
@@ -88,11 +93,11 @@ def _exponent_of(found: re.Match[bytes]) -> int:
     return int(max(-float(_EXPONENT_MAX), min(exponent, float(_EXPONENT_MAX))))
 
 
-def _to_long(text: bytes) -> Fraction | None:
-    """None for an infinity."""
+def to_long(text: bytes, problem: str = NO_FLOAT) -> Fraction | None:
+    """A `long double`; None for an infinity."""
     found = _match(text)
     if found is None:
-        raise CommandError(NO_FLOAT)
+        raise CommandError(problem)
     if found.group("decimal"):
         digits, base = Fraction(Decimal(found.group("decimal").decode())), 10
     elif found.group("hex"):
@@ -102,7 +107,7 @@ def _to_long(text: bytes) -> Fraction | None:
         return None
     number = _rounded(digits * Fraction(base) ** _exponent_of(found))
     if digits and not 0 < number < _LONG_END:
-        raise CommandError(NO_FLOAT)
+        raise CommandError(problem)
     return -number if text.startswith(b"-") else number
 
 

@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.redis.command import ALL_KEYS, KEY_PAIRS, Command
 from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.expiring import UNITS, expire_at, time_of
-from cluster.primitives.redis.numbers import INT_MAX, INT_MIN, add_decimals, digits_in, to_int
+from cluster.primitives.redis.numbers import (
+    DIGIT_COST,
+    INT_MAX,
+    INT_MIN,
+    add_decimals,
+    digits_in,
+    to_int,
+)
 from cluster.primitives.redis.replies import (
     OK,
     ONE,
@@ -25,9 +32,6 @@ if TYPE_CHECKING:
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-
-_DIGIT_COST: Final = 512
-"""Arithmetic on a digit of a fraction takes as long as reading so many bytes."""
 
 
 class _Options:
@@ -194,7 +198,7 @@ def _add(db: Database, key: bytes, increment: int) -> bytes:
 def _incrbyfloat(db: Database, words: Words) -> bytes:
     record = db.string(words[1])
     value = _number(record)
-    db.spend(0, _DIGIT_COST * (digits_in(value) + digits_in(words[2])))
+    db.spend(0, DIGIT_COST * (digits_in(value) + digits_in(words[2])))
     total = add_decimals(value, words[2])
     _change(db, words[1], record, total)
     return bulk(total)

@@ -6,8 +6,9 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.command import Command
-from cluster.primitives.redis.listing import PAGE_BYTES_MAX, PAGE_WORK_MAX, ScanOptions, to_cursor
+from cluster.primitives.redis.listing import ScanOptions, to_cursor
 from cluster.primitives.redis.numbers import to_int
+from cluster.primitives.redis.paging import is_small, page, start_of
 from cluster.primitives.redis.replies import (
     EMPTY_ARRAY,
     SYNTAX,
@@ -45,10 +46,6 @@ _KINDS: Final = {
     b"ZRANGEBYLEX": (BY_LEX, False),
     b"ZREVRANGEBYLEX": (BY_LEX, True),
 }
-_SMALL: Final = 128
-"""A set with at most so many members is scanned in one page, as in Redis."""
-_CURSOR_BYTES: Final = 6
-"""A cursor is the beginning of a digest, short enough for a number in JavaScript."""
 _SAMPLE: Final = 8
 
 
@@ -106,29 +103,13 @@ def _zscan(db: Database, words: Words) -> bytes:
         return array([bulk(b"0"), EMPTY_ARRAY])
     options = ScanOptions(words[3:], has_type=False)
     pattern = db.pattern(options.glob)
-    if _is_small(zset):
+    if is_small(zset):
         entries, cursor = by_rank(zset, 0, -1, back=False), 0
     else:
-        room = min(PAGE_BYTES_MAX, PAGE_WORK_MAX // (1 + pattern.effort))
-        entries, cursor = _page(zset, cursor, options.count, room)
+        start = start_of(cursor)
+        entries, cursor = page(db, zset.by_digest(start), start, options.count, pattern)
     found = [entry for entry in entries if db.matches(pattern, entry[SCORE_BYTES:])]
     return array([bulk(b"%d" % cursor), reply_of(found, with_scores=True, resp3=False)])
-
-
-def _is_small(zset: Zset) -> bool:
-    return zset.count <= _SMALL and zset.nbytes <= PAGE_BYTES_MAX
-
-
-def _page(zset: Zset, cursor: int, count: int, room: int) -> tuple[list[Entry], int]:
-    entries: list[Entry] = []
-    start = cursor.to_bytes(8, "big")[-_CURSOR_BYTES:]
-    for digest, entry in zset.by_digest(start):
-        if (len(entries) >= count or room < 0) and not digest.startswith(start):
-            return entries, int.from_bytes(digest[:_CURSOR_BYTES], "big")
-        zset.db.spend(1, 0)
-        entries.append(entry)
-        room -= len(entry)
-    return entries, 0
 
 
 def _zrandmember(db: Database, words: Words) -> bytes:
@@ -145,7 +126,7 @@ def _zrandmember(db: Database, words: Words) -> bytes:
 def _draw(zset: Zset, count: int) -> list[Entry]:
     """Draws from the members that follow a random digest; a negative `count` allows repeats."""
     wanted, dice = abs(count), zset.db.dice()
-    size = zset.count if _is_small(zset) else min(zset.count, wanted + _SAMPLE)
+    size = zset.count if is_small(zset) else min(zset.count, wanted + _SAMPLE)
     zset.db.spend(max(wanted, size), 0)
     start = int(dice.random() * 2**48).to_bytes(6, "big")
     pool = [entry for _, entry in islice(chain(zset.by_digest(start), zset.by_digest(b"")), size)]

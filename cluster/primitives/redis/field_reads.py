@@ -1,0 +1,95 @@
+"""What hashes and sets read in the same way: pages, random draws, and lists for replies."""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv.kept import HASH
+from cluster.primitives.redis.database import ELEMENTS_MAX, check_reply
+from cluster.primitives.redis.field_rows import Fields, split
+from cluster.primitives.redis.listing import ScanOptions, to_cursor
+from cluster.primitives.redis.numbers import INT_MAX, to_int
+from cluster.primitives.redis.paging import is_small, page, start_of
+from cluster.primitives.redis.replies import EMPTY_ARRAY, CommandError, array, bulk
+
+if TYPE_CHECKING:
+    from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.database import Database
+    from cluster.primitives.redis.dice import Dice
+
+_BULK_BYTES: Final = 16
+"""At most what RESP adds to a field or a value."""
+_RUNS: Final = 8
+_SPARE: Final = 16
+"""A draw reads up to `_RUNS` runs of neighbours, each with so many more than it needs. The first
+field after a random digest would be unfair, as the gaps between digests differ."""
+
+
+def checked_bulks(values: list[bytes]) -> list[bytes]:
+    """Encodes them, unless they are too long for one reply."""
+    check_reply(sum([len(value) for value in values]) + _BULK_BYTES * len(values))
+    return [bulk(value) for value in values]
+
+
+def flat(items: list[tuple[bytes, bytes]]) -> list[bytes]:
+    return [each for item in items for each in item]
+
+
+def scan(db: Database, words: Words, kind: int) -> bytes:
+    cursor = to_cursor(words[2])
+    fields = Fields(db, words[1], kind, db.find(words[1]))
+    if not fields.count:
+        return array([bulk(b"0"), EMPTY_ARRAY])
+    options = ScanOptions(words[3:], has_type=False)
+    pattern = db.pattern(options.glob)
+    if is_small(fields):
+        items, cursor = fields.items(), 0
+    else:
+        start = start_of(cursor)
+        rows, cursor = page(db, fields.by_digest(start), start, options.count, pattern)
+        items = [split(row) for row in rows]
+    found = [item for item in items if db.matches(pattern, item[0])]
+    shown = flat(found) if kind == HASH else [member for member, _ in found]
+    return array([bulk(b"%d" % cursor), array(checked_bulks(shown))])
+
+
+def to_count(text: bytes) -> int:
+    """The count of HRANDFIELD and SRANDMEMBER."""
+    count = to_int(text)
+    if count < -INT_MAX:
+        raise CommandError(
+            f"ERR value is out of range, value must between {-INT_MAX} and {INT_MAX}"
+        )
+    return count
+
+
+def draw(fields: Fields, count: int) -> list[tuple[bytes, bytes]]:
+    """Random fields with their values; a negative `count` allows repeats."""
+    wanted = abs(min(count, fields.count))
+    if not wanted or not fields.count:
+        return []
+    size = min(fields.count, wanted + _SPARE * min(wanted, _RUNS), ELEMENTS_MAX)
+    fields.db.spend(max(wanted, size), 0)
+    dice = fields.db.dice()
+    pool = [split(row) for row in _sample(fields, size, min(wanted, _RUNS), dice)]
+    if count < 0:
+        return [pool[int(dice.random() * size)] for _ in range(wanted)]
+    for at in range(wanted):
+        other = at + int(dice.random() * (size - at))
+        pool[at], pool[other] = pool[other], pool[at]
+    return pool[:wanted]
+
+
+def _sample(fields: Fields, size: int, runs: int, dice: Dice) -> list[bytes]:
+    """So many different rows, from runs that begin at random digests."""
+    if size == fields.count:
+        return [row for _, row in fields.by_digest(b"")]
+    rows: dict[bytes, bytes] = {}
+    for run in range(1, runs + 1):
+        start, goal = int(dice.random() * 2**48).to_bytes(6, "big"), size * run // runs
+        for digest, row in chain(fields.by_digest(start), fields.by_digest(b"")):
+            rows[digest] = row
+            if len(rows) == goal:
+                break
+    return list(rows.values())
