@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.kv.kept import HASH, LIST, SET, STREAM, ZSET
 from cluster.primitives.redis.collection import TYPE_NAMES, Collection
 from cluster.primitives.redis.command import ALL_KEYS, TWO_KEYS, Command
 from cluster.primitives.redis.numbers import to_int
@@ -28,6 +29,14 @@ if TYPE_CHECKING:
 _KEY_BYTES: Final = 56
 _ELEMENT_BYTES: Final = 80
 """About what a key and an element take in the store beside their content."""
+_ENCODINGS: Final = {
+    ZSET: b"skiplist",
+    HASH: b"hashtable",
+    SET: b"hashtable",
+    LIST: b"quicklist",
+    STREAM: b"stream",
+}
+"""What Redis calls those of its large collections."""
 
 
 def _exists(db: Database, words: Words) -> bytes:
@@ -96,7 +105,7 @@ def database_number(text: bytes) -> int:
 
 def _encoding(db: Database, words: Words) -> bytes:
     record = db.find(words[2])
-    return null(db.resp3) if record is None else bulk(b"skiplist" if record.head else b"raw")
+    return null(db.resp3) if record is None else bulk(_ENCODINGS.get(record.kind, b"raw"))
 
 
 def _usage(db: Database, words: Words) -> bytes:

@@ -12,8 +12,10 @@ from cluster.primitives.redis.lists import LIST_COMMANDS
 from cluster.primitives.redis.pops import LIST_POPS, ZSET_POPS
 from cluster.primitives.redis.scripts import SCRIPT_COMMANDS, SCRIPT_INTERNALS
 from cluster.primitives.redis.sets import SET_COMMANDS
+from cluster.primitives.redis.sorting import SORT_COMMANDS
 from cluster.primitives.redis.streams.table import STREAM_COMMANDS, STREAM_INTERNALS
 from cluster.primitives.redis.strings import STRING_COMMANDS
+from cluster.primitives.redis.zset_algebra import ZSET_ALGEBRA
 from cluster.primitives.redis.zset_reads import ZSET_READS
 from cluster.primitives.redis.zset_writes import ZSET_WRITES
 
@@ -22,11 +24,11 @@ if TYPE_CHECKING:
 
 GROUPS: Final = {
     "string": STRING_COMMANDS,
-    "generic": KEY_COMMANDS + EXPIRY_COMMANDS + LISTING_COMMANDS,
+    "generic": KEY_COMMANDS + EXPIRY_COMMANDS + LISTING_COMMANDS + SORT_COMMANDS,
     "hash": HASH_COMMANDS,
     "list": LIST_COMMANDS + LIST_POPS,
     "set": SET_COMMANDS,
-    "sorted-set": ZSET_WRITES + ZSET_READS + ZSET_POPS,
+    "sorted-set": ZSET_WRITES + ZSET_READS + ZSET_ALGEBRA + ZSET_POPS,
     "stream": STREAM_COMMANDS,
     "scripting": SCRIPT_COMMANDS,
     "transactions": [WATCH],

@@ -1,0 +1,147 @@
+"""SORT and SORT_RO, without patterns: these name keys that only the elements reveal."""
+
+from __future__ import annotations
+
+from sys import float_info
+from typing import TYPE_CHECKING, Final
+
+from cluster.levels import SCRIPTS
+from cluster.primitives.kv.kept import LIST, SET, ZSET
+from cluster.primitives.redis.command import Command
+from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.field_reads import checked_bulks
+from cluster.primitives.redis.field_rows import Fields
+from cluster.primitives.redis.list_rows import RIGHT, ListRows
+from cluster.primitives.redis.numbers import to_float, to_int
+from cluster.primitives.redis.replies import SYNTAX, CommandError, array, integer
+from cluster.primitives.redis.zset_ranges import by_rank
+from cluster.primitives.redis.zset_rows import SCORE_BYTES, Zset
+
+if TYPE_CHECKING:
+    from cluster.primitives.kv.keyspace import Record
+    from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.database import Database
+
+_ARGUMENTS: Final = {b"LIMIT": 2, b"STORE": 1, b"BY": 1, b"GET": 1}
+_NO_NUMBER: Final = "ERR One or more scores can't be converted into double"
+_PATTERNS: Final = (
+    "ERR SORT with GET, or BY with a pattern, is not served by Flo: fetch the other keys with MGET"
+    " or in a script, or keep the weights in a sorted set"
+)
+
+
+class _Options:
+    __slots__ = ("back", "by_bytes", "limit", "offset", "sorts", "target")
+
+    def __init__(self, words: Words) -> None:
+        self.back = False
+        self.by_bytes = False
+        self.sorts = True
+        self.offset = 0
+        self.limit = -1
+        self.target: bytes | None = None
+        at = 2
+        while at < len(words):
+            option = words[at].upper()
+            end = at + 1 + _ARGUMENTS.get(option, 0)
+            if end > len(words) or (option == b"STORE" and words[0].upper() == b"SORT_RO"):
+                raise CommandError(SYNTAX)
+            self._take(option, words[at + 1 : end])
+            at = end
+
+    def _take(self, option: bytes, arguments: Words) -> None:
+        if option in (b"ASC", b"DESC"):
+            self.back = option == b"DESC"
+        elif option == b"ALPHA":
+            self.by_bytes = True
+        elif option == b"LIMIT":
+            self.offset, self.limit = max(0, to_int(arguments[0])), to_int(arguments[1])
+        elif option == b"STORE":
+            self.target = arguments[0]
+        elif option == b"BY" and b"*" not in arguments[0]:
+            self.sorts = False
+        else:
+            raise CommandError(_PATTERNS if arguments else SYNTAX)
+
+    def indexes(self, count: int) -> tuple[int, int]:
+        """The first and the last of those that LIMIT chooses, counted in ascending order."""
+        end = count if self.limit < 0 else min(count, self.offset + self.limit)
+        return (count - end, count - 1 - self.offset) if self.back else (self.offset, end - 1)
+
+
+def _sort(db: Database, words: Words) -> bytes:
+    options = _Options(words)
+    record = db.find(words[1])
+    if options.sorts or record is None or record.kind == SET:
+        elements = sorted(_read(db, words[1], record, None))
+        if options.sorts and not options.by_bytes:
+            elements.sort(key=_number)
+        # A set has no order that DESC could turn.
+        options.back = options.back and (options.sorts or options.target is not None)
+        first, last = options.indexes(len(elements))
+        elements = elements[first : last + 1] if first <= last else []
+    else:
+        elements = _read(db, words[1], record, options)
+    if options.back:
+        elements.reverse()
+    if options.target is None:
+        return array(checked_bulks(elements))
+    _store(db, options.target, elements)
+    return integer(len(elements))
+
+
+def _read(db: Database, key: bytes, record: Record | None, part: _Options | None) -> list[bytes]:
+    """All elements, or a `part` of a list or a sorted set."""
+    if record is not None and record.kind == LIST:
+        rows = ListRows(db, key, record)
+        first, last = (0, rows.count - 1) if part is None else part.indexes(rows.count)
+        return rows.elements(first, last)
+    if record is not None and record.kind == ZSET:
+        zset = Zset(db, key, ZSET, record)
+        first, last = (0, zset.count - 1) if part is None else part.indexes(zset.count)
+        entries = by_rank(zset, first, last, back=False) if first <= last else []
+        return [entry[SCORE_BYTES:] for entry in entries]
+    return [member for member, _ in Fields(db, key, SET, record).items()]
+
+
+def _number(element: bytes) -> float:
+    text = element.partition(b"\x00")[0]  # Redis reads it as a C string.
+    number = to_float(text.lstrip(), _NO_NUMBER) if text else 0.0
+    if 0 < abs(number) < float_info.min:
+        raise CommandError(_NO_NUMBER)
+    return number
+
+
+def _store(db: Database, key: bytes, elements: list[bytes]) -> None:
+    db.spend(0, WRITE_COST * sum([len(element) for element in elements]))
+    db.delete(key)
+    if elements:
+        target = ListRows(db, key, None)
+        target.push(RIGHT, elements)
+        target.save()
+
+
+def _keys(words: Words) -> Words:
+    target: Words = ()
+    at = 2
+    while at < len(words):
+        option = words[at].upper()
+        if option == b"STORE":
+            target = words[at + 1 : at + 2] or target
+        at += 1 + _ARGUMENTS.get(option, 0)
+    return words[1:2] + target
+
+
+_OPTIONS: Final = "key [BY nosort] [LIMIT offset count] [ASC|DESC] [ALPHA]"
+SORT_COMMANDS: Final = [
+    Command(
+        f"SORT {_OPTIONS} [STORE target]",
+        -2,
+        "write",
+        _sort,
+        "Sorts a list, a set or a sorted set.",
+        level=SCRIPTS,
+        find_keys=_keys,
+    ),
+    Command(f"SORT_RO {_OPTIONS}", -2, "readonly", _sort, "Sorts, in a read.", level=SCRIPTS),
+]
