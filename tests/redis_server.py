@@ -28,6 +28,7 @@ def redis_server(*options: str) -> Iterator[int]:
         if os.environ.get("CI"):
             pytest.fail("redis-server is not installed")
         pytest.skip("needs redis-server")
+    environment = os.environ | {"LC_ALL": "C"}  # SORT ALPHA follows the locale.
     # Redis cannot choose a port itself, and another process may take a free one first.
     for _ in range(ATTEMPTS_MAX):
         port = _free_port()
@@ -35,7 +36,9 @@ def redis_server(*options: str) -> Iterator[int]:
         with TemporaryDirectory() as directory:
             log = Path(directory, "log")
             with log.open("wb") as output:
-                process = subprocess.Popen(command, cwd=directory, stdout=output, stderr=output)
+                process = subprocess.Popen(
+                    command, cwd=directory, env=environment, stdout=output, stderr=output
+                )
             try:
                 if _becomes_ready(process, log):
                     yield port

@@ -5,6 +5,7 @@ from importlib import import_module
 from tests.resp.area import Area
 
 _MODULES: list[str] = [
-    # One line for each, such as "grammar_hashes".
+    "grammar_hashes",
+    "grammar_sets",
 ]
 AREAS: list[Area] = [import_module(f"tests.resp.{name}").AREA for name in _MODULES]

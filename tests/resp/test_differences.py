@@ -44,8 +44,19 @@ DIFFERENCES = {
         ("CLIENT SETINFO LIB-NAME mine", "+OK"),
         ("CLIENT NO-TOUCH ON", "+OK"),
     ],
+    "a key that only the elements name could live in another partition": [
+        ("SADD s 1; SORT s BY w*", "-ERR SORT with GET, or BY with a pattern, is not served"),
+        ("SADD s 1; SORT_RO s GET #", "-ERR SORT with GET, or BY with a pattern, is not served"),
+    ],
+    "fields and members are in the order of their digests": [
+        ("HSET h a 1 b 2 c 3; HVALS h", "*3\r\n$1\r\n3"),
+        ("SADD s 1 2 3; SMEMBERS s", "*3\r\n$1\r\n2"),
+    ],
     "NUL separates namespace and key": [("SET a\0b 1", "-ERR the key contains a NUL")],
-    "scores are ordered by their bytes, so there is one zero": [("ZINCRBY z -0 a", "$1\r\n0")],
+    "scores are ordered by their bytes, so there is one zero": [
+        ("ZINCRBY z -0 a", "$1\r\n0"),
+        ("ZADD z 0 a; ZUNION 1 z WEIGHTS -1 WITHSCORES", "*2\r\n$1\r\na\r\n$1\r\n0"),
+    ],
     "inputs, work and quotations in errors have limits": [
         (f"GET {'k' * 4086}", "-ERR the key has 4086 bytes"),
         (f"KEYS {'k' * 4097}", "-ERR the pattern has 4097 bytes"),
@@ -69,6 +80,7 @@ DIFFERENCES = {
     "without API keys any password is right": [("AUTH any", "+OK")],
     "data is stored in other structures": [
         ("SET a 1; OBJECT ENCODING a", "$3\r\nraw"),
+        ("HSET h a 1; OBJECT ENCODING h", "$9\r\nhashtable"),
         ("SET a 1; MEMORY USAGE a", ":58"),
     ],
 }

@@ -52,6 +52,32 @@ def sorted_sets(client):
     yield client.zremrangebylex("l", "[b", "(d")
 
 
+def hashes(client):
+    yield client.hset("h", "a", 1), client.hrandfield("h"), client.hrandfield("h", -2, True)
+    yield client.hset("h", mapping={"a": 2, "b": "x"}), client.hsetnx("h", "c", 0.5)
+    yield client.execute_command("HMSET", "h", "d", ""), client.hdel("h", "d", "e")
+    yield client.hincrby("h", "a", 3), client.hincrbyfloat("h", "c", 0.25)
+    yield client.hget("h", "a"), client.hmget("h", "b", "e"), client.hgetall("h")
+    yield client.hexists("h", "b"), client.hstrlen("h", "c"), client.hlen("h")
+    yield sorted(client.hkeys("h")), sorted(client.hvals("h")), dict(client.hscan_iter("h", "[ab]"))
+
+
+def sets(client):
+    yield client.sadd("s", 1), client.srandmember("s"), client.srandmember("s", -2)
+    yield client.spop("s"), client.sadd("s", 1), client.spop("s", 2)
+    yield client.sadd("s", 1, 2, 3, 10), client.sadd("t", 3, 4), client.srem("s", 1, 5)
+    yield client.smove("s", "t", 2), client.smembers("s"), client.scard("t")
+    yield client.sismember("s", 3), client.smismember("s", [2, 3]), set(client.sscan_iter("t"))
+    yield client.sinter("s", "t"), client.sunion("s", "t"), client.sdiff("s", "t")
+    yield client.sinterstore("u", "s", "t"), client.sdiffstore("u", "t", "s")
+    yield client.sunionstore("u", "s", "t"), client.sintercard(2, ["u", "t"], limit=2)
+    yield client.sort("u", 1, 2, desc=True), client.sort_ro("u", alpha=True)
+    yield client.zadd("z", {"3": 0.5, "x": 2}), client.zintercard(2, ["z", "s"])
+    yield client.zunion({"z": 2, "s": 3}, withscores=True), client.zinter(["z", "s"], "MIN", True)
+    yield client.zdiff(["z", "s"], withscores=True), client.zdiffstore("y", ["z", "s"])
+    yield client.zunionstore("y", ["y", "t"]), client.zinterstore("y", ["y", "z"], "MAX")
+
+
 def transactions(client):
     with client.pipeline() as pipe:
         yield repr(pipe.set("a", 1).zcard("a").incr("a").execute(raise_on_error=False))
@@ -78,7 +104,9 @@ def connection(client):
     yield client.auth("any", "default"), client.reset(), client.quit()
 
 
-@pytest.mark.parametrize("calls", [strings, keys, sorted_sets, transactions, connection])
+@pytest.mark.parametrize(
+    "calls", [strings, keys, sorted_sets, hashes, sets, transactions, connection]
+)
 def test_same_results(ports, protocol, calls):
     def results(port):
         with Redis("127.0.0.1", port, protocol=protocol, socket_timeout=60) as client:

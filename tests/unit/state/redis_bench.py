@@ -3,6 +3,7 @@
 from collections import Counter
 
 from cluster.primitives.kv import databases, keyspace
+from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
 from cluster.state.packing import pack
 from cluster.state.store import Table
@@ -58,8 +59,8 @@ class RedisBench(Bench):
             expiring = sum(each.expires_at_ms > 0 for each in records.values())
             assert databases.counts_of(txn, PREFIX) == (len(records), expiring)
         assert len(self.rows(Table.EXPIRY)) == expiring
-        heads = [each.head for each in records.values() if each.head]
-        expected = [(head[:8], 2 * int.from_bytes(head[8:16], "little")) for head in heads]
+        heads = [(each.head, 1 + (each.kind == ZSET)) for each in records.values() if each.head]
+        expected = [(head[:8], rows * int.from_bytes(head[8:16], "little")) for head, rows in heads]
         found = Counter(key[:8] for key, _ in self.rows(Table.ELEMENTS))
         assert sorted(found.items()) == sorted(expected)
         history = [key for key, _ in self.rows(Table.HISTORY)]
