@@ -210,6 +210,9 @@ class Assembly:
             )
             keys = AccessCalls(self.access, self.dispatcher, config.node_id, self._want_control)
             self.dispatcher.on_tick.append(keys.tick)
+        self.broadcast = self._handler.broadcast
+        self.broadcast.devices = devices
+        self.dispatcher.on_tick.append(self.broadcast.tick)
         self._handler.attach(
             partitions=self.groups,
             forwarding=self.forwarding,

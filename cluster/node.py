@@ -214,7 +214,8 @@ class NodeCore:
         config = self.config
         flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
         pool = Pool(self.router, self._loop.call_soon)
-        resp = partial(RespDoor, Server(config, self._clock, SystemRandom()), pool)
+        server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
+        resp = partial(RespDoor, server, pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}
         )

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
@@ -18,12 +18,11 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.config import Limits
     from cluster.doors.door import Received
+    from cluster.doors.owner import AnswerOwner
     from cluster.doors.runner import RequestRunner
     from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
-    from cluster.room import Room
     from cluster.routing.relay import Blocked
 
 logger = logging.getLogger("flo.gateway")
@@ -33,37 +32,6 @@ _PROGRESS_BYTES: Final = 64 << 10
 
 _SMALL: Final = frozenset((wire.Pong, wire.Done))
 """Short answers that the node gives itself; they are never refused."""
-
-
-class AnswerOwner(Protocol):
-    """The part of `Gateway` that `ClientAnswers` uses."""
-
-    @property
-    def limits(self) -> "Limits": ...
-
-    @property
-    def loop(self) -> asyncio.AbstractEventLoop: ...
-
-    @property
-    def router(self) -> "RequestRunner": ...
-
-    @property
-    def is_stopping(self) -> bool:
-        """Whether the node ends its connections."""
-        ...
-
-    @property
-    def unread(self) -> "Room":
-        """Unread answers of all clients."""
-        ...
-
-    def has_room(self, nbytes: int) -> bool:
-        """Whether clients may leave this many more bytes unread."""
-        ...
-
-    def flush_later(self, answers: "ClientAnswers") -> None:
-        """Calls `answers.flush` at the end of this pass of the event loop."""
-        ...
 
 
 class _Slot:
@@ -144,7 +112,7 @@ class ClientAnswers:
 
     def __init__(
         self,
-        gateway: AnswerOwner,
+        gateway: "AnswerOwner",
         transport: asyncio.Transport,
         caller: "Caller",
         *,
@@ -273,6 +241,28 @@ class ClientAnswers:
         slot.frame = answer
         self._slots.append(slot)
         self.add(answer, in_order=True)
+
+    def interpose(self, frame: bytes, *, needs_room: bool) -> bool:
+        """See `Link.send`."""
+        if needs_room and not self._has_share(len(frame)):
+            return False
+        slots = self._slots
+        while slots and (made := slots[0].frame) is not None:
+            self._ready.append(made)
+            slots.popleft().is_next = True
+        self._out_of_order += 1
+        self.add(frame, in_order=False)
+        return True
+
+    def _has_share(self, nbytes: int) -> bool:
+        """A client may leave as much unread as all still have room for. So the slowest are refused
+        first, and some room stays for the others."""
+        if not self.has_room(nbytes):
+            return False
+        if self._unread.has(self._counted_bytes + nbytes):
+            return True
+        self.count()
+        return self._gateway.has_room(self._counted_bytes + nbytes)
 
     def has_room(self, nbytes: int) -> bool:
         """Whether an answer of this length may be buffered until the client reads it."""

@@ -231,11 +231,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._settle()
 
     def _run_portion(self) -> None:
+        if not self._may_run:
+            return
         if self._requests.parse():
             self._is_starved = False  # Once forgotten, it would never be told to read on.
             self._gateway.intake.forget(self)
-        if not self._may_run:
-            return
         held, serial, answers = self._requests.parsed, self._requests.serial, self._answers
         router = self._gateway.router if serial is None else serial.runner
         # No answer is written during this loop, so every request that it runs stays unanswered.
@@ -322,6 +322,9 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._requests.parsed.append(item)
             self._gateway.flush_later(self._answers)  # Requests run after a flush.
 
+    def send(self, frame: bytes, *, needs_room: bool) -> bool:
+        return self._answers.interpose(frame, needs_room=needs_room)
+
     @property
     def is_behind(self) -> bool:
         return self._read_paused or has_send_queue(self._transport)
@@ -348,7 +351,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._drop_requests()
         self._pause_reading()
         self._closing = True
-        if self._pusher is not None:
+        if self._pusher is not None or self._requests.serial is not None:
             self._answers.stop_blocking()
         if not self._answers.unanswered and not self._requests.are_pending:
             self._close_transport()

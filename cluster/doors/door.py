@@ -109,6 +109,11 @@ class Link(Protocol):
         """Queues a request or a message of the door's own, behind those of the client."""
         ...
 
+    def send(self, frame: bytes, *, needs_room: bool) -> bool:
+        """Sends bytes behind the answers that are made, and before those that are awaited. With
+        `needs_room` it returns false instead if too much is unread."""
+        ...
+
     @property
     def is_behind(self) -> bool:
         """Whether answers wait for the client to read, or its requests for the node."""

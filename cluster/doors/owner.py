@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from cluster.doors.client_answers import AnswerOwner
-
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Callable
 
     from cluster.config import Limits
@@ -14,7 +13,40 @@ if TYPE_CHECKING:
     from cluster.doors.connection import Connection, Successor
     from cluster.doors.door import Door, Link, SerialDoor
     from cluster.doors.intake import Intake
+    from cluster.doors.runner import RequestRunner
+    from cluster.room import Room
     from flo.wire.status import Refusal
+
+
+class AnswerOwner(Protocol):
+    """The part of `Gateway` that `ClientAnswers` uses."""
+
+    @property
+    def limits(self) -> Limits: ...
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop: ...
+
+    @property
+    def router(self) -> RequestRunner: ...
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether the node ends its connections."""
+        ...
+
+    @property
+    def unread(self) -> Room:
+        """Unread answers of all clients."""
+        ...
+
+    def has_room(self, nbytes: int) -> bool:
+        """Whether clients may leave this many more bytes unread."""
+        ...
+
+    def flush_later(self, answers: ClientAnswers) -> None:
+        """Calls `answers.flush` at the end of this pass of the event loop."""
+        ...
 
 
 class ConnectionOwner(AnswerOwner, Protocol):

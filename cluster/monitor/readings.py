@@ -49,6 +49,8 @@ def read_requests(sources: "Sources", into: Readings) -> None:
     into.add("flo_refused_total", ("access",), sources.parts.router.admission.gate.refused)
     for reason, count in counts.reasons.items():
         into.add("flo_refused_total", (reason,), count)
+    for reason, count in sources.parts.broadcast.dropped.items():
+        into.add("flo_published_dropped_total", (reason,), count)
 
 
 def read_connections(sources: "Sources", into: Readings) -> None:

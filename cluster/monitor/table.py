@@ -40,6 +40,12 @@ METRICS: tuple[Metric, ...] = (
     Metric("flo_unanswered_requests", "gauge", _DOOR, "Requests whose answers are not written yet"),
     Metric("flo_waiting_requests", "gauge", _DOOR, "Blocked requests, which wait for data"),
     Metric("flo_unsent_bytes", "gauge", _DOOR, "Answers that clients have not read"),
+    Metric(
+        "flo_published_dropped_total",
+        "counter",
+        ("reason",),
+        "Messages of Redis clients that a node or a subscriber was too slow for",
+    ),
     Metric("flo_event_loop_delay_seconds", "histogram", (), "By how much the node's timer is late"),
     Metric("flo_raft_leader", "gauge", _PARTITION, "1 if this node leads the partition, else 0"),
     Metric("flo_raft_term", "gauge", _PARTITION, "The Raft term"),

@@ -9,6 +9,7 @@ from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
 from cluster.raft.messages import KINDS, MalformedMessageError
 from cluster.routing.access import ACCESS
+from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
 from cluster.routing.forwarding import FORWARD_KINDS
 from cluster.routing.peer_news import NEWS, PeerNews
 from cluster.storage.sealed_files import DataDirectoryError
@@ -44,6 +45,7 @@ class NodePeerHandler:
         self.clocks = PeerClocks(clock)
         self.news = PeerNews(topology, self.clocks, clock)
         self.reports = Reports(clock)
+        self.broadcast = Broadcast(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
         self._takes_part: set[int] = set()
         self._forwarding: Forwarding
@@ -100,6 +102,7 @@ class NodePeerHandler:
             logger.error("cannot record the identity of node %d: %s", node_id, error)
         self._upgrade.connected(node_id)
         self.reports.connected(node_id)
+        self.broadcast.connected(node_id, self._levels.get(node_id, 0))
         if self._access is not None and self._levels[node_id] >= ACCESS_LEVEL:
             self._forwarding.unheard.add(node_id)
             self._access.connected(node_id)
@@ -125,6 +128,7 @@ class NodePeerHandler:
                 partition.tick()
                 self._request_turn(number)
         self._forwarding.peer_lost(node_id)
+        self.broadcast.disconnected(node_id)
         self._dispatcher.peer_changed()
 
     def on_refused(self, node_id: "NodeId", refused: "Refused") -> None:
@@ -144,6 +148,9 @@ class NodePeerHandler:
         kind = cast(int, message[0])  # The link has checked it.
         if kind in FORWARD_KINDS:
             self._forwarding.receive(node_id, message)
+            return
+        if kind in (QUESTION, ANSWER):
+            self.broadcast.receive(node_id, message)
             return
         if kind == NEWS:
             self.news.hear(node_id, message)

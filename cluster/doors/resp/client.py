@@ -5,12 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.cursors import Cursors
+from cluster.doors.resp.subscriptions import Subscriptions
 from cluster.primitives.redis.replies import CommandError, shown
 from cluster.primitives.redis.running import homes
+from cluster.routing.broadcast import Broadcast
 from flo.wire.redis_messages import DATABASES, RESP3, TAGGED
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from random import Random
 
     from cluster.clock import Clock
@@ -58,7 +61,10 @@ class Space:
 
 
 class Server:
-    def __init__(self, config: NodeConfig, clock: Clock, rng: Random) -> None:
+    def __init__(
+        self, config: NodeConfig, clock: Clock, rng: Random, broadcast: Broadcast | None = None
+    ) -> None:
+        """Without `broadcast`, messages stay on this node."""
         self.config = config
         self.clock = clock
         self.rng = rng
@@ -68,6 +74,8 @@ class Server:
             Space(named.get(number, namespace), config.partition_count)
             for number, namespace in enumerate(DATABASES)
         ]
+        self.broadcast = broadcast or Broadcast(clock)
+        self.subscriptions = Subscriptions(self.broadcast)
         self.clients: dict[int, Client] = {}
         self.started_at = clock.monotonic()
         self.connections = 0
@@ -107,7 +115,9 @@ class Transaction:
 
 
 class Client:
-    def __init__(self, server: Server, runner: RequestRunner, link: Link) -> None:
+    def __init__(
+        self, server: Server, runner: RequestRunner, link: Link, wake: Callable[[], None]
+    ) -> None:
         server.connections += 1
         self.id = server.connections
         self.server = server
@@ -117,10 +127,18 @@ class Client:
         self.connected_at = self.heard_at = server.clock.monotonic()
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False
+        self.is_blocked = False
+        self.wake = wake
+        """Goes on with a command that waits for no partition."""
+        self.names: list[dict[bytes, None]] = [{}, {}, {}]
+        """What it has subscribed to, by the kind."""
+        self.subscribed_bytes = 0
+        """Above 0 for a subscriber."""
         self.reset()
         server.clients[self.id] = self
 
     def reset(self) -> None:
+        self.server.subscriptions.remove_all(self)
         self.name = b""
         self.number = 0
         """Of the database; -1 for a namespace that was selected by its name."""

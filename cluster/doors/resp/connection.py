@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.doors.resp.client import Space
 from cluster.doors.resp.info import REDIS_VERSION
 from cluster.doors.resp.steps import NodeCommand, RefusedError
+from cluster.doors.resp.subscriptions import CHANNEL, PATTERN, SHARD
 from cluster.primitives.redis.keys import database_number
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
@@ -15,6 +16,7 @@ from cluster.primitives.redis.replies import (
     SYNTAX,
     CommandError,
     bulk,
+    bulks,
     integer,
     mapping,
     null,
@@ -34,9 +36,15 @@ NAME_BYTES_MAX: Final = 512
 _TYPES: Final = (b"normal", b"master", b"replica", b"slave", b"pubsub")
 
 
-def _ping(_client: Client, words: Words) -> bytes:
+def _echo(_client: Client, words: Words) -> bytes:
+    return bulk(words[1])
+
+
+def _ping(client: Client, words: Words) -> bytes:
     if len(words) > 2:
         raise CommandError(wrong_arity("ping"))
+    if client.subscribed_bytes and not client.resp3:
+        return bulks([b"pong", words[1] if len(words) == 2 else b""])
     return bulk(words[1]) if len(words) == 2 else status(b"PONG")
 
 
@@ -156,12 +164,15 @@ def _reply(client: Client, words: Words) -> bytes:
 def _line(client: Client) -> bytes:
     transaction = client.transaction if client.is_queueing else None
     now = client.server.clock.monotonic()
+    states = {"P": client.subscribed_bytes > 0, "x": client.is_queueing, "b": client.is_blocked}
+    flags = "".join([flag for flag, holds in states.items() if holds]) or "N"
     # redis-py needs the fields that are always 0.
     return (
         f"id={client.id} addr={client.link.address('peername')}"
         f" laddr={client.link.address('sockname')} name={client.name.decode()}"
         f" age={int(now - client.connected_at)} idle={int(now - client.heard_at)}"
-        f" flags={'N' if transaction is None else 'x'} db={client.number} sub=0 psub=0"
+        f" flags={flags} db={client.number} sub={len(client.names[CHANNEL])}"
+        f" psub={len(client.names[PATTERN])} ssub={len(client.names[SHARD])}"
         f" multi={-1 if transaction is None else len(transaction.queued)}"
         " qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=0 user=default"
         f" resp={3 if client.resp3 else 2} lib-name={client.library[b'lib-name'].decode()}"
@@ -219,12 +230,12 @@ def _matches(client: Client, name: bytes, value: bytes) -> bool:
         raise CommandError(SYNTAX)
     if value.lower() not in _TYPES:
         raise CommandError(f"ERR Unknown client type '{shown(value)}'")
-    return value.lower() == b"normal"
+    return value.lower() == (b"pubsub" if client.subscribed_bytes else b"normal")
 
 
 CONNECTION_COMMANDS: Final[list[Command]] = [
     NodeCommand("PING [message]", -1, _ping, "Checks the connection."),
-    NodeCommand("ECHO message", 2, _ping, "Returns the message."),
+    NodeCommand("ECHO message", 2, _echo, "Returns the message."),
     NodeCommand("QUIT", -1, _quit, "Closes the connection."),
     NodeCommand("RESET", 1, _reset, "Makes the connection like a new one."),
     NodeCommand("SELECT number|namespace", 2, _select, "Chooses a database or a namespace."),

@@ -10,17 +10,16 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.connection import Introduction, text_of
 from cluster.doors.door import Received, Replied, SerialDoor
-from cluster.doors.resp import blocking, transactions
+from cluster.doors.resp import blocking, pubsub, transactions
 from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
-from cluster.doors.resp.pubsub import publish_from
 from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.spread import PAGED, SPLIT, WHOLE
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError
 from cluster.doors.resp.table import find, why_not
-from cluster.gate.counts import RESP
+from cluster.gate.counts import NOT_TIMED, RESP
 from cluster.gate.refusals import UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.state.packing import pack
@@ -62,7 +61,7 @@ class RespDoor(SerialDoor):
     def __init__(self, server: Server, runner: RequestRunner, link: Link) -> None:
         self.runner = runner
         self.awaited = 0
-        self._client = Client(server, runner, link)
+        self._client = Client(server, runner, link, self._wake)
         self._queue: deque[Words | Fault] = deque()
         self._reader = Reader(self._queue, server.config.limits.value_bytes_max)
         self._burst = Burst(server.clock)
@@ -80,6 +79,8 @@ class RespDoor(SerialDoor):
         self._asks: list[Ask] = []
         """The requests of its next step."""
         self._outcomes: dict[int, Outcome] = {}
+        self._sleeps = False
+        """The command in steps waits for `Client.wake`."""
         self._is_dropped = False
         self._keyless = 0
         """Commands since the client last had rights."""
@@ -94,9 +95,9 @@ class RespDoor(SerialDoor):
 
     @property
     def has_backlog(self) -> bool:
-        if self._is_dropped:
-            return len(self._asks) > 0
-        return len(self._asks) > 0 or len(self._queue) > 0 or self._client.is_leaving
+        if self._sleeps or len(self._asks) > 0:
+            return True
+        return not self._is_dropped and (len(self._queue) > 0 or self._client.is_leaving)
 
     def receive(self, data: bytes) -> list[Received | Replied]:
         client = self._client
@@ -114,6 +115,8 @@ class RespDoor(SerialDoor):
                 return [Replied(replied, close="")]
             else:
                 replied += self._take_next(items)
+                if client.subscribed_bytes and not client.is_leaving:
+                    break  # The next command may cause messages, which must follow this reply.
         is_keyless = not client.caller.has_rights and not self.has_backlog
         if is_keyless and self._reader.buffered_bytes > KEYLESS_BYTES_MAX:
             return [Replied(replied + error(NO_AUTH), close="")]
@@ -133,8 +136,9 @@ class RespDoor(SerialDoor):
             self._burst.begin()
 
     def drop(self) -> None:
-        self._is_dropped = True
+        self._is_dropped = self._client.is_leaving = True
         self._queue.clear()
+        self._client.server.subscriptions.remove_all(self._client)
         self._client.server.clients.pop(self._client.id, None)
 
     def _say(self, name: str, reply: bytes, refusal: Refusal | None = None) -> bytes:
@@ -143,6 +147,8 @@ class RespDoor(SerialDoor):
             tally = self._tallies[name] = self._counts.tally(RESP, name, is_work=name != "ping")
         if reply and reply[0] == _ERROR:
             tally.count(refusal or _WRONG, self._began)
+        elif self._began == NOT_TIMED:
+            tally.count(reply, NOT_TIMED)
         else:
             # As in `Tally.count`: one call less for each command.
             tally.prompt += 1
@@ -152,8 +158,9 @@ class RespDoor(SerialDoor):
         client.server.commands += 1
         if client.skips:
             client.skips -= 1
-            return b""
-        return b"" if client.is_silent else reply
+        elif not client.is_silent:
+            return reply
+        return reply if name in pubsub.SUBSCRIBING and reply[0] != _ERROR else b""
 
     def _take_next(self, items: list[Received | Replied]) -> bytes:
         """Begins the next command; returns its reply if that is there at once."""
@@ -178,11 +185,21 @@ class RespDoor(SerialDoor):
         mistake = row.mistake_in(words, client.space.namespace, client.space.is_tagged)
         if mistake is not None:
             return self._say(row.name, transactions.refuse(client, mistake, row))
+        mistake = pubsub.mistake_of_subscriber(client, row) if client.subscribed_bytes else None
+        if mistake is not None:
+            ending = row if row.name == "exec" else None
+            return self._say(row.name, transactions.refuse(client, mistake, ending))
         if client.is_queueing and row.name not in transactions.NEVER_QUEUED:
             return self._say(row.name, transactions.queue(client, row, words))
         home = self._home_of(row, words)
         if home != _AT_NODE:
             return self._send_batch(items, row, words, home)
+        return self._serve(row, words)
+
+    def _serve(self, row: Command, words: Words) -> bytes:
+        client = self._client
+        if row.name in pubsub.PUBLISHING and pubsub.is_publication(words):
+            return self._publish(words)
         try:
             served = self._server_of(row, words)(client, words)
         except CommandError as failure:
@@ -193,6 +210,21 @@ class RespDoor(SerialDoor):
         if isinstance(served, bytes):
             return self._say(row.name, served)
         self._steps, self._names = served, [row.name]
+        return self._step(None)
+
+    def _publish(self, words: Words) -> bytes:
+        """The publications that follow each other share a round trip between the nodes."""
+        client, queue, batch, nbytes = self._client, self._queue, [words], bytes_in(words)
+        most = 1 if client.skips or client.subscribed_bytes else BATCH_COMMANDS_MAX
+        while queue and len(batch) < most and type(queue[0]) is not Fault:
+            following = cast("Words", queue[0])
+            nbytes += bytes_in(following)
+            if nbytes > BATCH_BYTES_MAX or not pubsub.is_publication(following):
+                break
+            batch.append(following)
+            queue.popleft()
+        self._steps = pubsub.publish(client, batch)
+        self._names = [each[0].lower().decode() for each in batch]
         return self._step(None)
 
     def _home_of(self, row: Command, words: Words) -> int:
@@ -271,7 +303,7 @@ class RespDoor(SerialDoor):
             return b"".join([self._say(name, reply, outcome) for name in self._names])
         replies = outcome.replies
         if self._has_scripts:
-            replies = publish_from(self._client, replies)
+            replies = pubsub.publish_from(self._client, replies)
         if len(replies) < len(batch):
             self._queue.extendleft(reversed(batch[len(replies) :]))
             # What a partition puts off has taken room in its log nevertheless.
@@ -300,6 +332,8 @@ class RespDoor(SerialDoor):
         if refusal is not None:
             return self._step([refusal for _ in asks])
         self.awaited, self._writes = len(asks), type(asks[0].body) in (RedisWrite, RedisTake)
+        if self._client.is_blocked:
+            self._began = NOT_TIMED
         for place, ask in enumerate(asks):
             encode = partial(self._end_part, place)
             items.append(Received(ask.body, ask.context, ASKER, encode, minds_room=True))
@@ -312,6 +346,10 @@ class RespDoor(SerialDoor):
         outcomes, self._outcomes = self._outcomes, {}
         return self._step([outcomes[each] for each in range(len(outcomes))])
 
+    def _wake(self) -> None:
+        self._sleeps, self.awaited = False, 0
+        self._client.link.send(self._step([]), needs_room=False)
+
     def _step(self, outcomes: list[Outcome] | None) -> bytes:
         """Goes on to the next step, or returns the reply."""
         steps = self._steps
@@ -320,6 +358,8 @@ class RespDoor(SerialDoor):
         try:
             # Compiled, `next` would drop the value of the end.
             self._asks = steps.__next__() if outcomes is None else steps.send(outcomes)
+            if not self._asks:
+                self._sleeps, self.awaited = True, 1
             return b""
         except StopIteration as end:
             reply: bytes = end.value
@@ -329,4 +369,6 @@ class RespDoor(SerialDoor):
             cause = cast(Refusal, refusal.args[0])
             reply = self._burst.refuse(cause)
         self._steps = None
+        for name in self._names[1:]:
+            self._say(name, b"")  # `reply` has theirs too.
         return self._say(self._names[0], reply, cause)

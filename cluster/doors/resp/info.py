@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.spread import flush_all
 from cluster.doors.resp.steps import NodeCommand, request, run_all
+from cluster.doors.resp.subscriptions import CHANNEL, PATTERN, SHARD
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import (
@@ -68,7 +69,7 @@ def _sections(client: Client) -> dict[str, dict[str, object]]:
         "Clients": {
             "connected_clients": len(server.clients),
             "maxclients": server.config.limits.connections_max,
-            "blocked_clients": 0,
+            "blocked_clients": len([each for each in server.clients.values() if each.is_blocked]),
         },
         "Memory": {
             "used_memory": memory,
@@ -81,6 +82,9 @@ def _sections(client: Client) -> dict[str, dict[str, object]]:
             "total_connections_received": server.connections,
             "total_commands_processed": server.commands,
             "evicted_keys": 0,
+            "pubsub_channels": len(server.subscriptions.tables[CHANNEL]),
+            "pubsub_patterns": len(server.subscriptions.tables[PATTERN]),
+            "pubsubshard_channels": len(server.subscriptions.tables[SHARD]),
         },
         "Replication": {"role": "master", "connected_slaves": 0},
         "Cluster": {"cluster_enabled": 0},

@@ -18,6 +18,15 @@ if TYPE_CHECKING:
 WITHOUT_KEY: Final = frozenset(("auth", "hello", "quit", "reset"))
 _EVERYWHERE: Final = frozenset(("flushall", "client|kill"))
 """These need `admin` in all namespaces."""
+_OF_CHANNELS: Final = {
+    "publish": WRITE,
+    "spublish": WRITE,
+    "subscribe": READ,
+    "psubscribe": READ,
+    "ssubscribe": READ,
+    "pubsub": READ,
+}
+"""These need a right in the selected namespace, which a message carries."""
 
 
 def refusal_of(client: Client, row: Command) -> Refusal | None:
@@ -33,4 +42,5 @@ def refusal_of(client: Client, row: Command) -> Refusal | None:
         return None
     if name in _EVERYWHERE:
         return caller.refuse_right(ADMIN, None, name)
-    return caller.refuse_right(0, None, name)
+    right = _OF_CHANNELS.get(name.partition("|")[0], 0)
+    return caller.refuse_right(right, client.space.namespace if right else None, name)

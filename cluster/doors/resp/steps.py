@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Outcome: TypeAlias = "RedisReplies | Refusal"
 Steps: TypeAlias = "Generator[list[Ask], list[Outcome], T]"
-"""Yields requests that run at the same time, and gets their outcomes."""
+"""Yields requests that run at the same time, and gets their outcomes. After yielding none, it
+waits for `Client.wake`."""
 Serve: TypeAlias = "Callable[[Client, Words], bytes | Steps[bytes]]"
 
 ASKER: Final = Asker(door=RESP)

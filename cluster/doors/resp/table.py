@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.doors.resp.connection import CONNECTION_COMMANDS
 from cluster.doors.resp.errors import not_served, unknown
 from cluster.doors.resp.info import SERVER_COMMANDS
+from cluster.doors.resp.pubsub import PUBSUB_COMMANDS
 from cluster.doors.resp.steps import NodeCommand
 from cluster.doors.resp.transactions import TRANSACTION_COMMANDS
 from cluster.levels import release_of
@@ -142,6 +143,7 @@ _COMMAND: Final = NodeCommand("COMMAND", -1, _info, "Describes all commands.")
 GROUPS: Final[dict[str, list[Command]]] = {
     **PARTITION_GROUPS,
     "transactions": PARTITION_GROUPS["transactions"] + TRANSACTION_COMMANDS,
+    "pubsub": PUBSUB_COMMANDS,
     "connection": CONNECTION_COMMANDS,
     "server": [
         *SERVER_COMMANDS,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.client import Transaction
 from cluster.doors.resp.errors import refused
-from cluster.doors.resp.pubsub import publish_from
+from cluster.doors.resp.pubsub import SUBSCRIBING, is_publication, publish_all, without_publications
 from cluster.doors.resp.reader import bytes_in
 from cluster.doors.resp.rights import refusal_of
 from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, run_all, values_of
@@ -82,7 +82,7 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
     assert transaction is not None, "MULTI comes first"
     if row.name == "flushall" or (row.name == "select" and words[1] != b"%d" % client.number):
         return refuse(client, _OTHER_DATABASE)
-    if row.name in ("hello", "client|reply"):
+    if row.name in ("hello", "client|reply") or row.name in SUBSCRIBING:
         return refuse(client, "ERR Command not allowed inside a transaction")
     if row.run is not None and not row.has_keys and not client.space.is_tagged:
         return refuse(client, f"CROSSSLOT '{row.name}' needs all partitions: send it outside MULTI")
@@ -134,22 +134,41 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
     outcomes = yield from run_all(_requests(client, transaction))
     for outcome in outcomes:
         if not isinstance(outcome, Refusal):
-            replies = publish_from(client, outcome.replies)
+            replies = outcome.replies
         elif outcome.reason == Reason.CAS_MISMATCH:
             return null_array(client.resp3)
         else:
             raise RefusedError(outcome)
-    items: list[bytes] = []
-    of_partition, room = iter(replies), _NODE_BYTES_MAX
-    for row, words in transaction.queued:
-        if not isinstance(row, NodeCommand):
-            items.append(next(of_partition))
-            continue
-        served = _serve(client, row, words) if room > 0 else error(_TOO_MUCH)
-        item = served if isinstance(served, bytes) else (yield from served)
-        items.append(item)
-        room -= len(item) + (_ADMIN_BYTES if "admin" in row.flags else 0)
+    items = yield from _publish(client, transaction, replies)
+    room = _NODE_BYTES_MAX
+    for at, (row, words) in enumerate(transaction.queued):
+        if isinstance(row, NodeCommand) and not items[at]:
+            served = _serve(client, row, words) if room > 0 else error(_TOO_MUCH)
+            item = served if isinstance(served, bytes) else (yield from served)
+            items[at] = item
+            is_slow = "admin" in row.flags or "pubsub" in row.flags
+            room -= len(item) + (_ADMIN_BYTES if is_slow else 0)
     return array(items)
+
+
+def _publish(
+    client: Client, transaction: Transaction, replies: tuple[bytes, ...]
+) -> Steps[list[bytes]]:
+    """Sends all messages in their order, before anything waits and the client may be gone. Returns
+    the replies, which are empty for the node's other commands."""
+    items: list[bytes] = []
+    commands: list[Words] = []
+    places: dict[int, int] = {}
+    of_partition = iter(replies)
+    for row, words in transaction.queued:
+        if is_publication(words):
+            places[len(items)] = len(commands)
+            commands.append(words)
+        items.append(b"" if row.run is None else without_publications(next(of_partition), commands))
+    counts = yield from publish_all(client, commands)
+    for at, place in places.items():
+        items[at] = counts[place]
+    return items
 
 
 def _check(client: Client, transaction: Transaction) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from cluster.primitives.redis.replies import CommandError
 from cluster.state.packing import pack, unpack
 
 if TYPE_CHECKING:
@@ -12,6 +13,12 @@ if TYPE_CHECKING:
 MARK: Final = 62
 """The first byte of such a reply, which is that of a push in RESP3."""
 _HEAD_BYTES: Final = 5
+CHANNEL_BYTES_MAX: Final = 4096
+
+
+def check_channel(name: bytes) -> None:
+    if len(name) > CHANNEL_BYTES_MAX:
+        raise CommandError(f"ERR the channel has {len(name)} bytes: at most {CHANNEL_BYTES_MAX}")
 
 
 def with_publications(reply: bytes, commands: list[Words]) -> bytes:

@@ -6,7 +6,7 @@ from functools import partial
 from time import thread_time
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.redis.publications import with_publications
+from cluster.primitives.redis.publications import check_channel, with_publications
 from cluster.primitives.redis.replies import (
     ZERO,
     CommandError,
@@ -158,6 +158,7 @@ class ScriptCalls(Scripting):
             return bulk(words[1]) if len(words) == 2 else status(b"PONG")
         if not may_write:
             raise CommandError(_READ_ONLY)
+        check_channel(words[1])
         db.check_value(len(words[2]))
         self.nbytes += _bytes_of(words)
         self.check(0)
