@@ -63,7 +63,7 @@ def read_reply(stream: BinaryIO) -> Reply:
     if kind in b"$=" and text != b"-1":
         body = stream.read(int(text) + 2)
         return Reply(line + body, body[:-2])
-    if kind in b"*~%":
+    if kind in b"*~%>":
         items = tuple(read_reply(stream) for _ in range(int(text) * (2 if kind == b"%" else 1)))
         return Reply(line + b"".join(each.raw for each in items), items=items)
     return Reply(line, text)
