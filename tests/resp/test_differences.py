@@ -49,7 +49,7 @@ DIFFERENCES = {
         ("SADD s 1; SORT_RO s GET #", "-ERR SORT with GET, or BY with a pattern, is not served"),
     ],
     "fields and members are in the order of their digests": [
-        ("HSET h a 1 b 2 c 3; HVALS h", "*3\r\n$1\r\n3"),
+        ("HSET h b 2 a 1; HVALS h", "*2\r\n$1\r\n1"),
         ("SADD s 1 2 3; SMEMBERS s", "*3\r\n$1\r\n2"),
     ],
     "NUL separates namespace and key": [("SET a\0b 1", "-ERR the key contains a NUL")],

@@ -172,10 +172,10 @@ def test_rows_and_sizes_agree_after_any_changes(bench, seed):
         "HSET K M M M M; HSETNX K M M; HDEL K M M; HINCRBY K M 70; SADD K M M M; SREM K M M;"
         " SPOP K 2; SMOVE K K M; SUNIONSTORE K K K; SDIFFSTORE K K K; ZUNIONSTORE K 2 K K;"
         " SORT K ALPHA STORE K; COPY K K REPLACE; RENAME K K; PEXPIRE K 5; DEL K; DEL K"
-    ).split(";")
+    )
     choices = {"K": "abcdef", "M": ["", "1", "22", "x" * 600, "y"]}
     for at_ms in range(500):
-        form = rng.choice(forms).split()
+        form = rng.choice(forms.split(";")).split()
         bench([rng.choice(choices.get(each, [each])) for each in form], at_ms=at_ms)
         for kind, read, width in (("hash", "HGETALL", 2), ("set", "SMEMBERS", 1)):
             for key in bench(f"SCAN 0 TYPE {kind}")[1] if at_ms % 10 == 0 else ():
