@@ -8,12 +8,12 @@ call in line; the ending call never does so itself. A call that was refused temp
 retried with a tick.
 
 A topic that begins with `p` is woken by every topic `k` (a key) that continues it; a NUL at its end
-stands for the end of the key. A Redis command may wait for any of several keys: see `_line_of`.
+stands for the end of the key. A Redis pop queues in the line of each key that it waits for.
 """
 
 from __future__ import annotations
 
-from bisect import insort
+from bisect import bisect_left, insort
 from heapq import heapify, heappop, heappush
 from itertools import count, islice
 from typing import TYPE_CHECKING, Protocol
@@ -97,14 +97,15 @@ class Waiting:
         """
         if not self._enter(call):
             return False
-        topic, *wider = call.topics
-        if topic not in self._parked:
-            self._parked[topic] = []
-            if topic.startswith(_PREFIX):
-                self._prefixes[len(topic)] = self._prefixes.get(len(topic), 0) + 1
-        insort(self._parked[topic], call, key=_ticket_of)
+        own, wider = _split(call.topics)
+        for topic in own:
+            if topic not in self._parked:
+                self._parked[topic] = []
+                if topic.startswith(_PREFIX):
+                    self._prefixes[len(topic)] = self._prefixes.get(len(topic), 0) + 1
+            insort(self._parked[topic], call, key=_ticket_of)
         for each in wider:
-            self._followers.setdefault(each, set()).add(topic)
+            self._followers.setdefault(each, set()).add(own[0])
         return True
 
     def hold(self, call: Patient) -> bool:
@@ -132,7 +133,7 @@ class Waiting:
             # Sorted, so that a simulation is reproducible.
             for follower in sorted(self._followers.get(topic, ())):
                 calls = self._parked[follower]
-                line = topic if self.is_early else _line_of(calls[0], topic)
+                line = topic if self.is_early else _line_of(calls[0])
                 lines.setdefault(line, []).extend(calls[:served] if calls[0].is_write else calls)
             for line, calls in lines.items():
                 self._wake_first(sorted(calls, key=_ticket_of), served, line)
@@ -233,11 +234,14 @@ class Waiting:
         return found
 
     def _take_out(self, call: Patient) -> None:
-        topic, *wider = call.topics
-        parked = self._parked[topic]
-        parked.remove(call)
-        if parked:
-            return
+        own, wider = _split(call.topics)
+        for topic in own:
+            parked = self._parked[topic]
+            del parked[bisect_left(parked, call.ticket, key=_ticket_of)]
+            if not parked:
+                self._forget(topic, wider)
+
+    def _forget(self, topic: bytes, wider: tuple[bytes, ...]) -> None:
         del self._parked[topic]
         if topic.startswith(_PREFIX):
             self._prefixes[len(topic)] -= 1
@@ -250,11 +254,14 @@ class Waiting:
                 del self._followers[each]
 
 
-def _line_of(call: Patient, touched: bytes) -> bytes:
+def _split(topics: tuple[bytes, ...]) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
+    """Those that a call is parked under, and the wider ones."""
+    return (topics, ()) if topics[0].startswith(POPS) else (topics[:1], topics[1:])
+
+
+def _line_of(call: Patient) -> bytes:
     """Among calls woken by a wider topic, those of one line share what is served."""
     topics = call.topics
-    if topics[0].startswith(POPS):
-        return touched
     return topics[0] if topics[0].startswith(STREAM_READS) else topics[-2]
 
 

@@ -26,6 +26,7 @@ from cluster.primitives.redis.replies import (
     null_array,
     wrong_arity,
 )
+from cluster.primitives.redis.topics import key_topic
 from cluster.primitives.redis.zset_ranges import by_rank
 from cluster.primitives.redis.zset_rows import SCORE_BYTES, open_zset, score_of
 
@@ -100,7 +101,9 @@ def _move(db: Database, words: Words) -> bytes:
     source.pop(taken, items)
     target.push(given, [element])
     target.save()
-    if target is not source:
+    if target is source:  # The list has not grown, but has an element for the next who waits.
+        db.writing().touch(key_topic(LIST, db.prefix + words[1]), 1)
+    else:
         source.save()
     return bulk(element)
 

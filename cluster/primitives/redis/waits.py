@@ -54,7 +54,8 @@ def take(context: Context, command: TakeCommand) -> Result:
     if len(wait.keys) > 1 or not db.changes:
         # It may have been woken for data that it has left to the next call.
         for key in wait.keys:
-            context.touch(key_topic(wait.kind, db.prefix + key), 1)
+            if wait.kind == STREAM or keyspace.get(context.txn, db.prefix + key) is not None:
+                context.touch(key_topic(wait.kind, db.prefix + key), 1)
     return 0, REPLIES, replies
 
 
@@ -93,7 +94,7 @@ def pushed_to(command: Sequence[object]) -> Topics:
 
 def _wait_of(commands: tuple[Words, ...] | None) -> Wait:
     """Has no keys if the command does not block, or has a mistake, which running it tells."""
-    row = None if commands is None else look_up(COMMANDS, commands[0])
+    row = None if commands is None or len(commands) > 1 else look_up(COMMANDS, commands[0])
     if commands is None or row is None or row.blocks is None:
         return _NO_WAIT
     if row.mistake_in(commands[0], b"", is_tagged=True) is not None:
