@@ -19,8 +19,7 @@ from flo._names import encode_namespace, encode_prefix
 from flo.exceptions import ValidationError
 from flo.wire.export import unpack_rows
 from flo.wire.export_messages import (
-    KNOWS_ENGINE,
-    KNOWS_MEMBERS,
+    KNOWS_ALL,
     RUN_KINDS,
     RUNS,
     SECTIONS,
@@ -87,7 +86,7 @@ async def read_rows(
 ) -> AsyncGenerator[Row, None]:
     """Yields the rows after a place, of one namespace or of all (None). Raises FloError."""
     count = caller.partition_count
-    max_bytes = _PAGES_BYTES // count | KNOWS_MEMBERS | KNOWS_ENGINE
+    max_bytes = _PAGES_BYTES // count | KNOWS_ALL
     sources = [
         _Source(caller, ExportRead(partition, max_bytes, namespace, prefix, after))
         for partition in range(count)

@@ -26,8 +26,10 @@ from flo._export_runs import (
     run_parts,
 )
 from flo.wire.export_messages import (
+    ELEMENT_KINDS,
     IMPORT_DELIVERIES_MAX,
     PLACE_FIELDS,
+    POSITION,
     Kind,
     Place,
     Row,
@@ -51,12 +53,14 @@ from flo.wire.run_ids import format_id
 _VALUE_BYTES_MAX = 1 << 31
 _SHOWN_BYTES_MAX = 60
 _U32_MAX = (1 << 32) - 1
+_I64_MAX = (1 << 63) - 1
 _NAMESPACE = Text("namespace", NAMESPACE_BYTES_MAX, is_name=True)
 _KEY, _QUEUE, _STREAM = (
     Text(name, KEY_WITH_NAMESPACE_BYTES_MAX, is_name=True) for name in ("key", "queue", "stream")
 )
 _GROUP = Text("group", GROUP_NAME_BYTES_MAX, is_name=True)
 _VALUE, _PAYLOAD = Text("value", _VALUE_BYTES_MAX), Text("payload", _VALUE_BYTES_MAX)
+_MEMBER = Text("member", _VALUE_BYTES_MAX)
 
 _EXPIRES = Number("expires_at_ms", without=0, most=TTL_MS_MAX)
 _DELIVERIES = Number("delivery_count", most=IMPORT_DELIVERIES_MAX)
@@ -65,6 +69,9 @@ _NAMES: dict[Kind, str] = {
     Kind.VERSION: "version",
     Kind.KEY: "key",
     Kind.MEMBER: "member",
+    Kind.FIELD: "field",
+    Kind.SET_MEMBER: "set_member",
+    Kind.ELEMENT: "element",
     Kind.QUEUE: "queue",
     Kind.MESSAGE: "message",
     Kind.DEDUP: "dedup",
@@ -80,7 +87,13 @@ _NAMES: dict[Kind, str] = {
 _FIELDS: dict[Kind, tuple[Field, ...]] = {
     Kind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
     Kind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
-    Kind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, Score(), Text("member", _VALUE_BYTES_MAX)),
+    Kind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, Score(), _MEMBER),
+    Kind.FIELD: (_NAMESPACE, _KEY, _EXPIRES, Text("field", _VALUE_BYTES_MAX), _VALUE),
+    Kind.SET_MEMBER: (_NAMESPACE, _KEY, _EXPIRES, _MEMBER),
+    Kind.ELEMENT: (
+        *(_NAMESPACE, _KEY, _EXPIRES),
+        *(Number("position", least=-_I64_MAX, most=_I64_MAX, without=0), _VALUE),
+    ),
     Kind.QUEUE: (
         *(_NAMESPACE, _QUEUE, Choice("delivery", "lease", "consume")),
         Number("visibility_ms", least=1, most=LEASE_MS_MAX),
@@ -206,18 +219,25 @@ def place_of(row: Row) -> Place:
     """The place of a row, after which a read continues."""
     if row[0] == Kind.RUN_INPUT:
         return int(Kind.RUN), *row[1:5], LAST_PART
-    if row[0] == Kind.MEMBER:
-        return *row[:3], member_digest(cast(bytes, row[5]))
+    if row[0] == Kind.ELEMENT:
+        return *row[:3], POSITION.pack(cast(int, row[4]) >= 0, row[4])
+    if row[0] in ELEMENT_KINDS:
+        return *row[:3], member_digest(_element_in(row))
     return row[: PLACE_FIELDS[cast(int, row[0])]]
+
+
+def _element_in(row: Row) -> bytes:
+    return cast(bytes, row[4] if row[0] == Kind.FIELD else row[-1])
 
 
 def describe(row: Row) -> str:
     """Describes a row in words: message seq 7 of queue 'mail'."""
     if row[0] == Kind.RUN_INPUT:
         return f"run {format_id(cast(bytes, row[4]))} of {describe((Kind.FUNCTION, *row[1:3]))}"
-    if row[0] == Kind.MEMBER:
-        member = cast(bytes, row[5])[:_SHOWN_BYTES_MAX].decode(errors="replace")
-        return f"{describe((Kind.KEY, *row[1:3]))} (for its member {member!r})"
+    if row[0] in ELEMENT_KINDS:
+        noun = _BY_NUMBER[cast(int, row[0])][0].removeprefix("set_")
+        element = _element_in(row)[:_SHOWN_BYTES_MAX].decode(errors="replace")
+        return f"{describe((Kind.KEY, *row[1:3]))} (for its {noun} {element!r})"
     document = to_document(row)
     kind, fields = _BY_NUMBER[cast(int, row[0])]
     names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]

@@ -19,6 +19,7 @@ from flo.functions._following import Followed
 from flo.functions._triggers import trigger_key
 from flo.wire.engine_terms import ENGINE, home_of
 from flo.wire.export_messages import (
+    ELEMENT_KINDS,
     EXISTS,
     FUNCTIONS,
     IMPORT_FINISH,
@@ -91,7 +92,7 @@ class _Import:
         self._lanes = [_Lane(self) for _ in range(caller.partition_count)]
         self._name: _Name = (KEYS, b"", b"")
         self._number = 0
-        self._in_members = False
+        self._element_kind = 0
         self._phase = STREAMS
         self._spread: set[Row] = set()
         self._cursors: list[Row] = []
@@ -168,9 +169,9 @@ class _Import:
         kind, namespace, name = cast(_Name, row[:3])
         section = SECTIONS[kind]
         of = (section, namespace, name)
-        # A key that became a sorted set during the export may have versions before its members.
-        was_member, self._in_members = self._in_members, kind == Kind.MEMBER
-        if of == self._name and was_member == self._in_members:
+        # A key that became a collection during the export may have versions before its elements.
+        before, self._element_kind = self._element_kind, kind if kind in ELEMENT_KINDS else 0
+        if of == self._name and before == self._element_kind:
             self._number += 1
         elif section != KEYS and of < self._name:
             raise ValidationError(

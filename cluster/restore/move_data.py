@@ -19,8 +19,8 @@ from cluster.primitives.kv.past import digest_of, earlier_of, missing, slot_of
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.queue import dedup
 from cluster.primitives.runs.system import call_engine, needs_engine
+from cluster.primitives.transfer.elements import scan_elements
 from cluster.primitives.transfer.export import Scope, export_rows
-from cluster.primitives.transfer.members import scan_members
 from cluster.restore.moving import Move
 from cluster.state.store import ReadTransaction, Table
 from flo.functions._following import followed_by
@@ -84,8 +84,8 @@ def _move_keys(move: Move, txn: ReadTransaction) -> None:
         namespace, _, key = full.partition(b"\x00")
         target = move.home(namespace, key)
         if record.head:
-            members = scan_members(txn, full, record, b"")
-            _move_rows(move, target, (row for _, row in members if row))
+            elements = scan_elements(txn, full, record, b"")
+            _move_rows(move, target, (row for _, row in elements if row))
             continue
         earlier = list(_earlier(txn, full, record)) if record.writes > 1 else ()
         nbytes = len(full) + len(record.value) + sum([len(row) + 128 for _, row in earlier])
@@ -166,7 +166,7 @@ def _object_of(row: Row) -> tuple[int, bytes, bytes]:
 
 
 def _move_rows(move: Move, target: int, rows: Iterable[Row]) -> None:
-    """Those of one sorted set, queue or stream."""
+    """Those of one collection, queue or stream."""
     numbered = enumerate(rows)
     while batch := list(islice(numbered, _ROWS_MAX)):
         move.objects += len(batch)

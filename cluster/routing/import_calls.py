@@ -6,12 +6,22 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.gate import refusals
 from cluster.primitives.table import is_command
-from cluster.primitives.transfer.layouts import IMPORT_MEMBERS, first_fields, import_code
+from cluster.primitives.transfer.layouts import IMPORT_TYPES, first_fields, import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from flo.wire.engine_terms import home_of
 from flo.wire.errors import ProtocolError
 from flo.wire.export import unpack_rows
-from flo.wire.export_messages import KNOWS_ENGINE, KNOWS_MEMBERS, RUN_KINDS, SECTIONS, STREAMS, Kind
+from flo.wire.export_messages import (
+    KNOWS_ALL,
+    KNOWS_ENGINE,
+    KNOWS_MEMBERS,
+    KNOWS_TYPES,
+    RUN_KINDS,
+    SECTIONS,
+    STREAMS,
+    Kind,
+    needs_types,
+)
 from flo.wire.export_runs import needs_engine
 from flo.wire.limits import check_key, check_length, check_namespace
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
@@ -31,7 +41,7 @@ def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> 
     partition, source, flags, rows = request
     if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
         return _refuse_runs(request, partition_count)
-    if not is_command((IMPORT_MEMBERS, 0, 0, 0, source, flags, rows)):
+    if not is_command((IMPORT_TYPES, 0, 0, 0, source, flags, rows)):
         return refusals.malformed("a row is malformed, or a number too large")
     for _, row in rows:
         namespace, name = cast("tuple[bytes, bytes]", row[1:3])
@@ -54,10 +64,12 @@ def code_of_import(request: ImportRows) -> int:
 
 def refuse_page(packed: bytes, flags: int) -> Refusal | None:
     """Refuses a page to a client that cannot read it: a backup must not lack anything silently."""
-    for row in () if flags & KNOWS_ENGINE else unpack_rows(packed):
+    for row in () if flags == KNOWS_ALL else unpack_rows(packed):
+        if not flags & KNOWS_TYPES and needs_types(row):
+            return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
         if row[0] == Kind.MEMBER and not flags & KNOWS_MEMBERS:
             return _too_old(row, "sorted sets", "0.6.0")
-        if needs_engine(row):
+        if not flags & KNOWS_ENGINE and needs_engine(row):
             return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
     return None
 
@@ -107,3 +119,5 @@ def _check_row(row: Row, value_bytes_max: int) -> None:
             check_name("consumer", consumer)
     elif type(row[-1]) is bytes:
         check_length("value", row[-1], value_bytes_max)
+    if kind == Kind.FIELD:
+        check_length("field", cast(bytes, row[4]), value_bytes_max)

@@ -33,8 +33,7 @@ from flo.wire import messages as wire
 from flo.wire.access_messages import WRITE, Auth
 from flo.wire.export import pack_place, unpack_place
 from flo.wire.export_messages import (
-    KNOWS_ENGINE,
-    KNOWS_MEMBERS,
+    KNOWS_ALL,
     RUN_KINDS,
     ExportPage,
     ExportRead,
@@ -339,7 +338,7 @@ class Router:
             return
 
         code = EXPORT_RUNS if after and after[0] in RUN_KINDS else EXPORT
-        knows = max_bytes & (KNOWS_MEMBERS | KNOWS_ENGINE)
+        knows = max_bytes & KNOWS_ALL
 
         def exported(result: "Result") -> wire.Result | Refusal:
             rows, last = cast("tuple[bytes, bytes | None]", result[1:])

@@ -16,8 +16,10 @@ from flo.wire.codec import Codec
 from flo.wire.engine_terms import SYSTEM_KEY_BYTES_MAX
 from flo.wire.errors import refused, unreadable
 from flo.wire.export_messages import (
+    ELEMENT_KINDS,
     MEMBER_DIGEST_BYTES,
     PLACE_FIELDS,
+    POSITION,
     RUN_KINDS,
     ExportPage,
     ExportRead,
@@ -90,9 +92,10 @@ def is_place(place: object) -> bool:
     kind = fields[0]
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
-    if kind == Kind.MEMBER:
+    if kind in ELEMENT_KINDS:
+        size = POSITION.size if kind == Kind.ELEMENT else MEMBER_DIGEST_BYTES
         are_bytes = all(type(field) is bytes for field in fields[1:])
-        return are_bytes and len(cast("bytes", fields[3])) == MEMBER_DIGEST_BYTES
+        return are_bytes and len(cast("bytes", fields[3])) == size
     if kind in RUN_KINDS and not _is_among_runs(fields):
         return False
     return all(map(_is_part, fields[1:]))

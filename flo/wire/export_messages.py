@@ -9,6 +9,10 @@ which is unique, and after which a read can continue on any node.
                [1: it is a counter]
     MEMBER     namespace, key of a sorted set | expires_at_ms or 0, score as `SCORE`, member
                Its place ends with the `member_digest`, which the row lacks.
+    FIELD      namespace, key of a hash | expires_at_ms or 0, field, value      the same
+    SET_MEMBER namespace, key of a set | expires_at_ms or 0, member             the same
+    ELEMENT    namespace, key of a list | expires_at_ms or 0, position, value
+               Its place ends with the position as `POSITION`. An import ignores positions.
     QUEUE      namespace, queue | delivery, visibility_ms, max_attempts, last sequence
                [first_ms, max_ms of its pauses]
     MESSAGE    namespace, queue, sequence | state, until_ms or 0, dead-letter number or 0,
@@ -36,7 +40,7 @@ from __future__ import annotations
 from enum import IntEnum
 from hashlib import blake2b
 from struct import Struct
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, cast
 
 
 class Kind(IntEnum):
@@ -61,17 +65,27 @@ class Kind(IntEnum):
     POSTS = 17
     MEMBER = 18
     SYSTEM = 19
+    FIELD = 20
+    SET_MEMBER = 21
+    ELEMENT = 22
 
 
 RUN_KINDS = frozenset((*range(Kind.FUNCTION, Kind.POSTS + 1), int(Kind.SYSTEM)))
 """Those that `export_runs` describes."""
 
+TYPE_KINDS = frozenset((int(Kind.FIELD), int(Kind.SET_MEMBER), int(Kind.ELEMENT)))
+"""Those that came with 0.10.0."""
+ELEMENT_KINDS = TYPE_KINDS | {int(Kind.MEMBER)}
+"""Those that stand for one element of a key."""
+
+POSITION = Struct(">?q")
+"""Whether the position is not negative, and the position: these bytes sort as positions do."""
 SCORE = Struct(">d")
 MEMBER_DIGEST_BYTES = 16
 
 
 def member_digest(member: bytes) -> bytes:
-    """Orders the members of a sorted set."""
+    """Orders the members of a set or sorted set, and the fields of a hash."""
     return blake2b(member, digest_size=MEMBER_DIGEST_BYTES).digest()
 
 
@@ -96,14 +110,14 @@ PLACE_FIELDS: dict[int, int] = {
     Kind.FUNCTION: 3,
     Kind.RUN: 6,
     Kind.POSTS: 1,
-    Kind.MEMBER: 4,
+    **dict.fromkeys(ELEMENT_KINDS, 4),
     Kind.SYSTEM: 3,
 }
 """Number of fields in the place of each kind."""
 
 KEYS, QUEUES, STREAMS, FUNCTIONS, SYSTEM, RUNS = range(6)
 SECTIONS: dict[int, int] = {
-    **dict.fromkeys((Kind.VERSION, Kind.KEY, Kind.MEMBER), KEYS),
+    **dict.fromkeys((Kind.VERSION, Kind.KEY, *ELEMENT_KINDS), KEYS),
     **dict.fromkeys((Kind.QUEUE, Kind.MESSAGE, Kind.DEDUP), QUEUES),
     **dict.fromkeys((Kind.STREAM, Kind.RECORD, Kind.GROUP, Kind.CONSUMER, Kind.PENDING), STREAMS),
     Kind.FUNCTION: FUNCTIONS,
@@ -122,6 +136,21 @@ KNOWS_MEMBERS = 1 << 31
 a page with a MEMBER is refused."""
 KNOWS_ENGINE = 1 << 30
 """The same for nodes before 0.7.0, and the rows of which `export_runs.needs_engine` says so."""
+KNOWS_TYPES = 1 << 29
+"""The same for nodes before 0.10.0, and the rows of which `needs_types` says so."""
+KNOWS_ALL = KNOWS_MEMBERS | KNOWS_ENGINE | KNOWS_TYPES
+
+HEADER_BYTES_MAX = 2**16 - 1
+"""Of a header's name or value before 0.10.0. The fields of a Redis stream may be longer."""
+_STREAM_FIELDS = 8
+
+
+def needs_types(row: Row) -> bool:
+    """Whether releases before 0.10.0 would lose the row or a part of it."""
+    if row[0] == Kind.RECORD:
+        headers = cast("tuple[tuple[bytes, bytes], ...]", row[6])
+        return any(len(text) > HEADER_BYTES_MAX for pair in headers for text in pair)
+    return row[0] in TYPE_KINDS or (row[0] == Kind.STREAM and len(row) > _STREAM_FIELDS)
 
 
 class ExportRead(NamedTuple):

@@ -1,4 +1,4 @@
-"""Imports exported objects: keys here, sorted sets, queues and streams in modules of their own.
+"""Imports exported objects: keys here, collections, queues and streams in modules of their own.
 
 Times and sequence numbers stay the same. Only the versions of keys are new: higher than any that a
 client may remember from before.
@@ -17,6 +17,7 @@ from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.history import Version
 from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.keyspace import Record
+from cluster.primitives.transfer.elements import import_elements
 from cluster.primitives.transfer.import_queues import import_queue
 from cluster.primitives.transfer.import_runs import finish_runs
 from cluster.primitives.transfer.import_streams import import_stream
@@ -24,6 +25,7 @@ from cluster.primitives.transfer.marks import forget_marks
 from cluster.primitives.transfer.members import import_members
 from flo.wire.counters import COUNTER_BYTES
 from flo.wire.export_messages import (
+    ELEMENT_KINDS,
     EXISTS,
     EXPIRED,
     IMPORT_FINISH,
@@ -54,9 +56,11 @@ def restore(context: Context, command: ImportCommand) -> Result:
     _, _, _, _, source, flags, rows = command
     replace = bool(flags & IMPORT_REPLACE)
     outcomes = bytearray()
-    for (section, is_member, _, _), numbered in groupby(rows, key=_object_of):
-        if is_member:
+    for (section, element_kind, _, _), numbered in groupby(rows, key=_object_of):
+        if element_kind == Kind.MEMBER:
             outcomes += bytes(import_members(context, source, list(numbered), replace=replace))
+        elif element_kind:
+            outcomes += bytes(import_elements(context, source, list(numbered), replace=replace))
         elif section == KEYS:
             outcomes += bytes([_import_key(context, each, replace=replace) for each in numbered])
         else:
@@ -68,9 +72,9 @@ def restore(context: Context, command: ImportCommand) -> Result:
     return 0, bytes(outcomes), int(more)
 
 
-def _object_of(numbered: Numbered) -> tuple[int, bool, bytes, bytes]:
+def _object_of(numbered: Numbered) -> tuple[int, int, bytes, bytes]:
     kind, namespace, name = cast("tuple[int, bytes, bytes]", numbered[1][:3])
-    return SECTIONS[kind], kind == Kind.MEMBER, namespace, name
+    return SECTIONS[kind], kind if kind in ELEMENT_KINDS else 0, namespace, name
 
 
 def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:

@@ -27,9 +27,10 @@ from cluster.primitives.queue.rows import (
     decode_queue,
 )
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
+from cluster.primitives.transfer.elements import ROW_KINDS, scan_elements
 from cluster.primitives.transfer.export_streams import scan_stream
-from cluster.primitives.transfer.members import scan_members
 from flo.wire.export_messages import (
+    ELEMENT_KINDS,
     KEYS,
     MESSAGE_DEAD,
     MESSAGE_DELAYED,
@@ -143,9 +144,9 @@ def _scan_keys(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) 
         start = b"\x00".join(cast("tuple[bytes, bytes]", after[1:3]))
         is_inside = after[0] != Kind.KEY and scope.has(after)
         stored = keyspace.get(txn, start) if is_inside else None
-        if stored is not None and after[0] == Kind.MEMBER:
-            if stored.head and live(stored, stamp_ms) is not None:
-                yield from scan_members(txn, start, stored, cast(bytes, after[3]))
+        if stored is not None and after[0] in ELEMENT_KINDS:
+            if ROW_KINDS.get(stored.kind) == after[0] and live(stored, stamp_ms) is not None:
+                yield from scan_elements(txn, start, stored, cast(bytes, after[3]))
         elif stored is not None:
             yield from _scan_key(txn, stamp_ms, start, stored, cast(int, after[3]))
     prefix = scope.prefix
@@ -165,7 +166,7 @@ def _scan_key(
         yield place, None
         return
     if stored.head:
-        yield from scan_members(txn, full, stored, b"")
+        yield from scan_elements(txn, full, stored, b"")
         return
     if stored.writes > 1:
         for version, created_ms, value, counter in history.scan_earlier(txn, full, stored, after):

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.transfer.export import Scope, export_rows
 from flo.wire.export import pack_place, pack_rows, unpack_place
-from flo.wire.export_messages import Kind
+from flo.wire.export_messages import ELEMENT_KINDS, Kind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 EXPORT = 0xF005
 
-_EXPIRES_AT: dict[object, int] = {Kind.KEY: 5, Kind.MEMBER: 3}
+_EXPIRES_AT: dict[object, int] = {Kind.KEY: 5, **dict.fromkeys(ELEMENT_KINDS, 3)}
 """Index of the expiry time in the rows that have one."""
 
 

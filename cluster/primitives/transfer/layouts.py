@@ -23,6 +23,7 @@ from cluster.state.fields import (
     is_row,
 )
 from flo.wire.export_messages import (
+    HEADER_BYTES_MAX,
     IMPORT_DELIVERIES_MAX,
     IMPORT_FINISH,
     IMPORT_NUMBER_MAX,
@@ -30,6 +31,7 @@ from flo.wire.export_messages import (
     Kind,
     Numbered,
     Row,
+    needs_types,
 )
 from flo.wire.group_messages import GroupMode
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, IMPORT_ROWS_MAX, STREAM_PARTITIONS_MAX, TTL_MS_MAX
@@ -42,6 +44,8 @@ IMPORT_COUNTERS = 0xF032
 """The same for rows with marked counters, from level 6 on."""
 IMPORT_MEMBERS = 0xF062
 """The same for rows with members of sorted sets, from level 8 on."""
+IMPORT_TYPES = 0xF06A
+"""The same for hashes, sets, lists and Redis streams, from level 12 on."""
 
 ImportCommand: TypeAlias = "tuple[int, int, int, int, int, int, tuple[Numbered, ...]]"
 """source, flags, rows. The source is a number that identifies the exported file."""
@@ -79,7 +83,7 @@ class AnyRow(NamedTuple):
 
 
 _DELIVERIES = Number(0, IMPORT_DELIVERIES_MAX)
-_TEXT = Bytes(2**16 - 1)
+_TEXT = Bytes(HEADER_BYTES_MAX)
 _GROUP = Bytes(GROUP_NAME_BYTES_MAX)
 _NUMBER = Number(0, IMPORT_NUMBER_MAX)
 _ID = _Tuple((_NUMBER, U64))
@@ -132,14 +136,27 @@ _ALL_ROWS: dict[object, Layout] = {
 }
 """The rows from level 8 on."""
 
+_EXPIRES = Number(0, TTL_MS_MAX)
+_TYPE_ROWS: dict[object, Layout] = {
+    **_ALL_ROWS,
+    int(Kind.FIELD): (*_NAMES, _EXPIRES, VALUE, VALUE),
+    int(Kind.SET_MEMBER): (*_NAMES, _EXPIRES, VALUE),
+    int(Kind.ELEMENT): (*_NAMES, _EXPIRES, Number(-(2**63), 2**63 - 1), VALUE),
+    int(Kind.RECORD): (*_NAMES, _ID, U16, U32, ListOf((VALUE, VALUE), 1024), VALUE),
+}
+"""The rows from level 12 on."""
+_TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(Kind.STREAM): (_EXPIRES,)}
+
 
 def first_fields(row: Row) -> Row:
     """The fields that rows of this kind have at every level."""
-    return row[: len(_ALL_ROWS[row[0]])]
+    return row[: len(_TYPE_ROWS[row[0]])]
 
 
 def import_code(rows: tuple[Numbered, ...]) -> int:
     """The command that can import these rows."""
+    if any(needs_types(row) for _, row in rows):
+        return IMPORT_TYPES
     if any(row[0] == Kind.MEMBER for _, row in rows):
         return IMPORT_MEMBERS
     code = IMPORT
@@ -163,5 +180,6 @@ IMPORT_LAYOUT = _import_layout(_ROWS, {})
 IMPORT_MORE_LAYOUT = _import_layout(_ROWS, _MORE)
 IMPORT_COUNTERS_LAYOUT = _import_layout(_ROWS, {**_MORE, **_COUNTERS})
 IMPORT_MEMBERS_LAYOUT = _import_layout(_ALL_ROWS, {**_MORE, **_COUNTERS})
+IMPORT_TYPES_LAYOUT = _import_layout(_TYPE_ROWS, _TYPE_MORE)
 """Result: `(0, outcomes, more)`: one byte for each row; `more` is 1 if IMPORT_FINISH must be sent
 again."""

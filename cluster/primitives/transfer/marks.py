@@ -1,4 +1,4 @@
-"""Progress of an import in each sorted set, queue or stream, until it is finished.
+"""Progress of an import in each collection, queue or stream, until it is finished.
 
 META has a row for each: `import` + source + id -> number of the next row, id of the group that the
 last rows belonged to. An object without such a row was not created by this import, or the import is

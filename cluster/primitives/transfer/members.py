@@ -14,28 +14,22 @@ from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.zset_rows import SCORE_BYTES, Zset, score_of
 from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
-from flo.wire.export_messages import EXISTS, EXPIRED, REFUSED, SCORE, THERE, WRITTEN, Kind
+from flo.wire.export_messages import EXISTS, EXPIRED, REFUSED, SCORE, THERE, WRITTEN
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
-    from cluster.state.store import ReadTransaction
-    from flo.wire.export_messages import Numbered, Place, Row
+    from flo.wire.export_messages import Numbered, Row
 
 
 def scan_members(
-    txn: ReadTransaction, full: bytes, record: Record, after: bytes
-) -> Iterator[tuple[Place, Row | None]]:
-    """The members whose digests sort after `after`."""
-    namespace, _, key = full.partition(b"\x00")
-    zset = Zset(Database(txn, namespace, 0, 0, 0), key, ZSET, record)
-    for digest, entry in zset.by_digest(after + b"\x00"):
-        score, member = SCORE.pack(score_of(entry)), entry[SCORE_BYTES:]
-        row: Row = (Kind.MEMBER, namespace, key, record.expires_at_ms, score, member)
-        place: Place = (Kind.MEMBER, namespace, key, digest)
-        yield place, row
+    db: Database, key: bytes, record: Record, start: bytes
+) -> Iterator[tuple[bytes, Row]]:
+    """Digests from `start` on, each with a score and its member."""
+    for digest, entry in Zset(db, key, ZSET, record).by_digest(start):
+        yield digest, (SCORE.pack(score_of(entry)), entry[SCORE_BYTES:])
 
 
 def import_members(
@@ -49,7 +43,7 @@ def import_members(
     present = db.find(key)
     record = present if present is not None and present.kind == ZSET else None
     zset = Zset(db, key, ZSET, record)
-    mark = None if record is None else find_mark(context.txn, _id_of(record), source)
+    mark = None if record is None else find_mark(context.txn, id_of(record), source)
     if mark is None:
         if 0 < expires_at_ms <= context.stamp_ms:
             return [EXPIRED] * len(numbered)
@@ -61,11 +55,11 @@ def import_members(
     zset.save()
     saved = db.find(key)
     if saved is not None and zset.count:
-        put_mark(context.txn, _id_of(saved), Mark(source, max(mark.number, numbered[-1][0] + 1)))
+        put_mark(context.txn, id_of(saved), Mark(source, max(mark.number, numbered[-1][0] + 1)))
     return outcomes
 
 
-def _id_of(record: Record) -> int:
+def id_of(record: Record) -> int:
     return int.from_bytes(record.head[:ID_BYTES], "big")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.levels import REDIS, RUNS
+from cluster.levels import REDIS, RUNS, SCRIPTS
 from cluster.primitives.operation import Operation
 from cluster.primitives.transfer import commands, export_queries
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS, export_runs
@@ -16,6 +16,8 @@ from cluster.primitives.transfer.layouts import (
     IMPORT_MEMBERS_LAYOUT,
     IMPORT_MORE,
     IMPORT_MORE_LAYOUT,
+    IMPORT_TYPES,
+    IMPORT_TYPES_LAYOUT,
 )
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS, IMPORT_RUNS_LAYOUT
 from cluster.state.fields import ANY_BYTES, ANY_INT, U16, Number
@@ -55,6 +57,15 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=REDIS,
+        rows_at=6,
+    ),
+    Operation(
+        IMPORT_TYPES,
+        "write",
+        IMPORT_TYPES_LAYOUT,
+        commands.restore,
+        requests=(),
+        level=SCRIPTS,
         rows_at=6,
     ),
     Operation(

@@ -89,9 +89,14 @@ EVERY_COUNTER: list[Row] = [
 ]
 """With those that only level 6 knows."""
 EVERY_MEMBER: list[Row] = [(Kind.MEMBER, *NAMES, 2**44, bytes(8), b"member")]
+EVERY_TYPE: list[Row] = [
+    (Kind.FIELD, *NAMES, 2**44, b"field", b"value"),
+    (Kind.SET_MEMBER, *NAMES, 2**44, b"member"),
+    (Kind.ELEMENT, *NAMES, 2**44, -(2**63), b"value"),
+]
 EVERY_COMMAND = [
     bring_back(numbered(rows), source=2**64 - 1, flags=3)
-    for rows in (EVERY_ROW, EVERY_LONG_ROW, EVERY_COUNTER, EVERY_MEMBER)
+    for rows in (EVERY_ROW, EVERY_LONG_ROW, EVERY_COUNTER, EVERY_MEMBER, EVERY_TYPE)
 ]
 _FUNCTION = (int(Kind.FUNCTION), *NAMES, 1, 1, 2**31, 2**32 - 1, 1, 2, 3, 4, 5, 6, 1, b"{}")
 EVERY_COMMAND.append((IMPORT_RUNS, *NO_SESSION, 2**64 - 1, 1, ((0, _FUNCTION),)))
