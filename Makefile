@@ -27,7 +27,7 @@ PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts bench clean
+.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -136,6 +136,10 @@ ironflow-accounts: $(STAMP) ## the same for Ironflow's SDK: workers, an endpoint
 
 sourcing-accounts: $(STAMP) ## the same for entities, projections, subscriptions and streaming workers (MINUTES=15, SEED=42)
 	@$(BIN)/pytest tests/chaos/test_sourcing_accounts.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
+
+redis-libraries: $(STAMP) ## Celery, RQ, BullMQ and other libraries for Redis, also when their own node is killed
+	@$(BIN)/pytest --long tests/compat/test_redis_libraries.py tests/compat/test_redis_apps.py \
+		tests/compat/test_redis_js_libraries.py $(ARGS)
 
 bench: $(STAMP) ## measure this machine, against a cluster that it starts (ARGS="--help" lists what else there is)
 	@$(BIN)/python -m bench $(or $(ARGS),run)
