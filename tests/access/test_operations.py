@@ -32,7 +32,7 @@ NEEDS = {
         run.result run.list run.notes event.paths event.listeners engine.read action.status
         action.list action.list_runs worker.list workflow.status workflow.history workflow.list_runs
         workflow.get_definition workflow.list_definitions workflow.scan redis.read
-        cluster.export""",
+        redis.await cluster.export""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
         stream.append stream.trim stream.create stream.alter stream.group_create stream.group_join
@@ -45,7 +45,7 @@ NEEDS = {
         action.register action.invoke action.delete action.await action.complete action.fail
         action.touch worker.register worker.heartbeat worker.deregister worker.drain workflow.create
         workflow.start workflow.signal workflow.cancel workflow.disable workflow.enable
-        redis.write""",
+        redis.write redis.take""",
     "admin": """stream.delete stream.group_dlq_purge queue.purge queue.dlq_purge queue.delete
         namespace.set""",
     "write everywhere": "engine.take",

@@ -55,7 +55,7 @@ def test_malformed_replies(line):
     "wrong",
     [
         {"slot": 1 << 16},
-        {"flags": 8},
+        {"flags": 16},
         {"namespace": b"n" * 64},
         {"watched": ((b"k", -1),)},
         {"watched": ((b"k",),)},

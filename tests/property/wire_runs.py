@@ -11,7 +11,7 @@ from flo.wire import run_messages as run
 from flo.wire import workflow_messages as workflow
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.queue_messages import QueueEnqueue
-from flo.wire.redis_messages import RedisRead, RedisWrite
+from flo.wire.redis_messages import RedisAwait, RedisRead, RedisTake, RedisWrite
 from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.secret_messages import SecretOpen, SecretSeal
 from flo.wire.stream_messages import StreamAppend, StreamItem
@@ -112,8 +112,10 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.RunOrder: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),
-    RedisRead: st.builds(RedisRead, NS, U16, upto(7), DATA),
-    RedisWrite: st.builds(RedisWrite, NS, U16, upto(7), DATA, few(st.tuples(NAME, U64))),
+    RedisRead: st.builds(RedisRead, NS, U16, upto(15), DATA),
+    RedisWrite: st.builds(RedisWrite, NS, U16, upto(15), DATA, few(st.tuples(NAME, U64))),
+    RedisTake: st.builds(RedisTake, NS, U16, upto(15), DATA, WAIT),
+    RedisAwait: st.builds(RedisAwait, NS, U16, upto(15), DATA, WAIT),
     run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT),
     run.Commit: st.builds(run.Commit, NS, U16, _EXPECTED, few(_CHANGE), _POSTS),
     run.TxnCommitPosts: st.builds(run.TxnCommitPosts, NS, U64, _POSTS),

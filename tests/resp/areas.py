@@ -6,6 +6,7 @@ from tests.resp.area import Area
 
 _MODULES: list[str] = [
     "grammar_hashes",
+    "grammar_lists",
     "grammar_sets",
 ]
 AREAS: list[Area] = [import_module(f"tests.resp.{name}").AREA for name in _MODULES]

@@ -98,7 +98,7 @@ from flo.wire.queue_messages import (
     QueueStats,
     QueueTouch,
 )
-from flo.wire.redis_messages import RedisRead, RedisWrite
+from flo.wire.redis_messages import RedisAwait, RedisRead, RedisTake, RedisWrite
 from flo.wire.registry import OP_OF_REQUEST, OPS
 from flo.wire.routing import partition_of, slot_of
 from flo.wire.run_ids import derived_id, format_id, slot_of_id
@@ -135,6 +135,8 @@ BODIES: dict[int, Body] = {
     0x000: Ping(),
     0xF060: RedisRead(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
     0xF061: RedisWrite(NS, slot_of(NS, b"k", 4), 0, pack([(b"INCR", b"k")])),
+    0xF064: RedisTake(NS, slot_of(NS, b"l", 4), 0, pack([(b"BLPOP", b"l", b"0")])),
+    0xF065: RedisAwait(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
     0x100: KvPut(NS, b"k", b"v"),
     0x101: KvGet(NS, b"k"),
     0x102: KvMget(NS, (b"k",)),

@@ -65,6 +65,8 @@ ALL: list[Command] = [
     (TXN_COMMIT, 0, 0, 0, 2**64 - 1, ((PUT, *put(b"k", b"v")[4:]), (INCR, b"default", b"n", 1))),
     *((code, 0, 0, 0, *fields) for code, fields in OF_RUNS.items()),
     (0xF061, 0, 0, 0, b"redis0", 5, b"\x91\x91\xc4\x06dbsize", ((b"k", 7),), 1 << 20),
+    (0xF064, 0, 0, 0, b"redis0", 1, b"\x91\x93\xc4\x05BLPOP\xc4\x01k\xc4\x010", 1 << 20),
+    (0xF066, 0, 0, 0, b"redis0", 1, 0, b"\x90", b"\x90", 1 << 20),
     *EVERY_COMMAND,
     *stream_kit.EVERY_COMMAND,
     *export_kit.EVERY_COMMAND,

@@ -5,7 +5,7 @@ from flo.wire import Body, Done, KvPut, Result, TxnCommitted
 from flo.wire import action_messages as action
 from flo.wire import engine_messages as engine
 from flo.wire import run_messages as run
-from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.redis_messages import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.worker_messages import (
@@ -93,6 +93,14 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "redis.write": (
         RedisWrite(NS, 3, 5, b"\x91\x92\xc4\x03DEL\xc4\x01k", ((b"k", 7),)),
         RedisReplies((b":1\r\n",)),
+    ),
+    "redis.take": (
+        RedisTake(NS, 3, 1, b"\x91\x93\xc4\x05BLPOP\xc4\x01k\xc4\x010", 500),
+        RedisReplies((b"*2\r\n$1\r\nk\r\n$1\r\nv\r\n",)),
+    ),
+    "redis.await": (
+        RedisAwait(NS, 3, 1, b"\x91\x94\xc4\x05XREAD\xc4\x07STREAMS\xc4\x01k\xc4\x010", 500),
+        RedisReplies((b"",)),
     ),
 }
 EXAMPLES: dict[str, tuple[Body, Result]] = {
