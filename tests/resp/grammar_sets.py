@@ -26,8 +26,12 @@ def _adjust(command: Command) -> list[Command]:
     if name == b"SPOP" and len(command) > 1:
         # The servers take different members.
         return [command, (b"SCARD", command[1]), (b"DEL", command[1])]
-    if name.startswith(b"SORT") and b"GET" in command[2:-1]:
-        return [command[: command.index(b"GET")]]
+    if name.startswith(b"SORT") and len(command) > 1:
+        if b"GET" in command[2:-1]:
+            command = command[: command.index(b"GET")]
+        if b"ALPHA" not in command[2:3]:
+            # Redis takes the `errno` of an earlier number for an element's. ZADD clears it.
+            return [(b"ZADD", command[1], *words("XX 1.5 nobody")), command]
     return [command]
 
 
