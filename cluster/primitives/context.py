@@ -16,8 +16,10 @@ from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.rows import Queue, decode_queue
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.posts import Posts
-from cluster.primitives.stream.rows import Stream, decode_stream, drop_part
+from cluster.primitives.stream.commands import drop_stream
+from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, drop_part
 from cluster.primitives.transaction.outcomes import Outcomes
+from cluster.state.checksum import corrupt
 from cluster.state.context import BaseContext
 from cluster.state.recent import MOVED
 from cluster.state.store import Table
@@ -156,6 +158,14 @@ class Context(BaseContext):
         if not self.one_revision:
             self.revision += 1
         return self.revision
+
+    def drop_stream_of(self, key: bytes) -> None:
+        """Deletes the stream for which this full key has stood."""
+        full = b"\x00" + STREAM_KIND + key
+        stream = self.streams.get(self.txn, full)
+        if stream is None:
+            raise corrupt(Table.KV, key, "the stream of a key is missing")
+        drop_stream(self, full, stream, keeps_settings=False)
 
     def flush_streams(self) -> None:
         """Writes the records of streams and groups, so that `undo_streams` returns to them."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.primitives.group import letters
+from cluster.primitives.group.counts import EVERYBODY
 from cluster.primitives.group.kept import take_kept
 from cluster.primitives.group.layouts import (
     WAIT_FOR_KEYS,
@@ -36,6 +37,7 @@ from cluster.primitives.stream.rows import (
     get_record,
     previous_id,
     scan_records,
+    upset_topic_of,
 )
 from cluster.state.commands import EMPTY, GROUP_LOCKED
 from cluster.state.timers import NEVER_MS
@@ -102,7 +104,12 @@ def delete(context: Context, command: GroupCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return 0, take_kept(context, object_key(STREAM_KIND, namespace, stream), name) is not None
-    txn, group = context.txn, work.group
+    drop_group(work)
+    return 0, True
+
+
+def drop_group(work: GroupWork) -> None:
+    context, txn, group = work.context, work.context.txn, work.group
     if group.lease_timer_ms:
         context.timers.remove(txn, group.lease_timer_ms, LEASE_TIMER, work.prefix)
     delete_group_name(txn, work.prefix)
@@ -112,7 +119,7 @@ def delete(context: Context, command: GroupCommand) -> Result:
         context.garbage.add(txn, table, work.prefix)
     work.stream.groups -= 1
     context.streams.changed(work.stream_full, work.stream)
-    return 0, True
+    context.touch(upset_topic_of(work.stream_full), EVERYBODY)
 
 
 def join(context: Context, command: MemberCommand) -> Result:

@@ -50,6 +50,13 @@ def forget(context: Context, group: Group, of: Id) -> None:
     group.letters -= 1
 
 
+def forget_any(context: Context, group: Group, of: Id) -> None:
+    """For a record that gets an entry: it may be a dead letter if a Redis client has moved the
+    cursor back, or claims it by force."""
+    if find(context.txn, group, of) is not None:
+        forget(context, group, of)
+
+
 def forget_trimmed(context: Context, group: Group, first: Id, most: int) -> int:
     """Forgets up to `most` dead letters whose records were trimmed; returns how many."""
     if not group.letters:

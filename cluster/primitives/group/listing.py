@@ -46,7 +46,7 @@ def list_groups(view: View, names: tuple[bytes, bytes], after: bytes, *, limit: 
 
 
 def _live(view: View, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Found]:
-    stream = find_stream(view.txn, *names)
+    stream = find_stream(view.txn, names[0], names[1], view.now_ms)
     if stream is None or not stream.groups:
         return
     head = object_key(GROUP_KIND, records_prefix(stream.stream_id), b"")

@@ -86,10 +86,11 @@ def pending(
     consumer: bytes | None,
     *,
     max_bytes: int,
+    stamp_ms: int = 0,
 ) -> Result:
     """`(0, entries)` in the order of the records, of all consumers or one. For one consumer, only
     the oldest 10,000 entries of the group are searched."""
-    found = _find(txn, names)
+    found = _find(txn, names, stamp_ms)
     if found is None:
         return 0, ()
     most = found.group.pending
@@ -122,9 +123,9 @@ def group_info(
     From level 5 on it continues with: whether there are more consumers; the number of dead letters;
     the pauses after failures.
     """
-    found = _find(txn, names)
+    found = _find(txn, names, now_ms)
     if found is None:
-        stream = find_stream(txn, *names[:2])
+        stream = find_stream(txn, names[0], names[1], now_ms)
         kept = find_kept(txn, object_key(STREAM_KIND, *names[:2]), names[2])
         lag = 0 if stream is None else stream.count
         group = kept or Group(0, 0)
@@ -161,9 +162,10 @@ def dead_letters(
     *,
     limit: int,
     max_bytes: int,
+    stamp_ms: int = 0,
 ) -> Result:
     """Dead letters by id, in the form of a claim's answer."""
-    found = _find(txn, names)
+    found = _find(txn, names, stamp_ms)
     if found is None:
         return 0, names[1], (), None
     stream, group, _ = found
@@ -210,9 +212,9 @@ def _trimmed(txn: ReadTransaction, found: _Found) -> tuple[dict[bytes, int], int
     return gone, parked
 
 
-def _find(txn: ReadTransaction, names: tuple[bytes, bytes, bytes]) -> _Found | None:
+def _find(txn: ReadTransaction, names: tuple[bytes, bytes, bytes], stamp_ms: int) -> _Found | None:
     namespace, stream_name_, name = names
-    stream = find_stream(txn, namespace, stream_name_)
+    stream = find_stream(txn, namespace, stream_name_, stamp_ms)
     if stream is None:
         return None
     full = object_key(GROUP_KIND, records_prefix(stream.stream_id), name)

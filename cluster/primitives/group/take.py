@@ -123,9 +123,20 @@ class Choice:
     def choose_new(self) -> None:
         """Selects records after the group's cursor."""
         work = self._work
-        for row in scan_records(work.context.txn, work.stream, next_id(work.group.cursor)):
+        txn, start = work.context.txn, next_id(work.group.cursor)
+        # A Redis client may have moved the cursor back, behind records that are pending.
+        ahead = (
+            next(rows.scan_entries(txn, work.prefix, start), None) if work.group.pending else None
+        )
+        passed = 0
+        for row in scan_records(txn, work.stream, start):
             slot = work.slot_of(row)
-            if work.may_have(slot, self.consumer):
+            if ahead is not None and work.find(row.id) is not None:
+                passed += 1
+                if passed > CLAIM_LOOKED_MAX:
+                    work.context.touch(work.topic, 1)
+                    return
+            elif work.may_have(slot, self.consumer):
                 if not self._take(row, slot, None):
                     return
             elif len(self.taken) == self._limit or not self._may_park():

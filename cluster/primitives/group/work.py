@@ -22,6 +22,7 @@ from cluster.primitives.group.rows import (
 from cluster.primitives.objects import name_of_id, object_key
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.stream.commands import GROUP_KIND, add_records, open_stream
+from cluster.primitives.stream.keys import live_stream
 from cluster.primitives.stream.rows import (
     STREAM_KIND,
     Id,
@@ -105,6 +106,7 @@ class GroupWork(GroupCounts):
         the delivery."""
         deliveries = excused = 0
         if entry is None:
+            letters.forget_any(self.context, self.group, of)
             self.group.pending += 1
         else:
             self._free(of, entry)
@@ -233,7 +235,7 @@ class GroupWork(GroupCounts):
             (b"flo-dlq-id", b"%d-%d" % of),
             (b"flo-dlq-deliveries", b"%d" % entry.counted),
         )
-        copies = context.streams.get(context.txn, full) or open_stream(context, full)
+        copies = live_stream(context, full) or open_stream(context, full)
         record = (row.headers + encode_headers(origin), row.payload)
         partition = row.partition if row.partition < copies.partition_count else 0
         add_records(context, full, copies, [record], partition=partition, key_hash=row.key_hash)
@@ -309,7 +311,7 @@ def find_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -
     """Opens a group for changes; None when the group or its stream does not exist. A group of a
     stream that was made again is there, with its settings."""
     full = object_key(STREAM_KIND, namespace, stream)
-    found = context.streams.get(context.txn, full)
+    found = live_stream(context, full)
     if found is None:
         return None
     work = _find(context, full, found, name)
@@ -322,7 +324,7 @@ def find_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -
 def open_group(context: Context, namespace: bytes, stream: bytes, name: bytes) -> GroupWork:
     """Opens a group for changes; creates it and its stream if needed."""
     full = object_key(STREAM_KIND, namespace, stream)
-    found = context.streams.get(context.txn, full) or open_stream(context, full)
+    found = live_stream(context, full) or open_stream(context, full)
     work = _find(context, full, found, name)
     if work is not None:
         return work

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import database_of
+from cluster.primitives.kv.kept import STREAM
 from cluster.primitives.kv.traces import leave_trace
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
+    from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
-    from cluster.state.context import BaseContext
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 ID_BYTES: Final = 8
@@ -27,10 +28,13 @@ _ROW: Final = b"database\x00"
 _COUNTS: Final = Struct("<QQ")
 
 
-def account(context: BaseContext, full: bytes, old: Record | None, new: Record | None) -> None:
+def account(context: Context, full: bytes, old: Record | None, new: Record | None) -> None:
     """Call this before the stored record `old` is replaced; None stands for no record."""
     if old is not None and old.head and (new is None or new.head[:ID_BYTES] != old.head[:ID_BYTES]):
-        context.garbage.add(context.txn, Table.ELEMENTS, old.head[:ID_BYTES])
+        if old.kind == STREAM:
+            context.drop_stream_of(full)
+        else:
+            context.garbage.add(context.txn, Table.ELEMENTS, old.head[:ID_BYTES])
     database = database_of(full)
     if not database or context.level < REDIS:
         return

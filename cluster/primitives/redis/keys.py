@@ -20,6 +20,8 @@ from cluster.primitives.redis.replies import (
     null,
     status,
 )
+from cluster.primitives.redis.streams.info import stream_bytes
+from cluster.primitives.redis.streams.moves import copy_stream, rename_stream
 from flo.wire.redis_messages import DATABASES
 
 if TYPE_CHECKING:
@@ -58,7 +60,9 @@ def _rename(db: Database, words: Words) -> bytes:
     record = db.find(words[1])
     if record is None:
         raise CommandError("ERR no such key")
-    if words[1] != words[2]:
+    if words[1] != words[2] and record.kind == STREAM:
+        rename_stream(db, words[1], words[2], record.expires_at_ms)
+    elif words[1] != words[2]:
         db.put_like(words[2], record, record.expires_at_ms)
         db.delete(words[1], with_elements=False)
     return OK
@@ -89,7 +93,9 @@ def _copy(db: Database, words: Words) -> bytes:
     record = db.find(source)
     if record is None or (not replaces and db.find(target) is not None):
         return ZERO
-    if record.head:
+    if record.kind == STREAM:
+        copy_stream(db, source, target, record.expires_at_ms)
+    elif record.head:
         Collection(db, source, record.kind, record).copy_to(target)
     else:
         db.put_like(target, record, record.expires_at_ms)
@@ -115,7 +121,9 @@ def _usage(db: Database, words: Words) -> bytes:
     if record is None:
         return null(db.resp3)
     nbytes = _KEY_BYTES + len(words[2]) + len(record.value)
-    if record.head:
+    if record.kind == STREAM:
+        nbytes += stream_bytes(db, words[2])
+    elif record.head:
         collection = Collection(db, words[2], record.kind, record)
         nbytes += collection.nbytes + _ELEMENT_BYTES * collection.count
     return integer(nbytes)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import STREAM
 from cluster.primitives.kv.past import digest_of
+from cluster.primitives.stream.rows import upset_topic_of
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -26,6 +27,8 @@ def key_topic(kind: int, full: bytes) -> bytes:
 def wait_topics(kind: int, fulls: list[bytes], line: bytes) -> tuple[bytes, ...]:
     """One for the calls that wait for the same, then one for each key."""
     topics = sorted({key_topic(kind, full) for full in fulls})
+    if kind == STREAM:
+        topics += [upset_topic_of(b"\x00" + topic) for topic in topics]
     own = digest_of(b"\x00\x00".join([*topics, line]))
     return ((STREAM_READS if kind == STREAM else POPS) + own, *topics)
 

@@ -9,10 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import HISTORY
+from cluster.primitives.group.counts import EVERYBODY
 from cluster.primitives.group.kept import keep_settings
 from cluster.primitives.objects import forget_id, name_id, object_key
+from cluster.primitives.stream.keys import live_stream, remove_key, renew_key
 from cluster.primitives.stream.rows import (
     FIRST_ID,
+    LAST_ID,
     STREAM_KIND,
     Id,
     Row,
@@ -25,6 +28,7 @@ from cluster.primitives.stream.rows import (
     records_prefix,
     topic_of,
     unpack_ids,
+    upset_topic_of,
 )
 from cluster.primitives.stream.trim import (
     SWEPT_MIN,
@@ -69,7 +73,7 @@ def append(context: Context, command: AppendCommand) -> Result:
     """Appends records, all with the same time and consecutive sequence numbers."""
     _, _, _, _, namespace, name, items, partition, key = command
     full = object_key(STREAM_KIND, namespace, name)
-    stream = context.streams.get(context.txn, full)
+    stream = live_stream(context, full)
     partitions = 1 if stream is None else stream.partition_count
     if partition is not None and partition >= partitions:
         text = f"partition {partition} of a stream with {partitions}: they count from 0"
@@ -94,16 +98,14 @@ def add_records(
     *,
     partition: int,
     key_hash: int,
+    first: Id | None = None,
 ) -> Id:
     """Appends one or more records, given as packed headers and payload; returns the id of the
-    first."""
+    first. A given `first` must be after the last id."""
     before = stream.appended
     stream.partitions = stream.partition_count
-    last = stream.last if before else _last_of_deleted(context.txn)
-    ms, sequence = next_id(last)
-    if ms < context.stamp_ms:
-        ms, sequence = context.stamp_ms, 0
-    first = (ms, sequence)
+    ms, sequence = _new_id(context, stream, len(items)) if first is None else first
+    began = (ms, sequence)
     ordinal, bytes_before = stream.appended, stream.appended_bytes
     for headers, payload in items:
         row = Row(
@@ -125,8 +127,17 @@ def add_records(
     retain(context, stream, appended=ordinal - before)
     if stream.max_age_ms and not stream.age_timer_ms:
         set_age_timer(context, stream)
+    renew_key(context, full, stream)
     context.touch(topic_of(full), ordinal - before)
-    return first
+    return began
+
+
+def _new_id(context: Context, stream: Stream, count: int) -> Id:
+    """The first of so many ids with the same time. A Redis client may have chosen the last one."""
+    ms, sequence = next_id(stream.last if stream.appended else _last_of_deleted(context.txn))
+    if ms < context.stamp_ms:
+        return context.stamp_ms, 0
+    return (ms, sequence) if sequence + count - 1 <= LAST_ID[1] else (ms + 1, 0)
 
 
 def trim(context: Context, command: TrimCommand) -> Result:
@@ -135,7 +146,7 @@ def trim(context: Context, command: TrimCommand) -> Result:
         4:
     ]
     full = object_key(STREAM_KIND, namespace, name)
-    stream = context.streams.get(context.txn, full)
+    stream = live_stream(context, full)
     if stream is None:
         return 0, 0, 0
     bounds = Bounds(
@@ -149,6 +160,7 @@ def trim(context: Context, command: TrimCommand) -> Result:
     if removed and not dry_run:
         remove_before(context, stream, kept, rows=SWEPT_MIN)
         context.streams.changed(full, stream)
+        renew_key(context, full, stream)
         wake_groups(context, full, stream)
     return 0, removed, 0 if kept is None else kept.id[1]
 
@@ -158,7 +170,7 @@ def create(context: Context, command: CreateCommand) -> Result:
     retention."""
     _, _, _, _, namespace, name, partitions, *bounds = command
     full = object_key(STREAM_KIND, namespace, name)
-    stream = context.streams.get(context.txn, full) or open_stream(context, full)
+    stream = live_stream(context, full) or open_stream(context, full)
     if stream.partitions not in (0, partitions):
         text = f"the stream exists with another number of partitions: {stream.partitions}"
         return int(Reason.CONDITION_FAILED), text.encode()
@@ -174,7 +186,7 @@ def alter(context: Context, command: AlterCommand) -> Result:
     """Changes the retention of a stream."""
     _, _, _, _, namespace, name, *bounds = command
     full = object_key(STREAM_KIND, namespace, name)
-    stream = context.streams.get(context.txn, full)
+    stream = live_stream(context, full)
     if stream is None:
         return _NOT_FOUND
     if name == EVENTS and bounds[1] == 0 and context.level >= HISTORY:
@@ -189,13 +201,22 @@ def delete(context: Context, command: DeleteStreamCommand) -> Result:
     From level 5 on, settings of its groups are kept for a new stream of the same name.
     """
     _, _, _, _, namespace, name, force = command
-    txn, full = context.txn, object_key(STREAM_KIND, namespace, name)
-    stream = context.streams.get(txn, full)
+    full = object_key(STREAM_KIND, namespace, name)
+    stream = live_stream(context, full)
     if stream is None:
         return 0, False
     if not force and (stream.count or stream.groups):
         text = f"the stream has {stream.count} records and {stream.groups} groups: use force"
         return int(Reason.CONDITION_FAILED), text.encode()
+    remove_key(context, full, stream)
+    drop_stream(context, full, stream, keeps_settings=context.level >= 5)
+    return 0, True
+
+
+def drop_stream(context: Context, full: bytes, stream: Stream, *, keeps_settings: bool) -> None:
+    """Deletes a stream and its groups, but not its key."""
+    txn = context.txn
+    context.touch(upset_topic_of(full), EVERYBODY)
     if stream.last_ms == context.stamp_ms:
         _note_deleted(txn, stream.last)
     context.streams.delete(txn, full)
@@ -205,13 +226,12 @@ def delete(context: Context, command: DeleteStreamCommand) -> Result:
     context.garbage.add(txn, Table.STREAM_RECORDS, prefix)
     if stream.groups:
         groups = object_key(GROUP_KIND, prefix, b"")
-        if context.level >= 5:
+        if keeps_settings:
             keep_settings(context, full, groups)
         context.groups.forget(groups)
         context.garbage.add(txn, Table.KV, groups)
         for table in GROUP_TABLES:
             context.garbage.add(txn, table, prefix)
-    return 0, True
 
 
 def open_stream(context: Context, full: bytes) -> Stream:

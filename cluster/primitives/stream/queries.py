@@ -40,7 +40,7 @@ def wait_read(view: View, args: Sequence[object]) -> Result:
     which start after the present last record."""
     namespace, name = cast("Sequence[bytes]", args[:2])
     if args[9]:
-        start = next_id(last_id(view.txn, namespace, name))
+        start = next_id(last_id(view.txn, namespace, name, view.stamp_ms))
         return EMPTY, (namespace, name, *start, *args[4:9], False, args[10])
     result = _read_range(view, args)
     return result if result[0] != 0 or result[2] else (EMPTY,)
@@ -56,7 +56,15 @@ def _read_range(view: View, args: Sequence[object]) -> Result:
         None if key_hash == NO_PARTITION else key_hash,
     )
     max_bytes = cast(int, args[10])
-    return read_stream(view.txn, namespace, name, wanted, limit=max(1, limit), max_bytes=max_bytes)
+    return read_stream(
+        view.txn,
+        namespace,
+        name,
+        wanted,
+        limit=max(1, limit),
+        max_bytes=max_bytes,
+        stamp_ms=view.stamp_ms,
+    )
 
 
 def _word(number: int) -> int:
@@ -67,13 +75,15 @@ def _word(number: int) -> int:
 def info(view: View, args: Sequence[object]) -> Result:
     """`(0, ...)` as returned by `reads.stream_info`."""
     namespace, name = cast("Sequence[bytes]", args)
-    return stream_info(view.txn, namespace, name)
+    return stream_info(view.txn, namespace, name, view.stamp_ms)
 
 
 def list_names(view: View, args: Sequence[object]) -> Result:
     """`(0, streams, more)`"""
     namespace, prefix, after = cast("Sequence[bytes]", args[:3])
-    streams, more = list_streams(view.txn, namespace, prefix, after, limit=cast(int, args[3]))
+    streams, more = list_streams(
+        view.txn, namespace, prefix, after, limit=cast(int, args[3]), stamp_ms=view.stamp_ms
+    )
     return 0, streams, more
 
 
@@ -82,7 +92,11 @@ def pending(view: View, args: Sequence[object]) -> Result:
     *names, consumer = cast("Sequence[bytes]", args[:4])
     max_bytes = cast(int, args[4])
     return reads.pending(
-        view.txn, (names[0], names[1], names[2]), consumer or None, max_bytes=max_bytes
+        view.txn,
+        (names[0], names[1], names[2]),
+        consumer or None,
+        max_bytes=max_bytes,
+        stamp_ms=view.stamp_ms,
     )
 
 
@@ -97,7 +111,9 @@ def dead_letters(view: View, args: Sequence[object]) -> Result:
     names = cast("tuple[bytes, bytes, bytes]", tuple(args[:3]))
     ms, sequence, limit, max_bytes = cast("Sequence[int]", args[3:])
     start = (_word(ms), _word(sequence))
-    return reads.dead_letters(view.txn, names, start, limit=max(1, limit), max_bytes=max_bytes)
+    return reads.dead_letters(
+        view.txn, names, start, limit=max(1, limit), max_bytes=max_bytes, stamp_ms=view.stamp_ms
+    )
 
 
 def group_list(view: View, args: Sequence[object]) -> Result:

@@ -9,6 +9,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from cluster.primitives.objects import object_key, read_object, scan_objects
+from cluster.primitives.stream.keys import is_hidden
 from cluster.primitives.stream.rows import (
     FIRST_ID,
     STREAM_KIND,
@@ -47,9 +48,13 @@ class Range(NamedTuple):
     key_hash: int | None = None
 
 
-def find_stream(txn: ReadTransaction, namespace: bytes, name: bytes) -> Stream | None:
-    """The stored record of a stream."""
-    return read_object(txn, object_key(STREAM_KIND, namespace, name), decode_stream)
+def find_stream(
+    txn: ReadTransaction, namespace: bytes, name: bytes, stamp_ms: int = 0
+) -> Stream | None:
+    """The stored record of a stream, unless its key was flushed, or has expired by `stamp_ms`."""
+    full = object_key(STREAM_KIND, namespace, name)
+    stream = read_object(txn, full, decode_stream)
+    return None if stream is None or is_hidden(txn, full, stream, stamp_ms) else stream
 
 
 def read_stream(
@@ -60,9 +65,10 @@ def read_stream(
     *,
     limit: int,
     max_bytes: int,
+    stamp_ms: int = 0,
 ) -> Result:
     """`(0, name, records)`, oldest first; as many as fit in `max_bytes`, but at least one."""
-    stream = find_stream(txn, namespace, name)
+    stream = find_stream(txn, namespace, name, stamp_ms)
     if stream is None or not stream.count:
         return 0, name, ()
     start, end, partition, key_hash = wanted
@@ -81,15 +87,15 @@ def read_stream(
     return 0, name, tuple(map(recorded, page.rows))
 
 
-def last_id(txn: ReadTransaction, namespace: bytes, name: bytes) -> Id:
+def last_id(txn: ReadTransaction, namespace: bytes, name: bytes, stamp_ms: int = 0) -> Id:
     """The last id of a stream; 0-0 when it does not exist."""
-    stream = find_stream(txn, namespace, name)
+    stream = find_stream(txn, namespace, name, stamp_ms)
     return FIRST_ID if stream is None else stream.last
 
 
-def stream_info(txn: ReadTransaction, namespace: bytes, name: bytes) -> Result:
+def stream_info(txn: ReadTransaction, namespace: bytes, name: bytes, stamp_ms: int = 0) -> Result:
     """`(0, first ms, first sequence, last ms, last sequence, records, bytes, partitions)`."""
-    stream = find_stream(txn, namespace, name)
+    stream = find_stream(txn, namespace, name, stamp_ms)
     if stream is None:
         return 0, *FIRST_ID, *FIRST_ID, 0, 0, 1
     first = last = FIRST_ID
@@ -99,13 +105,21 @@ def stream_info(txn: ReadTransaction, namespace: bytes, name: bytes) -> Result:
 
 
 def list_streams(
-    txn: ReadTransaction, namespace: bytes, prefix: bytes, after: bytes, *, limit: int
+    txn: ReadTransaction,
+    namespace: bytes,
+    prefix: bytes,
+    after: bytes,
+    *,
+    limit: int,
+    stamp_ms: int = 0,
 ) -> tuple[list[Listed], bool]:
     """Streams whose name starts with `prefix` and sorts after `after`; whether more follow."""
     head = object_key(STREAM_KIND, namespace, b"")
     start = head + after if after else b""
     found: list[Listed] = []
     for full, stream in scan_objects(txn, head + prefix, start, decode_stream):
+        if is_hidden(txn, full, stream, stamp_ms):
+            continue
         if len(found) == limit:
             return found, True
         last = stream.last if stream.count else FIRST_ID
@@ -116,4 +130,13 @@ def list_streams(
 
 def recorded(row: Row) -> Recorded:
     """Converts a record into the form of an answer."""
-    return *row.id, row.partition, decode_headers(row.headers), row.payload
+    headers = decode_headers(row.headers)
+    if not row.headers.isascii():
+        headers = tuple([(_as_text(name), _as_text(value)) for name, value in headers])
+    return *row.id, row.partition, headers, row.payload
+
+
+def _as_text(field: bytes) -> bytes:
+    """Redis clients may store any bytes, but others lose an answer whose headers are not UTF-8. A
+    `?` for each such byte keeps the size."""
+    return field.decode("utf-8", "surrogateescape").encode("utf-8", "replace")

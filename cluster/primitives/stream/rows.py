@@ -51,7 +51,7 @@ class Stream:
 
     Stream records before `first` are removed, even if their rows still exist. `partitions` is 0
     until a create or append sets it, which counts as 1. A retention setting of 0 means no limit.
-    `age_timer_ms` is when the timer for old records runs, 0 for none.
+    `age_timer_ms` is when the timer for old records runs, 0 for none. For `has_key` see `keys.py`.
     """
 
     stream_id: int
@@ -70,6 +70,7 @@ class Stream:
     max_age_ms: int = 0
     max_bytes: int = 0
     age_timer_ms: int = 0
+    has_key: bool = False
 
     @property
     def last(self) -> Id:
@@ -96,17 +97,20 @@ class Stream:
         return self.partitions or 1
 
     def encode(self) -> bytes:
-        return _STREAM.pack(
+        packed = _STREAM.pack(
             *(self.stream_id, self.created_ms),
             *(self.last_ms, self.last_sequence, self.first_ms, self.first_sequence),
             *(self.appended, self.appended_bytes, self.removed, self.removed_bytes),
             *(self.partitions, self.groups),
             *(self.max_len, self.max_age_ms, self.max_bytes, self.age_timer_ms),
         )
+        return packed + b"k" if self.has_key else packed
 
 
 def decode_stream(body: bytes) -> Stream:
-    return Stream(*_STREAM.unpack(body))
+    stream = Stream(*_STREAM.unpack_from(body))
+    stream.has_key = len(body) > _STREAM.size
+    return stream
 
 
 @dataclass(slots=True, init=False)
@@ -150,6 +154,12 @@ def stream_name(full: bytes) -> bytes:
 def topic_of(full: bytes) -> bytes:
     """The topic of calls blocked on a stream: its full key without the leading NUL."""
     return full[1:]
+
+
+def upset_topic_of(full: bytes) -> bytes:
+    """Touched when the stream or a group is gone. Only Redis clients wait for it: a blocked read of
+    Flo's own would make both again."""
+    return b"x" + full[2:]
 
 
 def key_hash_of(key: bytes) -> int:
@@ -227,6 +237,15 @@ def scan_records(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Ro
         Table.STREAM_RECORDS, record_key(stream.stream_id, max(start, stream.first))
     ):
         if not key.startswith(prefix):
+            return
+        yield _decode(key, row)
+
+
+def scan_records_back(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Row]:
+    """The remaining records from `start` down."""
+    first = record_key(stream.stream_id, stream.first)
+    for key, row in txn.scan_back(Table.STREAM_RECORDS, record_key(stream.stream_id, start)):
+        if key < first:
             return
         yield _decode(key, row)
 

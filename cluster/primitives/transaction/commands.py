@@ -82,10 +82,12 @@ def _change(context: Context, operations: Operations) -> Result | None:
     only: keyspace.Record | None = None
     if len(operations) == 1:
         only = keyspace.get(below, operations[0][1] + b"\x00" + operations[0][2])
+    context.flush_streams()  # A key takes its stream with it.
     with context.as_one(below if overlay is None else overlay):
         for code, *arguments in operations:
             result: Result = WRITES[code].run(context, (code, 0, 0, 0, *arguments))
             if result[0] != 0:
+                context.undo_streams()
                 return result  # The skipped revision is harmless.
         for full in context.changed:
             keep_history(context, full, only if overlay is None else keyspace.get(below, full))

@@ -1,0 +1,89 @@
+"""RENAME and COPY of a stream."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from cluster.primitives.group.counts import EVERYBODY
+from cluster.primitives.group.work import open_group
+from cluster.primitives.objects import name_id
+from cluster.primitives.redis.database import WRITE_COST
+from cluster.primitives.redis.streams import entries
+from cluster.primitives.redis.streams.named import find_stream, make_room
+from cluster.primitives.stream.commands import open_stream
+from cluster.primitives.stream.keys import put_key, remove_key
+from cluster.primitives.stream.rows import (
+    FIRST_ID,
+    put_record,
+    scan_records,
+    stream_name,
+    topic_of,
+    upset_topic_of,
+)
+from cluster.primitives.stream.trim import set_age_timer
+
+if TYPE_CHECKING:
+    from cluster.primitives.group.rows import Entry, Group, Member
+    from cluster.primitives.group.work import GroupWork
+    from cluster.primitives.redis.database import Database
+    from cluster.primitives.stream.rows import Id, Row
+
+
+def rename_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) -> None:
+    """Only the name moves: records and groups are stored behind the stream's id."""
+    named = find_stream(db, source)
+    assert named is not None, "its key is there"
+    full, context, stream = make_room(db, target), db.writing(), named.stream
+    remove_key(context, named.full, stream)
+    context.streams.delete(context.txn, named.full)
+    context.streams.create(context.txn, full, stream)
+    name_id(context.txn, stream.stream_id, full)
+    put_key(context, full, stream, expires_at_ms)
+    context.touch(upset_topic_of(named.full), EVERYBODY)
+    context.touch(topic_of(full), EVERYBODY)
+
+
+def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) -> None:
+    """With its retention and its groups, but without their dead letters."""
+    named = find_stream(db, source)
+    assert named is not None, "its key is there"
+    db.spend(named.stream.count, 0)
+    records: list[Row] = []
+    for row in scan_records(db.txn, named.stream, FIRST_ID):
+        db.spend(0, WRITE_COST * (len(row.headers) + len(row.payload)))
+        records.append(row)
+    groups = named.groups()
+    for _, group in groups:
+        entries.check_shared(group)
+    members = [entries.members(named, group) for _, group in groups]
+    pending = [list(entries.scan_pending(named, group, FIRST_ID)) for _, group in groups]
+    full, context = make_room(db, target), db.writing()
+    stream = replace(named.stream, created_ms=db.now_ms, groups=0, age_timer_ms=0)
+    stream.stream_id = open_stream(context, full).stream_id
+    put_key(context, full, stream, expires_at_ms)
+    for row in records:
+        put_record(context.txn, stream, row)
+    set_age_timer(context, stream)
+    for at, (name, group) in enumerate(groups):
+        work = open_group(context, db.namespace, stream_name(full), name)
+        _copy_group(work, group, members[at], pending[at])
+    context.touch(topic_of(full), EVERYBODY)
+
+
+def _copy_group(
+    work: GroupWork,
+    source: Group,
+    members: list[tuple[bytes, Member]],
+    pending: list[tuple[Id, Entry]],
+) -> None:
+    group = work.group
+    group.ack_timeout_ms, group.max_deliver = source.ack_timeout_ms, source.max_deliver
+    group.retries = source.retries
+    entries.move_cursor(work, source.cursor)
+    for consumer, member in members:
+        work.set_joined(consumer, joined=member.joined)
+        work.saw(consumer, member.seen_ms)
+    for of, entry in pending:
+        work.restore(of, entry)
+    work.finish()

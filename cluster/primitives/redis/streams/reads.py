@@ -1,0 +1,243 @@
+"""XREAD and XREADGROUP."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.kv.kept import STREAM
+from cluster.primitives.redis.command import Wait
+from cluster.primitives.redis.database import ELEMENTS_MAX
+from cluster.primitives.redis.numbers import to_int
+from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, bulks, null_array
+from cluster.primitives.redis.streams import entries
+from cluster.primitives.redis.streams.ids import id_reply, to_id
+from cluster.primitives.redis.streams.named import find_stream
+from cluster.primitives.redis.streams.records import record_reply
+from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, next_id, scan_records
+
+if TYPE_CHECKING:
+    from cluster.primitives.group.rows import Group
+    from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.database import Database
+    from cluster.primitives.redis.streams.named import Named
+    from cluster.primitives.stream.rows import Row
+
+PAGE_RECORDS: Final = 10_000
+PAGE_BYTES: Final = 1 << 20
+"""After so many, a read ends as if it had a `COUNT`. An error would stop a consumer that is far
+behind for ever."""
+
+RESOLVE: Final = b"FLO.XREAD"
+_ONLY_GROUPS: Final = "ERR The {} option is only supported by XREADGROUP. You called XREAD instead."
+_NO_DOLLAR: Final = (
+    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this"
+    " consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just"
+    " return an empty result set."
+)
+_NO_ARROW: Final = (
+    "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer>"
+    " option."
+)
+
+
+class _Read:
+    """The words of either command. `timeout_ms` is negative without `BLOCK`."""
+
+    __slots__ = ("consumer", "count", "group", "ids", "is_acked", "keys", "timeout_ms")
+
+    def __init__(self, words: Words) -> None:
+        self.timeout_ms = -1
+        self.count = 0
+        self.group: bytes | None = None
+        self.consumer = b""
+        self.is_acked = True
+        in_group, at = words[0].upper() == b"XREADGROUP", 1
+        while at + 1 >= len(words) or words[at].upper() != b"STREAMS":
+            at = self._read_option(words, at, in_group)
+        half, odd = divmod(len(words) - at - 1, 2)
+        if odd:
+            name, sign = ("xreadgroup", ">") if in_group else ("xread", "$")
+            raise CommandError(
+                f"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}'"
+                " must be specified."
+            )
+        if in_group and self.group is None:
+            raise CommandError("ERR Missing GROUP option for XREADGROUP")
+        self.keys = words[at + 1 : at + 1 + half]
+        self.ids = words[at + 1 + half :]
+
+    def _read_option(self, words: Words, at: int, in_group: bool) -> int:
+        option, more = words[at].upper() if at < len(words) else b"", len(words) - at - 1
+        if option == b"BLOCK" and more:
+            self.timeout_ms = _timeout_ms(words[at + 1])
+            return at + 2
+        if option == b"COUNT" and more:
+            self.count = max(0, to_int(words[at + 1]))
+            return at + 2
+        if option != b"NOACK" and (option != b"GROUP" or more < 2):
+            raise CommandError(SYNTAX)
+        if not in_group:
+            raise CommandError(_ONLY_GROUPS.format(option.decode()))
+        if option == b"NOACK":
+            self.is_acked = False
+            return at + 1
+        self.group, self.consumer = words[at + 1], words[at + 2]
+        return at + 3
+
+
+def _timeout_ms(text: bytes) -> int:
+    timeout_ms = to_int(text, "ERR timeout is not an integer or out of range")
+    if timeout_ms < 0:
+        raise CommandError("ERR timeout is negative")
+    return timeout_ms
+
+
+class _Page:
+    """The reply, stream by stream."""
+
+    __slots__ = ("_count", "_db", "_nbytes", "_records", "_streams", "_total")
+
+    def __init__(self, db: Database, count: int) -> None:
+        self._db = db
+        self._count = count
+        self._streams: list[bytes] = []
+        self._records: list[bytes] = []
+        self._total = self._nbytes = 0
+
+    @property
+    def is_full(self) -> bool:
+        is_long = self._total >= PAGE_RECORDS or self._nbytes >= PAGE_BYTES
+        return is_long or self._db.elements > ELEMENTS_MAX
+
+    def add(self, of: Id, row: Row | None) -> bool:
+        """Whether another record of this stream may follow."""
+        db = self._db
+        if row is None:
+            self._records.append(array([id_reply(of), null_array(db.resp3)]))
+        else:
+            self._records.append(record_reply(db, row))
+        self._total += 1
+        self._nbytes += len(self._records[-1])
+        return len(self._records) != self._count and not self.is_full
+
+    def end_stream(self, key: bytes) -> None:
+        pair = bulk(key) + array(self._records)
+        self._streams.append(pair if self._db.resp3 else b"*2\r\n" + pair)
+        self._nbytes += len(key)
+        self._records = []
+
+    def reply(self) -> bytes:
+        if not self._streams:
+            return null_array(self._db.resp3)
+        return b"%" + array(self._streams)[1:] if self._db.resp3 else array(self._streams)
+
+
+def keys_of(words: Words) -> Words:
+    try:
+        return _Read(words).keys
+    except CommandError:
+        return ()
+
+
+def blocks(words: Words) -> Wait | None:
+    read = _Read(words)
+    if read.timeout_ms < 0:
+        return None
+    resolves = read.group is None and b"$" in read.ids
+    resolve = (RESOLVE, *words[1:]) if resolves else ()
+    return Wait(STREAM, read.keys, read.timeout_ms, line=read.group or b"", resolve=resolve)
+
+
+def _starts(db: Database, read: _Read) -> list[tuple[Named | None, Id]]:
+    """The streams, each with the id after which XREAD begins."""
+    db.spend(len(read.keys), 0)
+    found: list[tuple[Named | None, Id]] = []
+    for key, text in zip(read.keys, read.ids, strict=True):
+        named = find_stream(db, key)
+        if text == b">":
+            raise CommandError(_NO_ARROW)
+        last = FIRST_ID if named is None else named.stream.last
+        found.append((named, last if text == b"$" else to_id(text)))
+    return found
+
+
+def resolve(db: Database, words: Words) -> bytes:
+    """Replies the same XREAD with the present last ids in place of `$`."""
+    read = _Read(words)
+    ids = [b"%d-%d" % after for _, after in _starts(db, read)]
+    return bulks([b"XREAD", *words[1 : len(words) - len(ids)], *ids])
+
+
+def xread(db: Database, words: Words) -> bytes:
+    read = _Read(words)
+    page = _Page(db, read.count)
+    for named, after in _starts(db, read):
+        if named is not None and _has_more(named, after) and not page.is_full:
+            for row in scan_records(db.txn, named.stream, next_id(after)):
+                if not page.add(row.id, row):
+                    break
+            page.end_stream(named.key)
+    return page.reply()
+
+
+def _has_more(named: Named, after: Id) -> bool:
+    return named.stream.count > 0 and after < named.stream.last
+
+
+def xreadgroup(db: Database, words: Words) -> bytes:
+    read = _Read(words)
+    name, where = read.group or b"", " in XREADGROUP with GROUP option"
+    db.spend(len(read.keys), 0)
+    starts: list[Id] = []
+    for key, text in zip(read.keys, read.ids, strict=True):
+        group = entries.need_group(db, key, name, where)[1]
+        if text == b"$":
+            raise CommandError(_NO_DOLLAR)
+        starts.append(LAST_ID if text == b">" else to_id(text))
+        entries.check_shared(group)
+    entries.check_name(read.consumer, "consumer")
+    page = _Page(db, read.count)
+    for key, after in zip(read.keys, starts, strict=True):
+        if page.is_full:
+            break
+        # Looked up again, as a key may be named twice.
+        named, group = entries.need_group(db, key, name)
+        if after != LAST_ID:
+            _read_history(named, group, read, after, page)
+        elif _has_more(named, group.cursor):
+            _read_new(named, group, read, page)
+    return page.reply()
+
+
+def _read_new(named: Named, group: Group, read: _Read, page: _Page) -> None:
+    db = named.db
+    taken: list[Row] = []
+    for row in scan_records(db.txn, named.stream, next_id(group.cursor)):
+        taken.append(row)
+        if not page.add(row.id, row):
+            break
+    page.end_stream(named.key)
+    work = named.work(read.group or b"", group)
+    entries.greet(work, read.consumer)
+    if read.is_acked:
+        for row in taken:
+            entries.assign(work, row.id, read.consumer, 1, db.now_ms)
+    group.cursor_ms, group.cursor_sequence = taken[-1].id
+    group.cursor_ordinal = taken[-1].ordinal + 1
+    work.finish()
+
+
+def _read_history(named: Named, group: Group, read: _Read, after: Id, page: _Page) -> None:
+    counts: list[tuple[Id, int]] = []
+    for of, entry in entries.scan_pending(named, group, next_id(after), read.consumer):
+        row = entries.record_of(named, of)
+        if row is not None:
+            counts.append((of, entry.counted + 1))
+        if not page.add(of, row):
+            break
+    page.end_stream(named.key)
+    work = named.work(read.group or b"", group)
+    entries.greet(work, read.consumer)
+    for of, count in counts:
+        entries.assign(work, of, read.consumer, count, named.db.now_ms)
+    work.finish()
