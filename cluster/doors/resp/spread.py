@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.resp.cursors import Place
+from cluster.doors.resp.scripts import EVERYWHERE
 from cluster.doors.resp.steps import RefusedError, request, values_of
 from cluster.primitives.redis.database import ELEMENTS_MAX, check_reply
 from cluster.primitives.redis.listing import PAGE_ROWS_MAX, ScanOptions, check_flush, to_cursor
@@ -147,7 +148,7 @@ def flush_all(client: Client, words: Words) -> Steps[bytes]:
 
 PAGED: Final[dict[str, Serve]] = {"scan": _scan, "keys": _keys}
 """By name: the commands that take steps in any database, unless they are in a transaction."""
-WHOLE: Final[dict[str, Serve]] = {"dbsize": _dbsize, "randomkey": _random}
+WHOLE: Final[dict[str, Serve]] = {"dbsize": _dbsize, "randomkey": _random, **EVERYWHERE}
 """Those that need all partitions where keys are spread."""
 SPLIT: Final[dict[str, Serve]] = {
     "mget": _mget,

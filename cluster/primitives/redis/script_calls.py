@@ -53,6 +53,12 @@ _AT_NODE: Final = {
     b"spublish": (3,),
 }
 """Commands of the node that scripts may call, with their numbers of words."""
+_OF_CONNECTIONS: Final = frozenset(
+    b"multi exec discard unwatch select auth hello quit reset wait client config command info"
+    b" flushall subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe"
+    b" pubsub".split()
+)
+"""Its other commands."""
 
 
 class ScriptCalls(Scripting):
@@ -148,6 +154,8 @@ class ScriptCalls(Scripting):
 
     def _call_node(self, db: Database, may_write: bool, words: Words) -> bytes:
         name = words[0].lower()
+        if name in _OF_CONNECTIONS:
+            raise CommandError(_NOT_ALLOWED)
         if name not in _AT_NODE:
             raise CommandError("ERR Unknown Redis command called from script")
         if len(words) not in _AT_NODE[name]:

@@ -1,0 +1,279 @@
+"""A Lua runtime for scripts, one for each thread. The files `*.lua` are its libraries.
+
+An allocation that fails while Python pushes a value would jump over Python's frames. So Python
+makes no tables, and returns a string only after `_has_room`.
+"""
+
+from __future__ import annotations
+
+import logging
+import operator
+import struct
+import threading
+from hashlib import sha1
+from importlib import import_module, resources
+from math import copysign, inf
+from time import perf_counter, thread_time
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from cluster.primitives.redis.lua.bytecode import adapt
+from cluster.primitives.redis.replies import OK, CommandError, TooMuchError, bulks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.primitives.redis.command import Words
+    from cluster.primitives.redis.dice import Dice
+    from cluster.primitives.redis.scripting import Call
+
+logger = logging.getLogger("flo.scripts")
+
+INSTRUCTIONS_MAX: Final = 5_000_000
+MEMORY_BYTES_MAX: Final = 32 << 20
+LUA_SECONDS_MAX: Final = 0.1
+"""Processor time without that of the script's commands."""
+COMMAND_BYTES_MAX: Final = 3 << 20
+C_STEPS_MAX: Final = 10_000_000
+"""The worst case of a search for a pattern that nothing can interrupt."""
+LOG_BYTES_MAX: Final = 1024
+_CACHED_MAX: Final = 4096
+_CACHE_BYTES_MAX: Final = 8 << 20
+"""Of bytecode."""
+_PUSHED_WORDS_MAX: Final = 200
+"""Lua reads more keys and arguments itself, since their hashes may collide."""
+_SPARE_BYTES: Final = 64 << 10
+_MODULES: Final = (
+    "limits errors matcher patterns library cjson binary cmsgpack struct replies redis main"
+)
+
+_TOO_LONG: Final = "ERR script ran too long: "
+_NO_MEMORY: Final = f"{_TOO_LONG}it needs more than {MEMORY_BYTES_MAX >> 20} MiB of memory"
+_LIMITS: Final = {
+    b"instructions": f"{_TOO_LONG}more than {INSTRUCTIONS_MAX} instructions",
+    b"time": f"{_TOO_LONG}more than {LUA_SECONDS_MAX * 1000:.0f} ms in Lua",
+    b"memory": _NO_MEMORY,
+    b"not enough memory": _NO_MEMORY,
+    b"depth": f"{_TOO_LONG}its calls or its reply are nested too deeply",
+    b"pattern": f"{_TOO_LONG}a set in its pattern is too long for the text",
+    b"command": f"ERR script too large: a command has more than {COMMAND_BYTES_MAX >> 20} MiB",
+}
+_REMEDY: Final = "; it changed nothing. Work in smaller parts"
+_threads: Final = threading.local()
+
+
+class Compiled(NamedTuple):
+    text_kb: int
+    writes: bool | None
+    """What the script declares of itself, if anything."""
+
+
+def sandbox() -> Sandbox:
+    found: Sandbox | None = getattr(_threads, "sandbox", None)
+    if found is None or found.is_broken:
+        found = _threads.sandbox = Sandbox()
+    return found
+
+
+class Sandbox:
+    def __init__(self) -> None:
+        lupa = import_module("lupa.lua51")  # Only nodes that run scripts pay for it.
+        self.is_broken = False
+        self._lua_error: type[Exception] = lupa.LuaError
+        self._lua: Any = lupa.LuaRuntime(
+            encoding=None,
+            register_eval=False,
+            register_builtins=False,
+            unpack_returned_tuples=True,
+            max_memory=0,
+        )
+        self.compiled: dict[bytes, Compiled] = {}
+        """By SHA. It is a cache for all namespaces, and says nothing about their stores."""
+        self._cache_bytes = 0
+        self._call: Call | None = None
+        self._dice: Callable[[], Dice] | None = None
+        self._failure: BaseException | None = None
+        """What ends the script, and is raised after it."""
+        self._memory_end = 0
+        self._seconds = self._began = self._in_commands = self._look_at = 0.0
+        self._flo: Any = self._lua.table_from(self._exports())
+        folder = resources.files("cluster.primitives.redis.lua")
+        load = self._lua.globals()[b"loadstring"]
+        for name in _MODULES.split():
+            load(folder.joinpath(f"{name}.lua").read_bytes(), b"=flo")(self._flo)
+        self._run: Any = self._flo[b"run"]
+        self._tidy: Any = self._flo[b"tidy"]
+        self._tidy(True)
+
+    def _exports(self) -> dict[bytes, object]:
+        return {
+            b"INSTRUCTIONS_MAX": INSTRUCTIONS_MAX,
+            b"MEMORY_BYTES_MAX": MEMORY_BYTES_MAX,
+            b"COMMAND_BYTES_MAX": COMMAND_BYTES_MAX,
+            b"C_STEPS_MAX": C_STEPS_MAX,
+            b"LOG_BYTES_MAX": LOG_BYTES_MAX,
+            b"is_late": self._is_late,
+            b"run_command": self._run_command,
+            b"draw_seed": self._draw_seed,
+            b"sha1hex": self._sha1hex,
+            b"float_bytes": self._float_bytes,
+            b"float_of": _float_of,
+            b"log": _log,
+            b"bit_and": operator.and_,
+            b"bit_or": operator.or_,
+            b"bit_xor": operator.xor,
+        }
+
+    def compile(self, sha: bytes, text: bytes, seconds: float, *, writes: bool | None) -> None:
+        """Raises `CommandError` for a mistake in the text, and `TooMuchError`."""
+        if len(self.compiled) >= _CACHED_MAX or self._cache_bytes > _CACHE_BYTES_MAX:
+            self.compiled, self._cache_bytes = {}, 0
+            self._flo[b"forget_scripts"]()
+        try:
+            bytecode, problem = self._limited(self._flo[b"compile"], seconds, (text,))
+            if problem in _LIMITS:
+                raise _too_much(problem)
+            if problem is not None:
+                shown = problem.decode("utf-8", "surrogateescape")
+                raise CommandError(f"ERR Error compiling script (new function): {shown}")
+            self._flo[b"install"](sha, adapt(bytecode))
+            self.compiled[sha] = Compiled(len(text) >> 10, writes)
+            self._cache_bytes += len(bytecode)
+        finally:
+            self._tidy(False)
+
+    def run(
+        self,
+        sha: bytes,
+        words: tuple[Words, Words],
+        call: Call,
+        seconds: float,
+        *,
+        resp3: bool,
+        dice: Callable[[], Dice],
+    ) -> bytes:
+        """Runs a compiled script with its keys and arguments; see `Script.run`."""
+        keys, arguments = words
+        pushed: tuple[object, ...] = (sha, self.compiled[sha].text_kb, resp3)
+        if len(keys) + len(arguments) <= _PUSHED_WORDS_MAX:
+            pushed += (len(keys), *keys, *arguments)
+        else:
+            pushed += (False, bulks(list(keys)), bulks(list(arguments)))
+        self._call, self._dice = call, dice
+        try:
+            reply, limit = self._limited(self._run, seconds, pushed)
+        finally:
+            self._call = self._dice = None
+            if not self.is_broken:
+                self._tidy(False)
+        if limit is not None:
+            raise _too_much(limit)
+        encoded: bytes = reply
+        return encoded
+
+    def _limited(self, function: Any, seconds: float, pushed: tuple[object, ...]) -> Any:  # noqa: ANN401
+        lua = self._lua
+        if seconds <= 0:
+            raise _out_of_time()
+        self._seconds, self._began, self._in_commands = seconds, thread_time(), 0.0
+        self._look_at = perf_counter() + min(seconds, LUA_SECONDS_MAX)
+        self._memory_end = lua.get_memory_used() + MEMORY_BYTES_MAX
+        lua.set_max_memory(self._memory_end)
+        try:
+            results = function(*pushed)
+        except self._lua_error as escaped:
+            # A limit was reached just outside the protected call, so the hook may still be set.
+            self.is_broken = True
+            results = None, b"memory" if isinstance(escaped, MemoryError) else b"time"
+        finally:
+            lua.set_max_memory(0)
+        failure, self._failure = self._failure, None
+        if failure is not None:
+            raise failure
+        return results
+
+    # --- what Lua calls; none of it may raise ---
+
+    def _is_late(self) -> bool:
+        now = perf_counter()
+        if now < self._look_at:  # The thread's clock is the slower one to read.
+            return False
+        used = thread_time() - self._began
+        left, left_in_lua = self._seconds - used, LUA_SECONDS_MAX - used + self._in_commands
+        if left <= 0 < left_in_lua:
+            self._failure = _out_of_time()
+        self._look_at = now + min(left, left_in_lua)
+        return self._look_at <= now
+
+    def _has_room(self, nbytes: int) -> bool:
+        used: int = self._lua.get_memory_used()
+        # A new string may double the table of all strings, which has under half of their bytes.
+        needed = used + used // 2 + nbytes + _SPARE_BYTES
+        if needed > self._memory_end:
+            if used + nbytes > self._memory_end:
+                return False
+            self._lua.set_max_memory(needed)
+        return True
+
+    def _run_command(self, resp3: bool, *words: bytes) -> object:
+        """A simple reply as its value, True for OK, and another one as itself and True."""
+        call, began = self._call, perf_counter()
+        assert call is not None, "no script runs"
+        try:
+            reply = call(words, resp3)
+        except BaseException as failure:
+            self._failure = failure
+            return None
+        now = perf_counter()
+        self._in_commands += now - began
+        if now >= self._look_at and self._is_late():
+            self._failure = self._failure or _too_much(b"time")
+            return None
+        kind = reply[0]
+        if kind == 58:  # an integer
+            return float(reply[1:])
+        if reply == OK:
+            return True
+        if not self._has_room(len(reply)):
+            return None
+        if kind == 36:  # a string
+            return reply[1] != 45 and reply[reply.index(10) + 1 : -2]
+        return reply, True
+
+    def _draw_seed(self) -> int:
+        dice = self._dice
+        assert dice is not None, "no script runs"
+        return int(dice().random() * (1 << 32))
+
+    def _sha1hex(self, text: bytes) -> bytes | None:
+        return sha_of(text) if self._has_room(0) else None
+
+    def _float_bytes(self, number: object, size: int) -> bytes | None:
+        assert isinstance(number, int | float), "Lua has checked it"
+        if not self._has_room(0):
+            return None
+        try:
+            return struct.pack(">f" if size == 4 else ">d", number)
+        except OverflowError:
+            return struct.pack(">f", copysign(inf, number))
+
+
+def sha_of(text: bytes) -> bytes:
+    return sha1(text, usedforsecurity=False).hexdigest().encode()
+
+
+def _float_of(packed: bytes) -> float:
+    number: float = struct.unpack(">f" if len(packed) == 4 else ">d", packed)[0]
+    return number
+
+
+def _log(line: bytes) -> None:
+    """At any level of Redis: a client must not be able to fill the log of a node."""
+    logger.debug("a script says: %r", line)
+
+
+def _too_much(limit: bytes) -> TooMuchError:
+    return TooMuchError(_LIMITS[limit] + _REMEDY)
+
+
+def _out_of_time() -> TooMuchError:
+    return TooMuchError(f"{_TOO_LONG}its commands or its transaction take too much time{_REMEDY}")
