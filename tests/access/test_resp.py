@@ -21,7 +21,7 @@ ROWS = [row for rows in GROUPS.values() for row in rows]
 NO_KEY_NEEDED = {"auth", "quit", "reset"}
 ANY_KEY = {
     *("ping", "echo", "select", "hello", "info", "time", "wait", "command"),
-    *("multi", "exec", "discard", "unwatch"),
+    *("multi", "exec", "discard", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe"),
     *("config|get", "slowlog|get", "module|list", "function|flush"),
     *(f"command|{each}" for each in ("count", "list", "info", "docs", "getkeys")),
     *(f"client|{each}" for each in ("id", "info", "list", "getname", "setname", "setinfo")),
@@ -29,6 +29,7 @@ ANY_KEY = {
 }
 """Every other command that the node answers must be refused to a key of one namespace."""
 ABOVE_WRITE = {"flushall", "client|kill"}
+ALSO_WRITE = {"watch", "publish", "spublish"}
 SCOPES = {right: (right, "redis3") for right in ("read", "write", "admin")} | {"all": ("admin",)}
 
 
@@ -83,7 +84,7 @@ async def test_without_a_key_only_the_commands_pass_that_send_one_or_leave(nodes
 async def test_each_command_needs_its_right(nodes, key, database):
     names = {row.name for row in ROWS}
     expected = {
-        "read": {row.name for row in ROWS if row.is_write} | ABOVE_WRITE | {"watch"},
+        "read": {row.name for row in ROWS if row.is_write} | ABOVE_WRITE | ALSO_WRITE,
         "write": ABOVE_WRITE,
         "admin": ABOVE_WRITE,
         "all": set(),
@@ -140,6 +141,36 @@ async def test_other_databases_and_clients_stay_hidden(nodes):
         assert (b"db3:" in keyspace, b"db4:" in keyspace, b"db=3" in clients) == (True, True, True)
 
 
+async def test_a_message_reaches_those_who_may_read_its_namespace(nodes):
+    async with (
+        connect(nodes, "all", 4) as admin,
+        connect(nodes, "write", 3) as writer,
+        connect(nodes, "all", 4) as everything,
+        connect(nodes, "read", 3) as reader,
+    ):
+        await everything("SUBSCRIBE news", "SUBSCRIBE hidden", "PSUBSCRIBE hidden*")
+        await reader("SUBSCRIBE news")
+        questions = ("PUBSUB CHANNELS", "PUBSUB NUMSUB news", "PUBSUB NUMPAT")
+        assert await admin(*questions) == [[b"hidden", b"news"], [b"news", 2], 1]
+        assert await writer(*questions) == [[b"news"], [b"news", 1], 0]
+        assert await admin("PUBLISH news 4") == [1]
+        await admin("EVAL redis.call('publish','news','script') 0")
+        assert await writer("PUBLISH news 3") == [2]
+        assert await reader("PING") == [[b"message", b"news", b"3"]]
+        assert [each[2] for each in await everything(*["PING"] * 3)] == [b"4", b"script", b"3"]
+
+
+async def test_a_subscriber_ends_with_its_key_and_a_reader_cannot_publish_by_script(nodes):
+    key = await nodes.create_key("listener", "read", "redis3")
+    async with connect(nodes, key, 3) as send, connect(nodes, key, 3) as subscriber:
+        await subscriber("SUBSCRIBE gone")
+        script = "redis.call('publish','gone','x') 0"
+        assert await send(f"EVAL {script}", f"EVAL_RO {script}") == ["NOPERM", "ERR"]
+        await nodes.remove_key("listener")
+        with suppress(ConnectionResetError):
+            assert await subscriber.rest() == b""
+
+
 async def test_a_flush_of_all_databases_is_audited(nodes):
     key = await nodes.create_key("cleaner", "admin")
     async with connect(nodes, key, 3) as send:
@@ -186,6 +217,21 @@ async def test_redis_py_sends_its_key_and_sees_it_withdrawn(nodes, protocol):
             await client.incr("r")
     async with connect(nodes, "read", 3) as send:
         assert await send("GET r") == [b"2"]
+
+
+async def test_a_blocked_pop_needs_the_right_to_write_and_ends_with_its_key(nodes):
+    key = await nodes.create_key("worker", "write", "redis3")
+    async with connect(nodes, "read", 3) as send:
+        assert await send("BLPOP jobs 0") == ["NOPERM"]
+    async with connect(nodes, key, 3) as worker, connect(nodes, "write", 3) as send:
+        popping = asyncio.create_task(worker("BLPOP jobs 0"))
+        async with asyncio.timeout(PATIENCE_S):
+            while b"blocked_clients:1" not in (await send("INFO clients"))[0]:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        await nodes.remove_key("worker")
+        with pytest.raises((asyncio.IncompleteReadError, ConnectionResetError)):
+            await popping
+        assert await send("RPUSH jobs a") + await send("LPOP jobs") == [1, b"a"]
 
 
 async def test_an_open_cluster_takes_any_password_and_a_key_that_comes_into_force_counts(tmp_path):

@@ -1,0 +1,185 @@
+"""Blocking Redis commands at doors without sockets, where the test decides on order and time."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+
+from cluster.config import NodeConfig
+from cluster.doors.door import Replied
+from cluster.doors.resp.client import Server
+from cluster.doors.resp.door import RespDoor
+from cluster.gate.callers import Origin
+from cluster.gate.gate import Gate
+from cluster.partition.waiting import Waiting
+from cluster.primitives.kv.kept import LIST
+from cluster.primitives.redis.replies import bulks
+from cluster.primitives.redis.topics import key_topic, wait_topics
+from cluster.storage.wal_config import WalConfig
+from flo.wire.limits import WAIT_MS_MAX
+from flo.wire.resp import decode_reply
+from tests.unit.node.small_cluster import SmallCluster
+from tests.unit.node.test_waiting import Looked
+from tests.unit.state.redis_bench import words_of, zadd
+
+
+class Connection:
+    """Implements `Link`."""
+
+    def __init__(self, cluster, node=1):
+        self.cluster, self.router = cluster, cluster.nodes[node].router
+        self.caller = Gate().enter("resp", Origin("127.0.0.1"))
+        server = Server(NodeConfig("unused", partition_count=4), cluster.clock, Random(0))
+        self.door = RespDoor(server, self.router, self)
+        self.replies, self.call, self.is_gone = [], None, False
+
+    def has_room(self, nbytes):
+        return True
+
+    def send(self, command):
+        self._run(bulks(words_of(command)))
+        return self
+
+    def __call__(self, *commands):
+        for command in commands:
+            self.send(command)
+            self.cluster.settle()
+        return self.replies[-1] if self.replies else self
+
+    def leave(self):
+        self.is_gone = True
+        self.call.stop_waiting()
+
+    def _run(self, data):
+        for item in self.door.receive(data):
+            if isinstance(item, Replied):
+                self._note(item.answer)
+            else:
+                self.call = self.router.run(item, lambda answer, item=item: self._end(item, answer))
+
+    def _end(self, item, answer):
+        self._note(item.encode(answer))
+        self._run(b"")
+
+    def _note(self, reply):
+        if reply:
+            self.replies.append(reply if b"%7\r\n" in reply else decode_reply(reply))
+
+
+@pytest.fixture
+def cluster():
+    return SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
+
+
+@pytest.fixture(params=[1, 2])
+def node(request):
+    """One of them leads the database."""
+    return request.param
+
+
+def test_a_timeout_may_be_longer_than_one_call(cluster, node):
+    most_s = WAIT_MS_MAX // 1000
+    endless = Connection(cluster, node)("BLPOP a 0")
+    timed = Connection(cluster, node)(f"BLPOP b {2 * most_s + 0.5}")
+    for _ in range(2 * most_s):
+        cluster.tick(1)
+    cluster.tick(0.4)
+    assert timed.replies == endless.replies == []
+    cluster.tick(0.2)
+    assert timed.replies == [None]
+    Connection(cluster)("RPUSH a x")
+    assert endless.replies == [[b"a", b"x"]]
+
+
+def test_the_time_that_a_command_blocks_is_no_latency(cluster):
+    waiter = Connection(cluster)("BLPOP a 0")
+    Connection(cluster)("RPUSH a x")
+    waiter("BLPOP a 0.01")
+    cluster.tick()
+    tally = waiter.router.admission.counts.tallies["resp", "blpop"]
+    assert (tally.waited, tally.prompt, sum(tally.durations.buckets)) == (2, 0, 0)
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize(
+    "pop",
+    [
+        *("BLPOP k 0", "BRPOP j k 0", "BLMPOP 0 1 k LEFT COUNT 2", "BLMPOP 0 1 k RIGHT COUNT 9"),
+        *("BZPOPMIN k 0", "BZPOPMAX j k 0", "BZMPOP 0 1 k MAX COUNT 2"),
+    ],
+)
+def test_what_is_taken_while_the_client_leaves_goes_back(cluster, pop, protocol):
+    other, waiter = Connection(cluster), Connection(cluster)
+    read = "ZRANGE k 0 -1 WITHSCORES" if "Z" in pop else "LRANGE k 0 -1"
+    before = other("ZADD k -inf a 0.1 b 1e100 c" if "Z" in pop else "RPUSH k a b c", read)
+    waiter(f"HELLO {protocol}")
+    other("WATCH k")
+    waiter.send(pop)
+    waiter.is_gone = True
+    cluster.settle()
+    assert other("MULTI", "PING", "EXEC") is None, "it was taken"
+    assert other(read) == before
+    assert len(waiter.replies) == 1
+
+
+def test_a_return_that_the_partition_puts_off_is_repeated(cluster):
+    other, waiter = Connection(cluster, 2), Connection(cluster)
+    other("RPUSH k a")
+    waiter.send("BLPOP k 0")
+    waiter.is_gone = True
+    run = waiter.router.run
+
+    def behind_much_work(ask, done):
+        waiter.router.run = run
+        Connection(cluster).send(zadd("z", 20_001))
+        return run(ask, done)
+
+    waiter.router.run = behind_much_work
+    cluster.settle()
+    assert other("LRANGE k 0 -1") == [b"a"]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_no_wake_up_is_lost_and_no_element(cluster, seed):
+    rng, keys, observer = Random(seed), "abcd", Connection(cluster)
+    waiters, takers, pushed = {}, [], []
+    for _ in range(60):
+        for _ in range(rng.randint(1, 6)):
+            client, some = Connection(cluster, rng.randint(1, 2)), rng.sample(keys, 3)
+            some, draw = some[: rng.randint(1, 3)], rng.randrange(12)
+            if draw < 3:
+                elements = [b"#%d" % (len(pushed) + at) for at in range(rng.randint(1, 3))]
+                pushed += elements
+                client.send(["RPUSH", some[0], *elements])
+            elif draw == 3:
+                takers.append(client.send(["LPOP", some[0]]))
+            elif draw == 4 and (left := [each for each in waiters if not each.replies]):
+                waiters.pop(gone := rng.choice(left))
+                gone.leave()
+            elif draw < 7:
+                waiters[client.send(["BRPOPLPUSH", some[0], some[-1], 0])] = some[:1]
+            else:
+                takers.append(client.send(["BLPOP", *some, 0]))
+                waiters[client] = some
+            for _ in range(rng.randrange(8)):
+                cluster.step()
+        for _ in range(4):
+            cluster.tick()
+        lists = {key: observer(f"LRANGE {key} 0 -1") for key in keys}
+        awaited = {key for each, some in waiters.items() if not each.replies for key in some}
+        assert not [key for key in awaited if lists[key]]
+    taken = [each.replies[0] for each in takers if each.replies and each.replies[0]]
+    found = [each[1] if isinstance(each, list) else each for each in taken]
+    assert Counter(found + [each for key in keys for each in lists[key]]) == Counter(pushed)
+
+
+def test_a_push_looks_only_at_the_pop_that_it_wakes():
+    waiting = Waiting(2000)
+    made = [Looked(str(n), *wait_topics(LIST, [b"all", b"%d" % n], b"")) for n in range(2000)]
+    for each in made:
+        waiting.park(each)
+    for each in made:
+        waiting.wake({key_topic(LIST, b"all"): 1})
+        assert each.heard == ["woken"]
+    assert max(each.looks for each in made) <= 2
+    assert not waiting.has_any(key_topic(LIST, b"7"))
