@@ -1,4 +1,4 @@
-"""Routes of the numbered Redis databases: strings and sorted sets."""
+"""Routes of the numbered Redis databases: keys of any type, strings and sorted sets."""
 
 import asyncio
 import math
@@ -53,8 +53,16 @@ from flo.wire.shapes import pack
 MEMBERS_MAX = 1000
 _KEY_BYTES_MAX = KEY_WITH_NAMESPACE_BYTES_MAX - len(DATABASES[-1]) - len(TAG)
 _INFINITE = ("inf", "-inf")
+_SIZES = {
+    "string": "STRLEN",
+    "zset": "ZCARD",
+    "hash": "HLEN",
+    "set": "SCARD",
+    "list": "LLEN",
+    "stream": "XLEN",
+}
 
-_Command: TypeAlias = tuple[bytes | str | int, ...]
+Command: TypeAlias = tuple[bytes | str | int, ...]
 
 
 class _Score(Kind):
@@ -82,21 +90,21 @@ _ONE_FORM = ("member", "member_base64")
 _ADDED = Record(*_MEMBER, Field("score", _SCORE, "Its score.", REQUIRED), one_of=_ONE_FORM)
 _KEY = record(
     key=TEXT,
-    type=words("string", "zset"),
+    type=words(*_SIZES),
     ttl_ms=nullable(INTEGER),
-    size=told(INTEGER, "The bytes of a string, or the members of a sorted set."),
+    size=told(INTEGER, "The bytes of a string, or the elements of another type."),
 )
-_AT = "/v1/redis/{database}"
-
-routes = Routes(
-    "Redis",
+AT = "/v1/redis/{database}"
+NAMES = (
     Field("database", Integer(0, len(DATABASES) - 1), "The number of the database.", REQUIRED),
     Field("key", Name(_KEY_BYTES_MAX), "The key, slashes included.", REQUIRED),
 )
 
+routes = Routes("Redis", *NAMES)
 
-async def _run(
-    request: Request, database: int, commands: Sequence[_Command], *, writes: bool = False
+
+async def run(
+    request: Request, database: int, commands: Sequence[Command], *, writes: bool = False
 ) -> list[Any]:
     """The replies. Writes are one transaction. Raises ProblemError for an error among them."""
     gateway = request.site.view(DATABASES[database].decode()).runs._gateway
@@ -126,10 +134,10 @@ def _bytes(word: bytes | str | int) -> bytes:
 async def _describe(request: Request, keys: Sequence[bytes]) -> list[Document]:
     """Those of the keys that still exist."""
     database = request.names[0]
-    facts = await _run(request, database, [(ask, key) for key in keys for ask in ("TYPE", "PTTL")])
+    facts = await run(request, database, [(ask, key) for key in keys for ask in ("TYPE", "PTTL")])
     rows = [row for row in zip(keys, facts[::2], facts[1::2], strict=True) if row[1] != b"none"]
-    asks = [("ZCARD" if kind == b"zset" else "STRLEN", key) for key, kind, _ in rows]
-    sizes = await _run(request, database, asks)
+    asks = [(_SIZES[kind.decode()], key) for key, kind, _ in rows]
+    sizes = await run(request, database, asks)
     return [
         {"key": decode_key(key), "type": kind.decode(), "ttl_ms": _ttl(ms), "size": size}
         for (key, kind, ms), size in zip(rows, sizes, strict=True)
@@ -150,17 +158,17 @@ def _ttl(reply: int) -> int | None:
 async def list_databases(request: Request) -> Document:
     only = request.readable()
     numbers = [at for at, name in enumerate(DATABASES) if only is None or name in only]
-    sizes = await asyncio.gather(*(_run(request, at, [("DBSIZE",)]) for at in numbers))
+    sizes = await asyncio.gather(*(run(request, at, [("DBSIZE",)]) for at in numbers))
     rows = zip(numbers, sizes, strict=True)
     return {"databases": [{"database": at, "keys": n} for at, (n,) in rows if n]}
 
 
 @routes.add(
-    f"GET {_AT}/keys",
+    f"GET {AT}/keys",
     "Lists keys with type, size and time to live.",
     query=(
         Field("match", Name(), "A pattern as of SCAN, such as user:*.", "*"),
-        Field("type", Choice("string", "zset"), "Only keys of this type."),
+        Field("type", Choice(*_SIZES), "Only keys of this type."),
         *PAGE,
     ),
     answer=page("keys", _KEY),
@@ -171,12 +179,12 @@ async def list_redis_keys(request: Request) -> Document:
     kind = ("TYPE", args["type"]) if args["type"] else ()
     # SCAN without the node's table of cursors.
     scan = ("FLO.PAGE", args["cursor"] or b"", "MATCH", args["match"], "COUNT", args["limit"])
-    ((cursor, keys),) = await _run(request, request.names[0], [(*scan, *kind)])
+    ((cursor, keys),) = await run(request, request.names[0], [(*scan, *kind)])
     return {"keys": await _describe(request, keys), "cursor": cursor_of(cursor or None)}
 
 
 @routes.add(
-    f"GET {_AT}/keys/{{key}}", "Returns type, size and time to live.", answer=_KEY, in_database=True
+    f"GET {AT}/keys/{{key}}", "Returns type, size and time to live.", answer=_KEY, in_database=True
 )
 async def get_redis_key(request: Request) -> Document:
     found = await _describe(request, [_bytes(request.names[1])])
@@ -186,18 +194,18 @@ async def get_redis_key(request: Request) -> Document:
 
 
 @routes.add(
-    f"DELETE {_AT}/keys/{{key}}",
+    f"DELETE {AT}/keys/{{key}}",
     "Deletes a key of any type.",
     answer=record(existed=FLAG),
     in_database=True,
 )
 async def delete_redis_key(request: Request) -> Document:
     database, key = request.names
-    return {"existed": await _run(request, database, [("DEL", key)], writes=True) == [1]}
+    return {"existed": await run(request, database, [("DEL", key)], writes=True) == [1]}
 
 
 @routes.add(
-    f"POST {_AT}/touch/{{key}}",
+    f"POST {AT}/touch/{{key}}",
     "Sets the time to live.",
     query=(TTL._replace(default=REQUIRED),),
     answer=record(ttl_ms=nullable(INTEGER)),
@@ -205,15 +213,15 @@ async def delete_redis_key(request: Request) -> Document:
 )
 async def touch_redis_key(request: Request) -> Document:
     (database, key), ms = request.names, request.args["ttl"]
-    change: _Command = ("PEXPIRE", key, ms) if ms else ("PERSIST", key)
-    exists, _ = await _run(request, database, [("EXISTS", key), change], writes=True)
+    change: Command = ("PEXPIRE", key, ms) if ms else ("PERSIST", key)
+    exists, _ = await run(request, database, [("EXISTS", key), change], writes=True)
     if not exists:
         raise not_found("key", key)
     return {"ttl_ms": ms or None}
 
 
 @routes.add(
-    f"GET {_AT}/strings/{{key}}",
+    f"GET {AT}/strings/{{key}}",
     "Returns a string.",
     answer=Raw("The value."),
     answer_headers={"Flo-Expires-Ms": "The milliseconds until the key expires, if it does."},
@@ -221,7 +229,7 @@ async def touch_redis_key(request: Request) -> Document:
 )
 async def get_string(request: Request) -> Answer:
     database, key = request.names
-    found, left_ms = await _run(request, database, [("GET", key), ("PTTL", key)])
+    found, left_ms = await run(request, database, [("GET", key), ("PTTL", key)])
     if found is None:
         raise not_found("key", key)
     expires = [] if left_ms < 0 else [(b"flo-expires-ms", b"%d" % left_ms)]
@@ -229,7 +237,7 @@ async def get_string(request: Request) -> Answer:
 
 
 @routes.add(
-    f"PUT {_AT}/strings/{{key}}",
+    f"PUT {AT}/strings/{{key}}",
     "Stores the body as a string, in place of any value.",
     query=(TTL, Field("if", Choice("present", "absent"), "Only if the key is so.")),
     body=Raw("The value, whatever its content type."),
@@ -241,13 +249,13 @@ async def put_string(request: Request) -> Document:
     (database, key), ms, state = request.names, request.args["ttl"], request.args["if"]
     condition = {None: (), "present": ("XX",), "absent": ("NX",)}[state]
     command = ("SET", key, request.body, *condition, *(("PX", ms) if ms else ()))
-    if await _run(request, database, [command], writes=True) == [None]:
+    if await run(request, database, [command], writes=True) == [None]:
         raise ProblemError(412, "condition_failed", f"the key is not {state}")
     return {"ttl_ms": ms or None}
 
 
 @routes.add(
-    f"GET {_AT}/zsets/{{key}}",
+    f"GET {AT}/zsets/{{key}}",
     "Reads members of a sorted set, by score.",
     query=(
         Field("min", _BOUND, "The lowest score; after ( it is left out.", "-inf"),
@@ -266,7 +274,7 @@ async def get_members(request: Request) -> Document:
     (database, key), args = request.names, request.args
     ends = (args["max"], args["min"], "REV") if args["reverse"] else (args["min"], args["max"])
     read = ("ZRANGE", key, *ends, "BYSCORE", "WITHSCORES", "LIMIT", args["offset"], args["limit"])
-    count, flat = await _run(request, database, [("ZCARD", key), read])
+    count, flat = await run(request, database, [("ZCARD", key), read])
     if not count:
         raise not_found("key", key)
     members = [
@@ -277,7 +285,7 @@ async def get_members(request: Request) -> Document:
 
 
 @routes.add(
-    f"POST {_AT}/zsets/{{key}}",
+    f"POST {AT}/zsets/{{key}}",
     "Adds members to a sorted set or sets their scores, or removes members.",
     body=Record(
         Field("add", ListOf(_ADDED, MEMBERS_MAX), "Members with their scores."),
@@ -291,8 +299,8 @@ async def change_members(request: Request) -> Document:
     (database, key), added, removed = request.names, request.args["add"], request.args["remove"]
     if added:
         pairs = [word for each in added for word in (each["score"], value_in(each, "member"))]
-        (count,) = await _run(request, database, [("ZADD", key, *pairs)], writes=True)
+        (count,) = await run(request, database, [("ZADD", key, *pairs)], writes=True)
         return {"added": count, "removed": 0}
     members = [value_in(each, "member") for each in removed]
-    (count,) = await _run(request, database, [("ZREM", key, *members)], writes=True)
+    (count,) = await run(request, database, [("ZREM", key, *members)], writes=True)
     return {"added": 0, "removed": count}

@@ -9,6 +9,7 @@ from flo.web import (
     _keys,
     _queues,
     _redis,
+    _redis_types,
     _run_history,
     _runs,
     _streams,
@@ -28,6 +29,7 @@ _PARTS = (
     _workflows,
     _triggers,
     _redis,
+    _redis_types,
     _cluster,
     _access,
 )

@@ -11,6 +11,9 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 GROUP = "/v1/streams/{stream}/groups/{group}"
 # What each route needs. A route that is missing here fails the tests.
+TYPES = " ".join(
+    f"/v1/redis/{{database}}/{each}/{{key}}" for each in ("hashes", "sets", "lists", "streams")
+)
 DECIDED = {
     "no key": "GET / /console/{key} /docs /health /ready",
     "any key": "GET /v1/access /v1/cluster /v1/namespaces /v1/rates /v1/redis /metrics"
@@ -25,7 +28,7 @@ DECIDED = {
         /v1/workflows/{{workflow}} /v1/workflows/{{workflow}}/program /v1/workflow-runs
         /v1/workflow-runs/{{run}} /v1/workflow-runs/{{run}}/history /v1/schedules
         /v1/redis/{{database}}/keys /v1/redis/{{database}}/keys/{{key}}
-        /v1/redis/{{database}}/strings/{{key}} /v1/redis/{{database}}/zsets/{{key}}
+        /v1/redis/{{database}}/strings/{{key}} /v1/redis/{{database}}/zsets/{{key}} {TYPES}
         POST /v1/mget""",
     "write": f"""
         PUT /v1/kv/{{key}} /v1/json/{{key}} /v1/workflows/{{workflow}}
@@ -43,7 +46,7 @@ DECIDED = {
         /v1/workflows/{{workflow}}/runs /v1/workflow-runs/{{run}}/signals/{{signal}}
         /v1/workflow-runs/{{run}}/cancel /v1/schedules/{{function}}/pause
         /v1/schedules/{{function}}/resume /v1/schedules/{{function}}/run /v1/events/{{event}}
-        /v1/redis/{{database}}/touch/{{key}} /v1/redis/{{database}}/zsets/{{key}}""",
+        /v1/redis/{{database}}/touch/{{key}} /v1/redis/{{database}}/zsets/{{key}} {TYPES}""",
     "admin": f"""
         DELETE /v1/queues/{{queue}} /v1/queues/{{queue}}/dead /v1/streams/{{stream}} {GROUP}/dead
         POST /v1/queues/{{queue}}/purge""",
@@ -60,6 +63,10 @@ BODIES = {
     "get_keys": {"keys": ["a"]},
     "commit": {"operations": [{"incr": {"key": "n"}}]},
     "change_members": {"remove": [{"member": "a"}]},
+    "change_hash": {"remove": [{"field": "a"}]},
+    "change_set": {"remove": [{"member": "a"}]},
+    "change_list": {"remove": {"value": "a"}},
+    "add_entry": {"fields": [{"field": "a", "value": "b"}]},
     "claim": {"consumer": "a"},
     **dict.fromkeys(("ack_messages", "nack_messages", "touch_messages"), {"seqs": [1]}),  # noqa: RUF024
     **dict.fromkeys(("ack_records", "nack_records", "touch_records"), {"ids": ["1-0"]}),  # noqa: RUF024

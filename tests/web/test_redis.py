@@ -54,6 +54,75 @@ def test_sorted_sets(api, theirs):
     refused(api.post(f"{AT}/zsets/text", json={"add": added}), 409, "wrong_type")
 
 
+def test_hashes(api, theirs):
+    fields = [{"field": f"f{at}", "value": ""} for at in range(9)]
+    fields.append({"field_base64": "/w==", "value_base64": "/g=="})
+    assert ok(api.post(f"{AT}/hashes/h", json={"set": fields}))["added"] == 10
+    assert theirs.hget("h", b"\xff") == b"\xfe"
+    found = [each for page in pages(api, f"{AT}/hashes/h", "fields", limit=3) for each in page]
+    assert sorted(found, key=str) == sorted(fields, key=str)
+    assert ok(api.get(f"{AT}/hashes/h?match=?1")) == {
+        "count": 10,
+        "cursor": None,
+        "fields": fields[1:2],
+    }
+    assert ok(api.post(f"{AT}/hashes/h", json={"remove": [{"field": "f1"}]}))["removed"] == 1
+    for pair in ({"field": "a"}, {"value": "a"}, {"field": "", "value": "", "value_base64": ""}):
+        refused(api.post(f"{AT}/hashes/h", json={"set": [pair]}), 400)
+    refused(api.get(f"{AT}/hashes/h?cursor=ff"), 400)
+
+
+def test_sets(api, theirs):
+    members = [{"member": "a"}, {"member": "b"}, {"member_base64": "/w=="}]
+    assert ok(api.post(f"{AT}/sets/s", json={"add": members}))["added"] == 3
+    found = [each for page in pages(api, f"{AT}/sets/s", "members", limit=1) for each in page]
+    assert sorted(found, key=str) == members
+    assert ok(api.post(f"{AT}/sets/s", json={"remove": members[:2]}))["removed"] == 2
+    assert theirs.smembers("s") == {b"\xff"}
+
+
+def test_lists(api, theirs):
+    values = [{"value": "a"}, {"value_base64": "/w=="}]
+    for end in ("append", "prepend"):
+        assert ok(api.post(f"{AT}/lists/l", json={end: values}))["added"] == 2
+    assert ok(api.get(f"{AT}/lists/l?offset=1&limit=2")) == {
+        "count": 4,
+        "elements": [{"index": 1, **values[1]}, {"index": 2, **values[0]}],
+    }
+    assert ok(api.post(f"{AT}/lists/l", json={"remove": values[0]}))["removed"] == 1
+    assert theirs.lrange("l", 0, -1) == [b"\xff", b"a", b"\xff"]
+
+
+def test_streams(api, theirs):
+    fields = [{"field": "a", "value_base64": "/w=="}, {"field": "a", "value": "again"}]
+    ids = [ok(api.post(f"{AT}/streams/x", json={"fields": fields}))["id"] for _ in range(3)]
+    entries = [{"id": each, "fields": fields} for each in ids]
+    assert list(pages(api, f"{AT}/streams/x", "entries", limit=2)) == [entries[:2], entries[2:]]
+    backwards = pages(api, f"{AT}/streams/x", "entries", limit=1, reverse="true")
+    assert [page[0] for page in backwards] == entries[::-1]
+    refused(api.get(f"{AT}/streams/x?cursor=ff"), 400)
+    theirs.xtrim("x", 0, approximate=False)
+    assert ok(api.get(f"{AT}/streams/x")) == {"count": 0, "cursor": None, "entries": []}
+
+
+def test_each_type_has_its_size_and_its_route(api, theirs):
+    theirs.hset("hashes", "a", 1)
+    theirs.rpush("lists", 1, 2)
+    theirs.sadd("sets", 1, 2, 3)
+    theirs.xadd("streams", {"a": 1})
+    theirs.set("text", "x")
+    for route, kind, size in (
+        ("hashes", "hash", 1),
+        ("lists", "list", 2),
+        ("sets", "set", 3),
+        ("streams", "stream", 1),
+    ):
+        described = {"key": route, "type": kind, "ttl_ms": None, "size": size}
+        assert ok(api.get(f"{AT}/keys?type={kind}"))["keys"] == [described]
+        refused(api.get(f"{AT}/{route}/missing"), 404)
+        refused(api.get(f"{AT}/{route}/text"), 409, "wrong_type")
+
+
 def test_keys_with_their_types(api, theirs):
     theirs.mset({"user:1": "Ada", "user:2": "Alan", "other": ""})
     theirs.zadd("user:top", {"a": 1, "b": 2})

@@ -316,6 +316,47 @@ async def test_redis_keys_have_types(console: Console, address: str) -> None:
         assert await theirs.keys() == [b"made", b"page:other"]
 
 
+async def test_hashes_lists_sets_and_streams_of_redis(console: Console, address: str) -> None:
+    async with redis.asyncio.from_url(f"redis://{address}/4", socket_timeout=60) as theirs:
+        await theirs.hset("hash", mapping={HOSTILE: HOSTILE, b"\xff": "old"})
+        await theirs.rpush("list", *range(50), HOSTILE)
+        await theirs.sadd("set", HOSTILE)
+        await theirs.xadd("stream", {HOSTILE: HOSTILE}, "1-1")
+        await console.open("keys", database="4")
+        sizes = ["2 fields", "51 elements", "1 member", "1 entry"]
+        await expect(console.column("Keys", "Size")).to_have_text(sizes)
+
+        await console.link("hash").click()
+        await console.shows(HOSTILE)
+        await console.rows("Fields").filter(has_text="old").get_by_text("Change").click()
+        await console.submit({"Value": "new"})
+        await console.button("Add a field").click()
+        await console.submit({"Field": "more", "Value": "1"})
+        assert await theirs.hmget("hash", [b"\xff", "more"]) == [b"new", b"1"]
+        await console.filter("Field begins with", "mo")
+        await expect(console.rows("Fields")).to_have_count(1)
+
+        await console.open("keys", "list", database="4")
+        await console.button("Next").click()
+        await expect(console.column("Elements", "Value")).to_have_text([HOSTILE])
+        await console.button("Remove").click()
+        await console.confirm("list")
+        await console.button("Add an element").click()
+        await console.submit({"Value": "last"})
+        assert await theirs.lrange("list", -2, -1) == [b"49", b"last"]
+
+        await console.open("keys", "set", database="4")
+        await expect(console.column("Members", "Member")).to_have_text([HOSTILE])
+        await console.button("Remove").click()
+        await console.confirm("set")
+        await console.shows("There is no such key")
+
+        await console.open("keys", "stream", database="4")
+        await console.button("Add an entry").click()
+        await console.submit({"Field": "a", "Value": "b"})
+        await expect(console.column("Entries", "Fields")).to_have_text(["ab", HOSTILE * 2])
+
+
 async def test_a_failed_run_shows_its_steps_and_runs_again(
     console: Console, client: FloClient
 ) -> None:

@@ -1,30 +1,17 @@
-// One key: a value with its versions, a counter, or a sorted set.
+// One key: a value with its versions, a counter, or a collection of Redis.
 
 import { change, inNamespace, path, Problem, useLive } from "../api.js";
-import { bytesIn, bytesOf, fieldOf, shown } from "../bytes.js";
+import { bytesIn, bytesOf, shown } from "../bytes.js";
 import { ask, Field, TimeField } from "../dialog.js";
 import { count, date, size, span } from "../format.js";
 import { go } from "../route.js";
-import {
-  Card,
-  Choice,
-  Empty,
-  Figures,
-  Filter,
-  Heading,
-  Loaded,
-  PAGE,
-  Pager,
-  Table,
-} from "../ui.js";
-import { entered, formsOf, Glimpse, Value, ValueField, written } from "../value.js";
+import { Card, Choice, Empty, Figures, Heading, Loaded } from "../ui.js";
+import { entered, formsOf, Value, ValueField, written } from "../value.js";
 import { html } from "../vendor/standalone.module.js";
+import { addElement, Elements, literal, TYPES } from "./collections.js";
 
 const VERSIONS_MAX = 64;
 const COMPARED_BYTES = 64 * 1024;
-
-/** A pattern of Redis that matches only this text. */
-export const literal = (text) => text.replace(/[\\*?[\]]/g, "\\$&");
 
 /** A key of a Redis database is also an ordinary key, and as such it has a version. */
 export const placeOf = (key, database) =>
@@ -40,9 +27,9 @@ async function load(get, key, database) {
       limit: 1,
     });
     if (!keys.length) return null;
-    if (keys[0].type === "zset")
-      return { key, database, members: keys[0].size, ttl: keys[0].ttl_ms };
-    ttl = keys[0].ttl_ms;
+    const [{ type, size: elements, ttl_ms: ms }] = keys;
+    if (type in TYPES) return { key, database, type, elements, ttl: ms };
+    ttl = ms;
   }
   const { name, query } = placeOf(key, database);
   const [entry] = (await get.with("POST", "v1/mget", { query, json: { keys: [name] } })).entries;
@@ -128,7 +115,7 @@ const expire = (seen) =>
     verb: "Set",
     run: async ({ ttl }) => {
       const query = { ttl: ttl || "0" };
-      const { ttl_ms: ms } = await (seen.members
+      const { ttl_ms: ms } = await (seen.type
         ? change("POST", path`redis/${seen.database}/touch/${seen.key}`, { query })
         : overSeen(seen, "POST", (name) => path`touch/${name}`, { query }));
       return ms ? `The key lives for ${span(ms)}.` : "The key lives for ever.";
@@ -138,13 +125,13 @@ const expire = (seen) =>
 const remove = (seen) =>
   ask({
     title: `Delete ${shown(seen.key)}`,
-    text: seen.members
-      ? "The sorted set is deleted with all its members."
+    text: seen.type
+      ? `The ${TYPES[seen.type].name} is deleted with all its ${TYPES[seen.type].title.toLowerCase()}.`
       : `It is deleted only if it is still at version ${seen.version}.`,
     destroys: seen.key,
     verb: "Delete",
     run: async () => {
-      await (seen.members
+      await (seen.type
         ? change("DELETE", path`redis/${seen.database}/keys/${seen.key}`)
         : overSeen(seen, "DELETE", kv));
       go(["keys"], { database: seen.database });
@@ -198,86 +185,13 @@ function Versions({ route, versions }) {
   <//>`;
 }
 
-const setPath = ({ database, key }) => path`redis/${database}/zsets/${key}`;
-
-const addMember = (seen) =>
-  ask({
-    title: `Add a member to ${shown(seen.key)}`,
-    text: "A member that is there already gets the new score.",
-    fields: html`<${ValueField} label="Member" />
-      <${Field} label="Score" name="score" type="number" step="any" required />`,
-    verb: "Add",
-    run: async (form) => {
-      const member = { ...fieldOf("member", entered(form)), score: Number(form.score) };
-      const { added } = await change("POST", setPath(seen), { json: { add: [member] } });
-      return added ? "Added the member." : "The member has the new score.";
-    },
-  });
-
-const removeMember = (seen, row) =>
-  ask({
-    title: `Remove a member of ${shown(seen.key)}`,
-    fields: html`<${Glimpse} bytes=${bytesIn(row, "member")} />`,
-    destroys: seen.key,
-    verb: "Remove",
-    run: async () => {
-      const json = { remove: [fieldOf("member", bytesIn(row, "member"))] };
-      const { removed } = await change("POST", setPath(seen), { json });
-      return removed ? "Removed the member." : "The member was gone already.";
-    },
-  });
-
-function Members({ route, seen }) {
-  const { min, max } = route.query;
-  const offset = Math.abs(parseInt(route.query.cursor)) || 0;
-  const live = useLive(
-    async (get) => {
-      if (![min, max].every((bound) => !bound || /^\(?-?(inf|\d+(\.\d+)?)$/.test(bound))) {
-        throw new Problem("Give scores as numbers, such as 10 or -2.5.");
-      }
-      // The set ends with its last member.
-      if (!(await load(get, seen.key, seen.database))?.members) return [];
-      return (await get.plain(setPath(seen), { min, max, offset, limit: PAGE + 1 })).members;
-    },
-    [min, max, offset],
-  );
-  const columns = [
-    { title: "Score", kind: "tight mono", cell: ({ score }) => score },
-    {
-      title: "Member",
-      kind: "wide",
-      cell: (row) => html`<${Glimpse} bytes=${bytesIn(row, "member")} label="Member" />`,
-    },
-    {
-      kind: "end",
-      cell: (row) =>
-        html`<button class="danger" onClick=${() => removeMember(seen, row)}>Remove</button>`,
-    },
-  ];
-  const id = (row) => JSON.stringify([row.member, row.member_base64]);
-  const tools = html`<${Filter} route=${route} name="min" label="Lowest score" />
-    <${Filter} route=${route} name="max" label="Highest score" />`;
-  return html`<${Card} title="Members" tools=${tools}>
-    <${Loaded} live=${live}>
-      ${(rows) =>
-        rows.length
-          ? html`<${Table}
-            label="Members"
-            columns=${columns}
-            rows=${rows.slice(0, PAGE)}
-            id=${id}
-          />`
-          : html`<${Empty} title="No member matches" />`}
-    <//>
-    <${Pager} route=${route} next=${live.data?.length > PAGE ? offset + PAGE : null} />
-  <//>`;
-}
-
 function Found({ route, seen }) {
   const life = { "Time to live": seen.ttl === null ? "for ever" : span(seen.ttl) };
-  if (seen.members) {
-    return html`<${Figures} of=${{ Type: "sorted set", Members: count(seen.members), ...life }} />
-      <${Members} route=${route} seen=${seen} />`;
+  if (seen.type) {
+    const { name, title } = TYPES[seen.type];
+    const isThere = async (get) => (await load(get, seen.key, seen.database))?.type === seen.type;
+    return html`<${Figures} of=${{ Type: name, [title]: count(seen.elements), ...life }} />
+      <${Elements} key=${seen.type} route=${route} seen=${seen} isThere=${isThere} />`;
   }
   const bytes = bytesIn(seen, "value");
   const isCounter = seen.counter !== undefined;
@@ -292,8 +206,8 @@ function Found({ route, seen }) {
 export function Key({ route, name, database }) {
   const live = useLive((get) => load(get, name, database));
   const seen = live.data;
-  const [verb, act] = seen?.members
-    ? ["Add a member", addMember]
+  const [verb, act] = seen?.type
+    ? [`Add ${TYPES[seen.type].one}`, addElement]
     : seen?.counter === undefined
       ? ["Change", edit]
       : ["Add", add];

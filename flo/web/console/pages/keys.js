@@ -3,7 +3,7 @@
 import { change, path, useLive } from "../api.js";
 import { bytesIn } from "../bytes.js";
 import { ask, Field, TimeField } from "../dialog.js";
-import { NOTHING, plural, size, span } from "../format.js";
+import { count, NOTHING, plural, size, span } from "../format.js";
 import { go, href } from "../route.js";
 import { example, redisCli } from "../snippets.js";
 import {
@@ -21,7 +21,8 @@ import {
 } from "../ui.js";
 import { entered, Glimpse, ValueField } from "../value.js";
 import { html } from "../vendor/standalone.module.js";
-import { Key, literal, placeOf } from "./key.js";
+import { literal, TYPES } from "./collections.js";
+import { Key, placeOf } from "./key.js";
 
 /** The number of the Redis database that the address means, as text; else undefined. */
 function databaseOf({ query, namespace }) {
@@ -70,12 +71,18 @@ const REDIS_COLUMNS = [
   {
     title: "Type",
     cell: ({ type }) =>
-      type === "zset" ? html`<${Badge} tone="other">sorted set<//>` : html`<${Badge}>${type}<//>`,
+      type in TYPES
+        ? html`<${Badge} tone="other">${TYPES[type].name}<//>`
+        : html`<${Badge}>${type}<//>`,
   },
   {
     title: "Size",
     kind: "number",
-    cell: (row) => (row.type === "zset" ? plural(row.size, "member") : size(row.size)),
+    cell: (row) => {
+      if (!(row.type in TYPES)) return size(row.size);
+      const { noun, title } = TYPES[row.type];
+      return `${count(row.size)} ${row.size === 1 ? noun : title.toLowerCase()}`;
+    },
   },
   {
     title: "Time to live",
@@ -131,7 +138,7 @@ function List({ route, database }) {
   const types = [
     ["", "All types"],
     ["string", "Strings"],
-    ["zset", "Sorted sets"],
+    ...Object.entries(TYPES).map(([type, { names }]) => [type, names]),
   ];
   const tools = html`
     <${Filter} route=${route} label="Key begins with" />
