@@ -5,10 +5,12 @@ from hashlib import blake2b
 from itertools import islice
 
 from flo.cli.config_table import PARTITIONS_MAX
-from flo.cli.import_redis.key_types import STRING
+from flo.cli.import_redis.key_types import STREAM, STRING
 from flo.cli.import_redis.ledger import DIFFERENT, EXISTING, EXPIRED, REFUSED, THERE, WRITTEN, Entry
-from flo.cli.import_redis.reading import LASTING, MISSING, Key, Reader, Span, now_ms
+from flo.cli.import_redis.reading import KEY_BYTES_MAX, LASTING, MISSING, Key, Reader, Span, now_ms
 from flo.cli.import_redis.servers import Command, Reply, Server
+from flo.cli.import_redis.stream_groups import group_writes, same_groups
+from flo.wire.routing import routing_part
 
 STAGING_PREFIX = b"flo:import:"
 _STAGING_TTL_MS = 3_600_000
@@ -16,6 +18,8 @@ _STAGING_NAMES_MAX = 20 * PARTITIONS_MAX
 _TTL_TOLERANCE_MS = 5_000
 _ABSENT = "is missing"
 _OTHER_VALUE = "has another value"
+_HARMLESS = ("no such key", "BUSYGROUP", "The ID specified in XADD is equal or smaller")
+"""The key has expired, or an attempt whose answer was lost has done the work."""
 
 
 class Copier:
@@ -62,33 +66,47 @@ class Copier:
                 yield Entry(key.name, DIFFERENT, cause)
 
     def _writes(self, key: Key) -> list[Command]:
-        write = key.type.write(key.name, key.pieces[0])
+        writes = key.type.write(key.name, key.pieces[0])
         if key.type is STRING:
             # The largest values do not fit into a transaction.
             expiry = () if key.ttl_ms == LASTING else ("PXAT", self._expires_at_ms(key))
-            return [(*(write[:-1] if self._replace else write), *expiry)]
-        delete: list[Command] = [("DEL", key.name)] if self._replace else []
-        return _transaction(*delete, write, self._expire(key, key.name))
+            return [(*(writes[0][:-1] if self._replace else writes[0]), *expiry)]
+        if self._replace:
+            return _transaction(("DEL", key.name), *writes, self._expire(key, key.name))
+        if not key.type.overwrites:
+            return _transaction(*writes, self._expire(key, key.name))
+        staging = self._staging_name(key.name)
+        build = [*key.type.write(staging, key.pieces[0]), self._expire(key, staging)]
+        delete = ("DEL", staging)
+        return _transaction(delete, *build, ("RENAMENX", staging, key.name), delete)
 
     def _write_large(self, key: Key) -> list[Reply]:
         """Builds the key under another name, so that an interruption leaves no half of it."""
         staging = self._staging_name(key.name)
         replies = self._target.send([("DEL", staging)])
-        for piece in self._reader.pieces(key):
+        for writes in self._large_writes(key, staging):
             if _refusal(replies):
                 break
-            keep = ("PEXPIRE", staging, _STAGING_TTL_MS)
-            replies = self._target.send([key.type.write(staging, piece), keep])
+            replies = self._target.send([*writes, ("PEXPIRE", staging, _STAGING_TTL_MS)])
         if not key.problem and not _refusal(replies):
             rename = ("RENAME" if self._replace else "RENAMENX", staging, key.name)
             replies = self._target.send(_transaction(self._expire(key, staging), rename))
         self._target.send([("DEL", staging)])
-        # It has expired, or an attempt whose answer was lost has renamed it.
-        return [] if _refusal(replies) == "no such key" else replies
+        return replies
+
+    def _large_writes(self, key: Key, name: bytes) -> Iterator[list[Command]]:
+        for piece in self._reader.pieces(key):
+            yield key.type.write(name, piece)
+        if key.type is STREAM and not key.problem:
+            yield from group_writes(self._reader.source, key, name)
 
     def _staging_name(self, name: bytes) -> bytes:
         """A name in the key's partition, the same in each attempt."""
         head = STAGING_PREFIX + blake2b(name, digest_size=16).hexdigest().encode()
+        tag = routing_part(name)
+        staging = b"%b{%b}" % (head, tag)
+        if routing_part(staging) == tag and len(staging) <= KEY_BYTES_MAX:
+            return staging
         for number in range(_STAGING_NAMES_MAX):
             staging = b"%b{%d}" % (head, number)
             probe = self._target.send(_transaction(("TYPE", name), ("TYPE", staging)))
@@ -132,6 +150,8 @@ class Copier:
                 return _OTHER_VALUE
         elif not self._has_all_pieces(key):
             return _OTHER_VALUE if self._target.call("EXISTS", key.name) else _ABSENT
+        if key.type is STREAM and not same_groups(self._reader.source, self._target, key):
+            return "has other groups, consumers or pending entries"
         return "" if _same_expiry(key, ttl_ms, span) else "has another time to live"
 
     def _has_all_pieces(self, key: Key) -> bool:
@@ -170,7 +190,8 @@ def _refusal(reply: Reply) -> str:
     """The first error in replies, also in those of a transaction; empty if there is none."""
     if isinstance(reply, list):
         return next(filter(None, map(_refusal, reply)), "")
-    return str(reply) if isinstance(reply, Exception) else ""
+    is_error = isinstance(reply, Exception) and not str(reply).startswith(_HARMLESS)
+    return str(reply) if is_error else ""
 
 
 def _outcome(key: Key, replies: list[Reply]) -> Entry:

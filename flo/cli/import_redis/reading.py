@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from flo.cli.import_redis.key_types import KEY_TYPES, PIECE_ELEMENTS, STRING, KeyType, Piece
+from flo.cli.import_redis.key_types import KEY_TYPES, PIECE_ELEMENTS, STREAM, STRING, KeyType, Piece
 from flo.cli.import_redis.ledger import BATCH_KEYS
 from flo.cli.import_redis.servers import Reply, Server
 from flo.cli.progress import Progress
@@ -43,13 +43,15 @@ class Key:
 
     @property
     def is_gone(self) -> bool:
+        if self.type is STREAM:  # It may be empty.
+            return self.ttl_ms == MISSING
         return not self.pieces and not self.cursor
 
     @property
     def is_large(self) -> bool:
         """Whether it needs more than a small transaction."""
-        if self.type is STRING:
-            return False
+        if self.type in (STRING, STREAM):
+            return self.type is STREAM
         return bool(self.cursor) or len(self.pieces) > 1 or _is_long(self.pieces[0][0])
 
     def accepts(self, reply: Reply) -> bool:
@@ -68,7 +70,7 @@ class Reader:
         self, source: Server, pattern: bytes, value_bytes_max: int, progress: Progress
     ) -> None:
         self._progress = progress
-        self._source = source
+        self.source = source
         self._pattern = pattern
         self._value_bytes_max = value_bytes_max
 
@@ -77,7 +79,7 @@ class Reader:
         cursor = b"0"
         while True:
             options = ("MATCH", self._pattern, "COUNT", BATCH_KEYS * 9 // 10)
-            cursor, names = self._source.call("SCAN", cursor, *options)
+            cursor, names = self.source.call("SCAN", cursor, *options)
             for at in range(0, len(names), BATCH_KEYS):
                 yield names[at : at + BATCH_KEYS]
             if cursor == b"0":
@@ -93,9 +95,9 @@ class Reader:
                 group.append(key := keys.pop())
                 room -= key.size * (1 if key.type is STRING else _ELEMENT_BYTES)
             wanted = [key for key in group if not key.problem and key.ttl_ms != MISSING]
-            replies = self._source.send([key.type.read(key.name, 0) for key in wanted])
+            replies = self.source.send([key.type.read(key.name, 0) for key in wanted])
             for key, reply in zip(wanted, replies, strict=True):
-                key.cursor, key.pieces = self._parse(key, reply)
+                key.cursor, key.pieces = self._parse(key, 0, reply)
             yield group
 
     def pieces(self, key: Key) -> Iterator[Piece]:
@@ -105,12 +107,13 @@ class Reader:
         while cursor:
             count += sum(map(len, pieces))
             self._progress.add(0, f", {count:,} of {key.size:,} elements")
-            cursor, pieces = self._parse(key, *self._source.send([key.type.read(key.name, cursor)]))
+            (reply,) = self.source.send([key.type.read(key.name, cursor)])
+            cursor, pieces = self._parse(key, cursor, reply)
             yield from pieces
 
     def _describe(self, names: list[bytes]) -> list[Key]:
         began_ms = now_ms()
-        replies = self._source.send([(ask, name) for name in names for ask in ("TYPE", "PTTL")])
+        replies = self.source.send([(ask, name) for name in names for ask in ("TYPE", "PTTL")])
         span = Span(began_ms, now_ms())
         keys = [Key(name, MISSING, span) for name in names]
         for key, kind, ttl_ms in zip(keys, replies[::2], replies[1::2], strict=True):
@@ -121,16 +124,16 @@ class Reader:
                 if kind not in KEY_TYPES:
                     key.problem = f"Flo does not serve the type {kind.decode()}"
         wanted = [key for key in keys if not key.problem]
-        sizes = self._source.send([(key.type.size, key.name) for key in wanted])
+        sizes = self.source.send([(key.type.size, key.name) for key in wanted])
         for key, size in zip(wanted, sizes, strict=True):
             if key.accepts(size) and (key.type is not STRING or self._fits(key, size)):
                 key.size = size
         return keys
 
-    def _parse(self, key: Key, reply: Reply) -> tuple[int, list[Piece]]:
+    def _parse(self, key: Key, cursor: int, reply: Reply) -> tuple[int, list[Piece]]:
         if not key.accepts(reply):
             return 0, []
-        cursor, elements = key.type.parse(reply)
+        cursor, elements = key.type.parse(reply, cursor)
         pieces: list[Piece] = []
         room = 0
         for element in elements:

@@ -72,13 +72,44 @@ class Move:
                 process.kill()
 
 
-def content(client):
-    return {
-        key: client.get(key)
-        if client.type(key) == b"string"
-        else client.zrange(key, 0, -1, withscores=True)
-        for key in client.scan_iter(count=1000)
+def stream_of(client, key):
+    groups = {
+        (group["name"], group["last-delivered-id"]): (
+            [each["name"] for each in client.xinfo_consumers(key, group["name"])],
+            [
+                (each["message_id"], each["consumer"], each["times_delivered"])
+                for each in client.xpending_range(key, group["name"], "-", "+", 10_000)
+            ],
+        )
+        for group in client.xinfo_groups(key)
     }
+    return client.xrange(key), client.xinfo_stream(key)["last-generated-id"], groups
+
+
+def content(client):
+    reads = {
+        b"string": client.get,
+        b"zset": lambda key: client.zrange(key, 0, -1, withscores=True),
+        b"hash": client.hgetall,
+        b"set": client.smembers,
+        b"list": lambda key: client.lrange(key, 0, -1),
+        b"stream": lambda key: stream_of(client, key),
+    }
+    return {key: reads[client.type(key)](key) for key in client.scan_iter(count=1000)}
+
+
+def fill(client, prefix, count):
+    """A hash, a set, a list with equal elements, and a stream with pending entries."""
+    words = [b"\xff%d" % at for at in range(count)]
+    client.hset(f"{prefix}hash", mapping=dict.fromkeys(words, b"\0"))
+    client.sadd(f"{prefix}set", *words)
+    client.rpush(f"{prefix}list", *(word[:2] for word in words))
+    with client.pipeline(transaction=False) as pipeline:
+        for at, word in enumerate(words):
+            pipeline.xadd(f"{prefix}stream", {word: b"", "b": word}, f"{at // 3}-{at + 1}")
+        pipeline.execute()
+    client.xgroup_create(f"{prefix}stream", "workers", 0)
+    client.xreadgroup("workers", "ada", {f"{prefix}stream": ">"}, count - 1)
 
 
 @pytest.fixture
@@ -108,6 +139,67 @@ def test_values_and_times_to_live_arrive_once(move):
     assert again.stdout == "imported and compared 0 keys, 606 were there already\n"
 
 
+def test_all_types_arrive_once_though_every_pipeline_is_repeated(move, monkeypatch):
+    source, target = move.source, move.target
+    fill(source, "small:", 3)
+    fill(source, "large:", 1900)
+    source.rpush("long", b"a", bytes(1 << 20), b"b")
+    for key in source.keys("*:*")[::2]:
+        source.expire(key, 9000)
+    send = Server.send
+
+    def send_twice(server, commands, **options):
+        send(server, commands, **options)
+        return send(server, commands, **options)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Server, "send", send_twice)
+        assert move() == {"written": 9}
+    assert content(target) == content(source)
+    for key in source.scan_iter():
+        assert target.pexpiretime(key) == pytest.approx(source.pexpiretime(key), abs=5000)
+    assert move() == {"there": 9}
+
+
+def test_streams_keep_last_ids_idle_consumers_and_ages(move):
+    source, target = move.source, move.target
+    fill(source, "", 5)
+    source.xgroup_createconsumer("stream", "workers", "idle")
+    source.xgroup_create("stream", "late", "$")
+    source.xclaim("stream", "workers", "alan", 0, ["0-2"], idle=600_000, retrycount=7)
+    source.xdel("stream", "0-3")
+    source.xadd("emptied", {"a": 1}, "7-7", maxlen=0, approximate=False)
+    source.xgroup_create("new", "waiting", "$", mkstream=True)
+    for at in (1, 2):
+        source.xadd("cut", {"a": 1}, f"{at}-0")
+    source.xgroup_create("cut", "beyond", "$")
+    source.xdel("cut", "2-0")
+    assert move() == {"written": 7}
+    source.xack("stream", "workers", "0-3")  # Its entry is gone.
+    source.execute_command("XSETID", "cut", "1-0", "MAXDELETEDID", "0-1")
+    assert content(target) == content(source)
+    (claimed,) = target.xpending_range("stream", "workers", "-", "+", 9, "alan")
+    assert 600_000 <= claimed["time_since_delivered"] < 900_000
+
+
+def test_any_difference_in_a_collection_is_found_and_replaced(move):
+    source, target = move.source, move.target
+    for side in (source, target):
+        fill(side, "", 4)
+    target.hset("hash", b"\xff1", "other")
+    target.smove("set", "set2", b"\xff1")
+    target.sadd("set", "other")
+    target.delete("set2")
+    target.lmove("list", "list")
+    target.xack("stream", "workers", "0-1")
+    before = content(target)
+    assert move() == {"existing": 4}
+    assert "pending entries" in move.causes["stream"]
+    assert content(target) == before
+    assert move("--replace") == {"written": 4}
+    assert content(target) == content(source)
+
+
 def test_other_content_stays_without_replace(move):
     for score, side in enumerate((move.source, move.target)):
         side.mset({"same": 1, "value": score, "ttl": 1, f"type{score}": 1})
@@ -127,14 +219,11 @@ def test_keys_that_cannot_be_copied_are_named(move):
     source, long = move.source, bytes((1 << 20) + 1)
     source.mset({"good": 1, "k" * 4086: 1, "a\0": 1, "value": long})
     source.zadd("member", dict.fromkeys([*range(3000), long], 1))
-    source.hset("hash", "a", 1)
-    source.rpush("list", 1)
-    source.sadd("set", 1)
-    source.xadd("stream", {"a": 1})
-    assert move() == {"written": 1, "refused": 8}
-    for kind in ("hash", "list", "set", "stream"):
-        assert move.causes[kind] == f"Flo does not serve the type {kind}"
-    assert "value_bytes_max" in move.causes["value"] == move.causes["member"]
+    source.rpush("list", *range(1000), long)
+    source.xadd("stream", dict.fromkeys(range(257), 1))
+    assert move() == {"written": 1, "refused": 6}
+    assert "256" in move.causes["stream"]
+    assert "value_bytes_max" in move.causes["value"] == move.causes["member"] == move.causes["list"]
     assert content(move.target) == {b"good": b"1"}
     assert "no NUL\n  'a\\x00'\n  'kkk" in move.run("redis", move.url).stderr
 
@@ -151,7 +240,9 @@ def test_databases_and_keys_are_chosen(move):
     assert move("--into", "2", "--match", "?b") == {"written": 1}
     move.target.select(2)
     assert content(move.target) == {b"a*": b"2", b"ab": b"19"}
-    assert move("--into", "spread") == {"written": 3}
+    for prefix in ("", "a:b:", "{tag}", "}"):
+        fill(move.source, prefix, 2)
+    assert move("--into", "spread") == {"written": 19}
     move.target.select("spread")
     assert content(move.target) == content(move.source)
 
