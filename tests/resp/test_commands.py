@@ -9,6 +9,7 @@ from tests.resp.comparison import Comparison
 from tests.resp.connection import words
 from tests.resp.scenarios import Scenario, Step
 from tests.resp.test_differences import DIFFERENCES
+from tests.resp.test_pubsub import random_steps
 
 SCRIPTS = (
     "TIME; HELLO; HELLO 3; GET a; HELLO 2 SETNAME mine; GET a; CLIENT GETNAME",
@@ -63,6 +64,7 @@ def test_every_command_is_tested(flo):
     commands = [words(line) for script in scripts for line in script.split(";")]
     for seed in range(20):
         commands += [step.command for step in Scenario(seed, 2, is_spread=False).steps]
+    commands += [command for _, pipeline in random_steps(0) for command in pipeline]
     tested = {b"|".join(each[:size]).lower() for each in commands for size in (1, 2)}
     assert not table_of(flo).keys() - tested - set(TESTED_BELOW)
 

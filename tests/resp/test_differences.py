@@ -38,6 +38,10 @@ DIFFERENCES = {
         ("MULTI; HELLO 3", "-ERR Command not allowed"),
         ("MULTI; CLIENT REPLY OFF", "-ERR Command not allowed"),
     ],
+    "confirmations are messages, which Redis puts inside the reply of EXEC": [
+        ("MULTI; SUBSCRIBE a b", "-ERR Command not allowed"),
+        ("MULTI; UNSUBSCRIBE", "-ERR Command not allowed"),
+    ],
     "clients use these additions of Redis 7.2": [
         ("ZADD z 5 a; ZRANK z a WITHSCORE", "*2\r\n:0\r\n$1\r\n5"),
         ("ZADD z 5 a 6 b; ZREVRANK z a WITHSCORE", "*2\r\n:1\r\n$1\r\n5"),

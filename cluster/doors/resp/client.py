@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.cursors import Cursors
 from cluster.doors.resp.subscriptions import Subscriptions
 from cluster.primitives.redis.replies import CommandError, shown
@@ -128,6 +129,7 @@ class Client:
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False
         self.is_blocked = False
+        self.burst = Burst(server.clock)
         self.wake = wake
         """Goes on with a command that waits for no partition."""
         self.names: list[dict[bytes, None]] = [{}, {}, {}]

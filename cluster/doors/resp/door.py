@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.doors.connection import Introduction, text_of
 from cluster.doors.door import Received, Replied, SerialDoor
 from cluster.doors.resp import blocking, pubsub, transactions
-from cluster.doors.resp.burst import Burst
 from cluster.doors.resp.client import Client
 from cluster.doors.resp.errors import NO_AUTH, refused
 from cluster.doors.resp.reader import WORD_MEMORY, Fault, Reader, bytes_in
@@ -64,7 +63,7 @@ class RespDoor(SerialDoor):
         self._client = Client(server, runner, link, self._wake)
         self._queue: deque[Words | Fault] = deque()
         self._reader = Reader(self._queue, server.config.limits.value_bytes_max)
-        self._burst = Burst(server.clock)
+        self._burst = self._client.burst
         self._batch: list[Words] = []
         self._counts = runner.admission.counts
         self._tallies = server.tallies
@@ -215,7 +214,8 @@ class RespDoor(SerialDoor):
     def _publish(self, words: Words) -> bytes:
         """The publications that follow each other share a round trip between the nodes."""
         client, queue, batch, nbytes = self._client, self._queue, [words], bytes_in(words)
-        most = 1 if client.skips or client.subscribed_bytes else BATCH_COMMANDS_MAX
+        is_alone = client.skips or client.subscribed_bytes or self._burst.standing_refusal()
+        most = 1 if is_alone else BATCH_COMMANDS_MAX
         while queue and len(batch) < most and type(queue[0]) is not Fault:
             following = cast("Words", queue[0])
             nbytes += bytes_in(following)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.doors.resp.steps import NodeCommand
+from cluster.doors.resp.steps import NodeCommand, RefusedError
 from cluster.doors.resp.subscriptions import (
     CHANNEL,
     COUNT,
@@ -115,6 +115,7 @@ def _send(client: Client, commands: list[Words]) -> Poll:
         (CHANNEL if len(words[0]) == len(b"publish") else SHARD, words[1], words[2])
         for words in commands
     ]
+    client.burst.has_written = True
     question = (DELIVER, client.space.namespace, tuple(messages))
     return client.server.broadcast.ask(question, len(messages))
 
@@ -138,6 +139,9 @@ def publish_all(client: Client, commands: list[Words]) -> Steps[list[bytes]]:
     """Sends publications in one question to each node, and returns their replies."""
     if not commands:
         return []
+    refusal = client.burst.standing_refusal()
+    if refusal is not None:
+        raise RefusedError(refusal)
     answers = yield from _answers_to(client, _send(client, commands))
     return [integer(count) for count in _sums(answers, len(commands))]
 

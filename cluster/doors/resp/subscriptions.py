@@ -51,8 +51,11 @@ _Subscribers: TypeAlias = "dict[Client, bytes]"
 
 
 def _bytes_of(kind: int, name: bytes) -> int:
-    """An estimate of the memory; a pattern is compiled."""
-    return 8192 + 64 * len(name) if kind == PATTERN else 256 + len(name)
+    """An estimate of the memory. What follows a star may be tried at each byte of a channel, so its
+    high price bounds the time of one message."""
+    if kind != PATTERN:
+        return 256 + len(name)
+    return 8192 + 64 * len(name) + 2048 * len(name.partition(b"*")[2])
 
 
 def _prefix_of(glob: bytes) -> bytes:

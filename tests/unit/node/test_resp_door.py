@@ -102,6 +102,14 @@ def test_the_first_word_says_whether_to_try_again(send, refusal, head):
     assert send("INCR a") == [1]
 
 
+def test_a_pipeline_that_may_be_repeated_has_published_nothing(send):
+    assert heads(send("PUBLISH a 1", "INCR a", instead=[NO_LEADER])) == [0, "TRYAGAIN not run"]
+    behind = send("INCR a", "PUBLISH a 1", "PUBLISH a 2", instead=[NO_LEADER])
+    assert heads(behind) == ["LOADING not run"] * 3
+    behind = send("INCR a", "MULTI", "PUBLISH a 1", "EXEC", instead=[NO_LEADER])
+    assert heads(behind)[-1] == "LOADING not run"
+
+
 def test_only_a_pipeline_of_which_nothing_ran_may_be_repeated(send):
     pipeline = "INCR a", "PING", "INCR a"
     assert heads(send(*pipeline, instead=[NO_LEADER]))[::2] == ["LOADING not run"] * 2
