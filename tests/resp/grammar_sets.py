@@ -42,7 +42,7 @@ def _one_zero(_command: Command, reply: Reply) -> object:
 def _collated(command: Command, reply: Reply) -> object:
     """Redis compares texts up to their first NUL, and leaves a set in its internal order."""
     options = {each.upper() for each in command[2:]}
-    if b"BY" in options and b"ALPHA" in options:
+    if b"NOSORT" in options and reply.items:  # The scripts, which say "no", compare the order.
         return shape(command, reply)
     if b"ALPHA" in options and reply.items:
         return [text.partition(b"\0")[0] for text in reply.texts]

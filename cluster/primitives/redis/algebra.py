@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.kept import SET, ZSET
 from cluster.primitives.redis.field_rows import Fields, split
-from cluster.primitives.redis.numbers import to_int
-from cluster.primitives.redis.replies import CommandError
+from cluster.primitives.redis.numbers import at_least
 from cluster.primitives.redis.zset_rows import END, FIRST, SCORE_BYTES, Zset, score_of
 
 if TYPE_CHECKING:
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
 SUM: Final = b"SUM"
 MIN: Final = b"MIN"
 MAX: Final = b"MAX"
-_NEGATIVE_LIMIT: Final = "ERR LIMIT can't be negative"
 
 
 class Source:
@@ -87,10 +85,7 @@ def intersection(sources: list[Source], how: bytes = SUM, limit: int = 0) -> dic
 
 
 def to_limit(text: bytes) -> int:
-    limit = to_int(text, _NEGATIVE_LIMIT)
-    if limit < 0:
-        raise CommandError(_NEGATIVE_LIMIT)
-    return limit
+    return at_least(0, text, "ERR LIMIT can't be negative")
 
 
 def _union(sources: list[Source], how: bytes) -> dict[bytes, float]:

@@ -45,6 +45,13 @@ def to_int(text: bytes, problem: str = NO_INTEGER) -> int:
     raise CommandError(problem)
 
 
+def at_least(least: int, text: bytes, problem: str) -> int:
+    number = to_int(text, problem)
+    if number < least:
+        raise CommandError(problem)
+    return number
+
+
 def to_float(text: bytes, problem: str = NO_FLOAT, *, saturates: bool = False) -> float:
     """A double. Unless it `saturates`, a number that is too large or too small is an error."""
     if len(text) < 20 and text.isdigit():

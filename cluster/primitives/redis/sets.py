@@ -12,7 +12,7 @@ from cluster.primitives.redis.command import ALL_KEYS, NO_KEYS, TWO_KEYS, Comman
 from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.field_reads import checked_bulks, draw, scan, to_count
 from cluster.primitives.redis.field_rows import Fields, open_set
-from cluster.primitives.redis.numbers import to_int
+from cluster.primitives.redis.numbers import at_least
 from cluster.primitives.redis.replies import (
     ONE,
     SYNTAX,
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.database import Database
 
 _NOT_POSITIVE: Final = "ERR value is out of range, must be positive"
-_NO_KEYS: Final = "ERR numkeys should be greater than 0"
 
 
 def _sadd(db: Database, words: Words) -> bytes:
@@ -65,9 +64,7 @@ def _smove(db: Database, words: Words) -> bytes:
 def _spop(db: Database, words: Words) -> bytes:
     if len(words) > 3:
         raise CommandError(SYNTAX)
-    count = to_int(words[2], _NOT_POSITIVE) if len(words) == 3 else 1
-    if count < 0:
-        raise CommandError(_NOT_POSITIVE)
+    count = at_least(0, words[2], _NOT_POSITIVE) if len(words) == 3 else 1
     members = open_set(db, words[1])
     drawn = [member for member, _ in draw(members, count)]
     items = checked_bulks(drawn)
@@ -128,9 +125,7 @@ def _store(db: Database, words: Words) -> bytes:
 
 
 def _sintercard(db: Database, words: Words) -> bytes:
-    count, limit = to_int(words[1], _NO_KEYS), 0
-    if count < 1:
-        raise CommandError(_NO_KEYS)
+    count, limit = at_least(1, words[1], "ERR numkeys should be greater than 0"), 0
     if count > len(words) - 2:
         raise CommandError("ERR Number of keys can't be greater than number of args")
     for at in range(2 + count, len(words), 2):
