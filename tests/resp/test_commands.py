@@ -75,6 +75,8 @@ def test_arity_access_and_key_positions(redis, flo):
         return access, [int(row[place].text) for place in (1, 3, 4, 5)]
 
     theirs, ours = table_of(redis), table_of(flo)
+    for name in words("spublish ssubscribe sunsubscribe"):  # Redis Cluster routes them like keys.
+        assert facts(ours.pop(name)) == (None, [int(theirs[name][1].text), 0, 0, 0])
     assert {name: int(ours.pop(name)[1].text) for name in OF_REDIS_7_2} == OF_REDIS_7_2
     assert {name: facts(ours[name]) for name in ours} == {
         name: facts(theirs[name]) for name in ours

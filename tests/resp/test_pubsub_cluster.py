@@ -24,7 +24,15 @@ def cluster(tmp_path_factory):
 @pytest.fixture
 def connect(cluster):
     with ExitStack() as stack:
-        yield lambda node: stack.enter_context(closing(Connection(cluster.client_ports[node])))
+
+        def connect(node):
+            return stack.enter_context(closing(Connection(cluster.client_ports[node])))
+
+        for node in NODES:
+            subscribed(connect(node), "SUBSCRIBE joined")
+        for node in NODES:
+            until(connect(node), "PUBLISH joined x", b":3\r\n")
+        yield connect
 
 
 def subscribed(client, line):
@@ -45,8 +53,7 @@ def messages(subscriber, count):
 def test_every_node_has_the_messages_of_each_publisher_in_order(connect):
     subscribers = [subscribed(connect(node), "PSUBSCRIBE order*") for node in NODES]
     publishers = [connect(node) for node in NODES]
-    for each in publishers:
-        until(each, "PUBSUB NUMPAT", b":1\r\n")
+    until(publishers[0], "PUBSUB NUMPAT", b":1\r\n")
     sent = [[b"%d:%d" % (node, each) for each in range(1500)] for node in NODES]
     for publisher, texts in zip(publishers, sent, strict=True):
         publisher.send([(b"PUBLISH", b"order", text) for text in texts])
@@ -110,3 +117,4 @@ def test_the_others_go_on_without_a_frozen_a_killed_and_a_stopped_node(cluster, 
     with pytest.raises(ConnectionError):
         subscribers[2].read()
     publish_until(2, 1)
+    cluster.start(2)
