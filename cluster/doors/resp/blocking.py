@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("flo.gateway")
 
+_LOST: Final = "what was popped for a disconnected Redis client may be lost: %s"
+
 
 def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
     """One call waits for `WAIT_MS_MAX` at most, so a longer timeout takes several.
@@ -73,19 +75,17 @@ def _is_given_back(client: Client, wait: Wait | None, home: int, reply: bytes) -
     taken = decode_reply(reply)
     if isinstance(taken, ReplyError):
         return False
-    _give_back(client.runner, request(client.space, home, wait.give_back(taken), writes=True))
+    asks = [request(client.space, home, words, writes=True) for words in wait.give_back(taken)]
+    client.runner.run(asks[0], partial(_give_back_next, client.runner, asks))
     return True
 
 
-def _give_back(runner: RequestRunner, ask: Ask) -> None:
-    runner.run(ask, partial(_note_given_back, runner, ask))
-
-
-def _note_given_back(runner: RequestRunner, ask: Ask, answer: Answer) -> None:
-    problem = answer.message if isinstance(answer, Refusal) else ""
-    if isinstance(answer, RedisReplies) and not answer.replies:
-        _give_back(runner, ask)  # The partition has put it off.
-    elif isinstance(answer, RedisReplies) and answer.replies[0].startswith(b"-"):
-        problem = answer.replies[0][1:-2].decode(errors="replace")
-    if problem:
-        logger.warning("what was popped for a disconnected Redis client may be lost: %s", problem)
+def _give_back_next(runner: RequestRunner, asks: list[Ask], answer: Answer) -> None:
+    """Takes the answer to the first of them, which has no reply if the partition has put it off."""
+    replies = answer.replies if isinstance(answer, RedisReplies) else ()
+    if isinstance(answer, Refusal):
+        logger.warning(_LOST, answer.message)
+    elif replies and replies[0].startswith(b"-"):
+        logger.warning(_LOST, replies[0][1:-2].decode(errors="replace"))
+    elif left := asks[len(replies) :]:
+        runner.run(left[0], partial(_give_back_next, runner, left))

@@ -33,8 +33,8 @@ class Wait:
 
     `timeout_ms` is 0 for no limit. Commands with different `line`s do not take each other's data,
     as readers of different groups. `resolve` is a read whose reply is the command to wait with, if
-    this one refers to the present, as `$` does. `give_back` makes of the decoded reply a command
-    that returns what was taken for a client that is gone.
+    this one refers to the present, as `$` does. `give_back` makes of the decoded reply commands
+    that return what was taken for a client that is gone.
     """
 
     __slots__ = ("give_back", "keys", "kind", "line", "resolve", "timeout_ms")
@@ -47,7 +47,7 @@ class Wait:
         *,
         line: bytes = b"",
         resolve: Words = (),
-        give_back: Callable[[object], Words] | None = None,
+        give_back: Callable[[object], list[Words]] | None = None,
     ) -> None:
         self.kind = kind
         self.keys = keys

@@ -40,6 +40,7 @@ _SIDES: Final = {LIST: (b"LEFT", b"RIGHT"), ZSET: (b"MIN", b"MAX")}
 _PUSHES: Final = (b"LPUSH", b"RPUSH")
 _PAIR_BYTES: Final = 40
 """At most what RESP adds to an entry of a sorted set."""
+_PART_BYTES: Final = 256 << 10
 _TIMEOUT_MS_END: Final = 2.0**63
 
 
@@ -189,15 +190,28 @@ def _pop_waits(words: Words) -> Wait:
     return Wait(pop.kind, pop.keys, pop.timeout_ms, give_back=partial(_undoing, pop))
 
 
-def _undoing(pop: _Pop, reply: object) -> Words:
+def _undoing(pop: _Pop, reply: object) -> list[Words]:
     parts = cast("list[object]", reply)
     key = cast(bytes, parts[0])
     if pop.kind == LIST:
         elements = cast("list[bytes]", parts[1] if pop.count else parts[1:])
-        return (_PUSHES[pop.side], key, *elements[::-1])
+        return _in_parts((_PUSHES[pop.side], key), [[each] for each in elements[::-1]])
     pairs = cast("list[list[bytes]]", parts[1] if pop.count else [parts[1:]])
     # A member that was added again meanwhile keeps its new score.
-    return (b"ZADD", key, b"NX", *[word for pair in pairs for word in pair[::-1]])
+    return _in_parts((b"ZADD", key, b"NX"), [pair[::-1] for pair in pairs])
+
+
+def _in_parts(start: Words, groups: list[list[bytes]]) -> list[Words]:
+    """A reply may be longer than a log entry."""
+    parts: list[list[bytes]] = []
+    nbytes = _PART_BYTES
+    for group in groups:
+        if nbytes >= _PART_BYTES:
+            parts.append([*start])
+            nbytes = 0
+        parts[-1] += group
+        nbytes += sum([len(word) + _PAIR_BYTES for word in group])
+    return [tuple(part) for part in parts]
 
 
 def _row(

@@ -122,6 +122,17 @@ def test_what_is_taken_while_the_client_leaves_goes_back(cluster, pop, protocol)
     assert len(waiter.replies) == 1
 
 
+def test_more_goes_back_than_a_log_entry_holds(cluster):
+    other, waiter = Connection(cluster), Connection(cluster)
+    elements = [bytes([number]) * 900_000 for number in range(6)]
+    other(*[["RPUSH", "k", each] for each in elements], "WATCH k")
+    waiter.send("BLMPOP 0 1 k LEFT COUNT 6")
+    waiter.is_gone = True
+    cluster.settle()
+    assert other("MULTI", "PING", "EXEC") is None, "it was taken"
+    assert other("LRANGE k 0 -1") == elements
+
+
 def test_a_return_that_the_partition_puts_off_is_repeated(cluster):
     other, waiter = Connection(cluster, 2), Connection(cluster)
     other("RPUSH k a")
