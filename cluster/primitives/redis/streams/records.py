@@ -52,6 +52,9 @@ _FIELD_BYTES: Final = 128
 _NOT_LATER: Final = (
     "ERR The ID specified in XADD is equal or smaller than the target stream top item"
 )
+_NOT_OLDEST: Final = (
+    "ERR a stream loses entries at its front only: give XDEL all older ones too, or use XTRIM"
+)
 
 
 class _Options:
@@ -185,9 +188,37 @@ def xtrim(db: Database, words: Words) -> bytes:
     return integer(removed)
 
 
+def xdel(db: Database, words: Words) -> bytes:
+    """Only as a trim, which is how BullMQ's relay empties an inbox."""
+    named = find_stream(db, words[1])
+    if named is None:
+        return ZERO
+    stream = named.stream
+    db.spend(len(words) - 2, 0)
+    ordinals: set[int] = set()
+    for of in [to_id(text) for text in words[2:]]:
+        row = next(scan_records(db.txn, stream, of), None)
+        if row is not None:
+            db.spend(0, len(row.headers) + len(row.payload))
+            if row.id == of:
+                ordinals.add(row.ordinal)
+    if not ordinals:
+        return ZERO
+    end = stream.removed + len(ordinals)
+    if max(ordinals) >= end:
+        raise CommandError(_NOT_OLDEST)
+    _cut(named, end)
+    renew_key(db.writing(), named.full, stream)
+    return integer(len(ordinals))
+
+
 def _trim(named: Named, options: _Options) -> int:
+    return _cut(named, _first_kept(named, options))
+
+
+def _cut(named: Named, end: int) -> int:
+    """Removes the records before this ordinal."""
     db, stream = named.db, named.stream
-    end = _first_kept(named, options)
     removed = end - stream.removed
     if removed <= 0:
         return 0
