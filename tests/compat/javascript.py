@@ -12,7 +12,7 @@ from pathlib import Path
 from bench.apart import NotInstalledError, installed_from_npm
 from tests.compat.kit import required
 
-# They work on Node.js 18, which Debian 12 has, although ioredis 6 and node-redis 6 ask for 20.
+# They work on Node.js 18, which Debian 12 has, although some of them ask for 20.
 PACKAGES = (
     "ioredis@6.2.0",
     "ioredis5@npm:ioredis@5.11.1",
@@ -23,6 +23,17 @@ PACKAGES = (
     "express-session@1.19.0",
     "keyv@5.6.0",
     "@keyv/redis@5.1.6",
+    "bullmq@6.9.0",
+    "bull@4.16.5",
+    "bee-queue@2.0.0",
+    "redlock@4.2.0",
+    "rate-limiter-flexible@11.7.1",
+    "rate-limit-redis@6.0.1",
+    "express-rate-limit@8.7.6",
+    "socket.io@4.8.4",
+    "socket.io-client@4.8.4",
+    "@socket.io/redis-adapter@8.3.0",
+    "@socket.io/redis-streams-adapter@0.3.1",
 )
 _PATIENCE_S = 100
 
