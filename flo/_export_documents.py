@@ -158,6 +158,7 @@ _MORE_FIELDS: dict[Kind, tuple[Field, ...]] = {
     Kind.QUEUE: _PAUSES,
     Kind.MESSAGE: (_EXCUSED, Digest("key_hash", 16, optional=True)),
     Kind.DEDUP: (Number("until_delivered", without=0, most=1),),
+    Kind.STREAM: (Number("key_expires_at_ms", most=TTL_MS_MAX),),
     Kind.GROUP: _PAUSES,
     Kind.FUNCTION: RULE_FIELDS,
     Kind.PENDING: (

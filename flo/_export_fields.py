@@ -223,22 +223,29 @@ class Id:
 
 
 class Headers:
-    """An object, or a list of pairs if a name occurs twice."""
+    """An object, or a list of pairs if a name occurs twice. Fields of Redis clients that are not
+    all UTF-8 are a list of pairs in base64."""
 
-    names = ("headers",)
+    names = ("headers", "headers_base64")
 
     def write(self, document: Document, value: Value) -> None:
         if not value:
             return
-        pairs = [
-            (name.decode(errors="replace"), text.decode(errors="replace"))
-            for name, text in cast("tuple[tuple[bytes, bytes], ...]", value)
-        ]
+        headers = cast("tuple[tuple[bytes, bytes], ...]", value)
+        try:
+            pairs = [(name.decode(), text.decode()) for name, text in headers]
+        except UnicodeDecodeError:
+            encoded = [[base64.b64encode(text).decode() for text in pair] for pair in headers]
+            document["headers_base64"] = encoded
+            return
         by_name = dict(pairs)
         document["headers"] = by_name if len(by_name) == len(pairs) else pairs
 
     def read(self, document: Document) -> tuple[tuple[bytes, bytes], ...]:
-        given = document.get("headers", {})
+        is_encoded = "headers_base64" in document
+        if is_encoded and "headers" in document:
+            raise Malformed("both 'headers' and 'headers_base64' are given")
+        given = document.get("headers_base64" if is_encoded else "headers", {})
         pairs: list[object] = []
         if isinstance(given, dict):
             pairs = [list(each) for each in cast(Document, given).items()]
@@ -246,7 +253,16 @@ class Headers:
             pairs = cast("list[object]", given)
         else:
             raise Malformed("'headers' must be an object")
-        return tuple(map(_header, pairs))
+        headers = tuple(map(_header, pairs))
+        return tuple(map(_from_base64, headers)) if is_encoded else headers
+
+
+def _from_base64(header: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
+    try:
+        name, text = (base64.b64decode(each, validate=True) for each in header)
+    except binascii.Error as error:
+        raise Malformed(f"'headers_base64' is no base64: {error}") from error
+    return name, text
 
 
 def _header(pair: object) -> tuple[bytes, bytes]:

@@ -21,6 +21,7 @@ which is unique, and after which a read can continue on any node.
     DEDUP      namespace, queue, digest of the deduplication key | sequence, until_ms
                [1: it lasts until the message was delivered]
     STREAM     namespace, stream | partitions or 0, max_len, max_age_ms, max_bytes, last id
+               [expires_at_ms or 0: the stream has a key, as those of Redis clients do]
     RECORD     namespace, stream, id | partition, hash of the partition key or 0, headers, payload
     GROUP      namespace, stream, group | mode, ack_timeout_ms, max_deliver, max_standbys, slots,
                cursor, lease_until_ms, holder
@@ -145,11 +146,16 @@ HEADER_BYTES_MAX = 2**16 - 1
 _STREAM_FIELDS = 8
 
 
+def _is_header(text: bytes) -> bool:
+    """Whether Flo's own clients could have written it."""
+    return len(text) <= HEADER_BYTES_MAX and text.decode(errors="ignore").encode() == text
+
+
 def needs_types(row: Row) -> bool:
     """Whether releases before 0.10.0 would lose the row or a part of it."""
     if row[0] == Kind.RECORD:
         headers = cast("tuple[tuple[bytes, bytes], ...]", row[6])
-        return any(len(text) > HEADER_BYTES_MAX for pair in headers for text in pair)
+        return not all(_is_header(text) for pair in headers for text in pair)
     return row[0] in TYPE_KINDS or (row[0] == Kind.STREAM and len(row) > _STREAM_FIELDS)
 
 

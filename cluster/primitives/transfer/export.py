@@ -110,7 +110,7 @@ def _scan(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) -> It
         after = ()
     for namespace, name, stream in scan_names(txn, STREAM_KIND, scope, after, decode_stream):
         inside = after if after[1:3] == (namespace, name) else ()
-        yield from scan_stream(txn, (namespace, name, stream), inside)
+        yield from scan_stream(txn, stamp_ms, (namespace, name, stream), inside)
 
 
 def scan_names(

@@ -11,8 +11,10 @@ from cluster.primitives.group import rows as groups
 from cluster.primitives.group.rows import DEAD, DELAYED, DUE, LEASED, PAUSED, Group, decode_group
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.stream.commands import GROUP_KIND
+from cluster.primitives.stream.keys import is_hidden, key_of
 from cluster.primitives.stream.rows import (
     FIRST_ID,
+    STREAM_KIND,
     Id,
     Stream,
     decode_headers,
@@ -51,16 +53,21 @@ _STATES = {
 
 
 def scan_stream(
-    txn: ReadTransaction, named: tuple[bytes, bytes, Stream], after: Place
+    txn: ReadTransaction, stamp_ms: int, named: tuple[bytes, bytes, Stream], after: Place
 ) -> Iterator[_Found]:
     """The rows of one stream, after a place inside it."""
     namespace, name, stream = named
     place: Place
+    full = object_key(STREAM_KIND, namespace, name)
+    if is_hidden(txn, full, stream, stamp_ms):
+        yield (Kind.STREAM, namespace, name), None
+        return
     begun = after[0] if after else 0
     if not begun:
         place = (Kind.STREAM, namespace, name)
         bounds = (stream.max_len, stream.max_age_ms, stream.max_bytes)
-        yield place, (*place, stream.partitions, *bounds, stream.last)
+        expiry = [key_of(txn, full).expires_at_ms] if stream.has_key else []
+        yield place, (*place, stream.partitions, *bounds, stream.last, *expiry)
     if begun in (0, Kind.STREAM, Kind.RECORD):
         start = next_id(cast("Id", after[3])) if begun == Kind.RECORD else FIRST_ID
         for row in scan_records(txn, stream, start):

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
+from cluster.levels import SCRIPTS
 from cluster.primitives.group import letters
 from cluster.primitives.group.kept import take_kept
 from cluster.primitives.group.lease import restore_lease
 from cluster.primitives.group.rows import DELAYED, DUE, LEASED, NO_SLOT, PAUSED, Entry
 from cluster.primitives.group.work import GroupWork, find_group, open_group
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.commands import live
+from cluster.primitives.kv.past import digest_of
 from cluster.primitives.objects import object_key
 from cluster.primitives.stream.commands import delete, open_stream
+from cluster.primitives.stream.keys import live_stream, put_key
 from cluster.primitives.stream.layouts import STREAM_DELETE
 from cluster.primitives.stream.rows import (
     FIRST_ID,
@@ -22,6 +27,7 @@ from cluster.primitives.stream.rows import (
     next_id,
     put_record,
     scan_records,
+    stream_name,
     topic_of,
 )
 from cluster.primitives.stream.rows import Row as Record
@@ -34,6 +40,7 @@ from flo.wire.export_messages import (
     ENTRY_LEASED,
     ENTRY_PARKED,
     EXISTS,
+    EXPIRED,
     LEFT,
     REFUSED,
     THERE,
@@ -44,6 +51,7 @@ from flo.wire.export_messages import (
 )
 from flo.wire.group_messages import GroupMode
 from flo.wire.outcomes import Retries
+from flo.wire.routing import routing_part, stream_home
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -58,20 +66,51 @@ def import_stream(
     """Imports rows of one stream; returns the outcome of each."""
     kind, namespace, name = cast("tuple[int, bytes, bytes]", numbered[0][1][:3])
     full = object_key(STREAM_KIND, namespace, name)
-    stream = context.streams.get(context.txn, full)
+    stream = live_stream(context, full)
     mark = None if stream is None else find_mark(context.txn, stream.stream_id, source)
     if stream is None or mark is None:
         if kind != Kind.STREAM:
-            return [REFUSED if stream is None else LEFT] * len(numbered)
+            noted = find_mark(context.txn, _name_id(full), source)
+            missing = REFUSED if noted is None else noted.number
+            return [missing if stream is None else LEFT] * len(numbered)
+        key_expiry = cast("tuple[int, ...]", numbered[0][1][8:])
+        if key_expiry:
+            outcome = _check_key(context, source, full, key_expiry[0], replace=replace)
+            if outcome != WRITTEN:
+                return [outcome] + [EXPIRED if outcome == EXPIRED else LEFT] * (len(numbered) - 1)
         if stream is not None:
             if not replace:
                 return [EXISTS] + [LEFT] * (len(numbered) - 1)
             delete(context, (STREAM_DELETE, 0, 0, 0, namespace, name, 1))
         stream, mark = open_stream(context, full), Mark(source)
+        if key_expiry:
+            put_key(context, full, stream, key_expiry[0])
     work = _StreamImport(context, full, stream, mark)
     outcomes = [work.add(number, row) for number, row in numbered]
     work.finish()
     return outcomes
+
+
+def _check_key(
+    context: Context, source: int, full: bytes, expires_at_ms: int, *, replace: bool
+) -> int:
+    """Whether a stream with a key is written. If it is not, or may expire meanwhile, a mark keeps
+    the outcome for the rows of later commands."""
+    name, outcome = stream_name(full), WRITTEN
+    if routing_part(stream_home(name)) != routing_part(name):
+        return REFUSED  # The key would belong to another partition.
+    if 0 < expires_at_ms <= context.stamp_ms:
+        outcome = EXPIRED
+    elif not replace and live(keyspace.get(context.txn, full[2:]), context.stamp_ms) is not None:
+        outcome = EXISTS
+    if outcome == EXISTS or expires_at_ms:
+        put_mark(context.txn, _name_id(full), Mark(source, LEFT if outcome == EXISTS else EXPIRED))
+    return outcome
+
+
+def _name_id(full: bytes) -> int:
+    """An id for the mark of a stream that is not there; no object has one so high."""
+    return 1 << 63 | int.from_bytes(digest_of(full)[:8], "big")
 
 
 class _StreamImport:
@@ -191,7 +230,9 @@ class _StreamImport:
         consumer = cast(bytes, row[9])
         excused, is_paused, is_dead = cast("tuple[int, int, int]", row[10:] or (0, 0, 0))
         record = find_record(self._context.txn, self._stream.stream_id, of)
-        if record is None or of > work.group.cursor or excused > deliveries:
+        # A Redis client can move the cursor of a shared group back.
+        may_lead = self._context.level >= SCRIPTS and work.group.mode == GroupMode.SHARED
+        if record is None or (of > work.group.cursor and not may_lead) or excused > deliveries:
             return REFUSED
         if work.find(of) is not None or letters.find(self._context.txn, work.group, of):
             return REFUSED
