@@ -8,5 +8,6 @@ _MODULES: list[str] = [
     "grammar_hashes",
     "grammar_lists",
     "grammar_sets",
+    "grammar_streams",
 ]
 AREAS: list[Area] = [import_module(f"tests.resp.{name}").AREA for name in _MODULES]

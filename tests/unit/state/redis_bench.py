@@ -62,7 +62,8 @@ class RedisBench(Bench):
         heads = [(each.head, 1 + (each.kind == ZSET)) for each in records.values() if each.head]
         expected = [(head[:8], rows * int.from_bytes(head[8:16], "little")) for head, rows in heads]
         found = Counter(key[:8] for key, _ in self.rows(Table.ELEMENTS))
-        assert sorted(found.items()) == sorted(expected)
+        assert found == Counter(dict(expected))  # A stream has no such rows.
+        assert len(dict(expected)) == len(expected)
         history = [key for key, _ in self.rows(Table.HISTORY)]
         dead = {key for key in history if len(key) == 16}
         assert len(dead) == len(self.rows(Table.GRAVES))

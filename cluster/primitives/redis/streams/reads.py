@@ -34,6 +34,9 @@ _NO_DOLLAR: Final = (
     " consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just"
     " return an empty result set."
 )
+_UNBALANCED: Final = (
+    "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
+)
 _NO_ARROW: Final = (
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer>"
     " option."
@@ -56,11 +59,7 @@ class _Read:
             at = self._read_option(words, at, in_group)
         half, odd = divmod(len(words) - at - 1, 2)
         if odd:
-            name, sign = ("xreadgroup", ">") if in_group else ("xread", "$")
-            raise CommandError(
-                f"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}'"
-                " must be specified."
-            )
+            raise CommandError(_UNBALANCED)
         if in_group and self.group is None:
             raise CommandError("ERR Missing GROUP option for XREADGROUP")
         self.keys = words[at + 1 : at + 1 + half]

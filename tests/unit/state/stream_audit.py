@@ -1,0 +1,84 @@
+"""How the rows of streams, their keys and their groups must agree, once no garbage is left."""
+
+from collections import Counter
+
+from cluster.primitives.group import letters, rows
+from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.kept import STREAM
+from cluster.primitives.objects import name_of_id, object_key, scan_objects
+from cluster.primitives.stream.rows import (
+    FIRST_ID,
+    decode_stream,
+    find_record,
+    records_prefix,
+    scan_records,
+)
+from cluster.state.store import Table
+
+
+def audit_streams(txn):
+    streams = dict(scan_objects(txn, b"\x00s", b"", decode_stream))
+    keys = keyspace.scan(txn, b"", b"\x00\xff")
+    assert {full: each.head[:8] for full, each in keys if each.kind == STREAM} == {
+        full[2:]: records_prefix(each.stream_id) for full, each in streams.items() if each.has_key
+    }
+    expected = Counter()
+    for full, stream in streams.items():
+        assert name_of_id(txn, stream.stream_id) == full
+        _audit_stream(txn, stream, expected)
+    expected[Table.KV] -= len(list(keyspace.scan(txn, b"\x00g", b"")))
+    for table in expected.keys() - {Table.KV}:
+        expected[table] -= len(list(txn.scan(table, b"")))
+    assert not any(expected.values()), expected
+    assert streams or not any(list(txn.scan(table, b"")) for table in _TABLES)
+
+
+_TABLES = (
+    *(Table.STREAM_RECORDS, Table.STREAM_PARTS, Table.TIMERS),
+    *(Table.GROUP_PENDING, Table.GROUP_DUE, Table.GROUP_MEMBERS),
+)
+
+
+def _audit_stream(txn, stream, expected):
+    records = list(scan_records(txn, stream, FIRST_ID))
+    assert [each.ordinal for each in records] == list(range(stream.removed, stream.appended))
+    assert sum(len(each.payload) for each in records) == stream.payload_bytes
+    assert not records or records[-1].id == stream.last
+    expected.update(dict.fromkeys(_TABLES, 0))
+    expected[Table.STREAM_RECORDS] += len(records)
+    expected[Table.STREAM_PARTS] += len(records) * (stream.partitions > 1)
+    expected[Table.TIMERS] += stream.age_timer_ms > 0
+    head = object_key(b"g", records_prefix(stream.stream_id), b"")
+    groups = dict(scan_objects(txn, head, b"", rows.decode_group))
+    assert len(groups) == stream.groups
+    expected[Table.KV] += len(groups)
+    for full, group in groups.items():
+        prefix = rows.group_prefix(stream.stream_id, group.group_id)
+        assert rows.find_group_name(txn, prefix) == full[len(head) :]
+        _audit_group(txn, stream, group, prefix, expected)
+
+
+def _audit_group(txn, stream, group, prefix, expected):
+    """For groups without slots."""
+    entries = {rows.id_of_key(key): each for key, each in rows.scan_entries(txn, prefix, FIRST_ID)}
+    assert len(entries) == group.pending
+    for of, entry in entries.items():
+        assert of >= group.swept
+        assert of < stream.first or find_record(txn, stream.stream_id, of) is not None
+        assert 0 <= entry.counted <= entry.deliveries
+    due = [rows.id_of_key(key) for key, _ in rows.scan_due(txn, prefix, FIRST_ID)]
+    assert due == [of for of, each in entries.items() if each.state == rows.DUE]
+    assert len(due) == group.due == group.free
+    members = dict(rows.scan_members(txn, prefix))
+    assert sum(each.joined for each in members.values()) == group.members
+    assert {name: each.entries for name, each in members.items() if each.entries} == Counter(
+        each.consumer for each in entries.values()
+    )
+    dead = dict(letters.scan(txn, group, FIRST_ID))
+    assert len(dead) == group.letters
+    assert not dead.keys() & entries.keys()
+    expected[Table.GROUP_PENDING] += len(entries) + len(dead)
+    expected[Table.GROUP_DUE] += len(due)
+    expected[Table.GROUP_MEMBERS] += 1 + len(members)
+    expected[Table.TIMERS] += sum(map(rows.has_timer, entries.values()))
+    expected[Table.TIMERS] += group.lease_timer_ms > 0
