@@ -12,10 +12,11 @@ export const literal = (text) => text.replace(/[\\*?[\]]/g, "\\$&");
 
 const pathOf = ({ database, type, key }) => path`redis/${database}/${TYPES[type].route}/${key}`;
 const send = (seen, json) => change("POST", pathOf(seen), { json });
-const glimpse = (row, name, label) => html`<${Glimpse} bytes=${bytesIn(row, name)} label=${label} />`;
-const column = (title, name, kind = "wide") => ({
+const glimpse = (row, name, label) =>
+  html`<${Glimpse} bytes=${bytesIn(row, name)} label=${label} />`;
+const column = (title, name) => ({
   title,
-  kind,
+  kind: "wide",
   cell: (row) => glimpse(row, name, title),
 });
 const idOf = (name) => (row) => JSON.stringify([row[name], row[`${name}_base64`]]);
@@ -95,7 +96,7 @@ export const TYPES = {
     filters: { prefix: "Field begins with" },
     page: scanned("fields"),
     columns: (seen) => [
-      column("Field", "field", "long"),
+      column("Field", "field"),
       column("Value", "value"),
       {
         kind: "end",
@@ -196,7 +197,7 @@ export const TYPES = {
       { title: "Id", kind: "tight mono", cell: ({ id }) => id },
       {
         title: "Fields",
-        kind: "wide",
+        kind: "wide rest",
         cell: ({ fields }) =>
           html`<div class="entry">
             ${fields.map((each) => [glimpse(each, "field", "Field"), glimpse(each, "value")])}

@@ -126,7 +126,7 @@ const remove = (seen) =>
   ask({
     title: `Delete ${shown(seen.key)}`,
     text: seen.type
-      ? `The ${TYPES[seen.type].name} is deleted with all its ${TYPES[seen.type].title.toLowerCase()}.`
+      ? `The ${TYPES[seen.type].name} is deleted with all that it holds.`
       : `It is deleted only if it is still at version ${seen.version}.`,
     destroys: seen.key,
     verb: "Delete",
