@@ -8,7 +8,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.database import WRITE_COST, check_reply
 from cluster.primitives.redis.list_rows import LEFT, RIGHT, open_list
-from cluster.primitives.redis.numbers import to_int
+from cluster.primitives.redis.numbers import at_least, to_int
 from cluster.primitives.redis.replies import (
     OK,
     SYNTAX,
@@ -39,13 +39,6 @@ _ZERO_RANK: Final = (
 def side_of(name: bytes) -> int:
     """Of a command whose name begins with L or R."""
     return LEFT if name[0] in b"Ll" else RIGHT
-
-
-def at_least(least: int, text: bytes, problem: str) -> int:
-    number = to_int(text, problem)
-    if number < least:
-        raise CommandError(problem)
-    return number
 
 
 def elements_reply(items: list[Item]) -> bytes:

@@ -14,8 +14,8 @@ from cluster.primitives.kv.kept import LIST, ZSET
 from cluster.primitives.redis.command import NO_KEYS, ONE_KEY, TWO_KEYS, Command, Wait, counted_keys
 from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.list_rows import LEFT, RIGHT, open_list
-from cluster.primitives.redis.lists import at_least, elements_reply, side_of
-from cluster.primitives.redis.numbers import to_float
+from cluster.primitives.redis.lists import elements_reply, side_of
+from cluster.primitives.redis.numbers import at_least, to_float
 from cluster.primitives.redis.replies import (
     SYNTAX,
     CommandError,
