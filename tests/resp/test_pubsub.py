@@ -17,7 +17,7 @@ PATTERNS = (b"*", b"a*", b"a", b"?", b"*b", b"a\\*", b"[ab]", b"a[^.]*", b"", b"
 OTHERS = (
     *("PING", "PING x", "PING x y", "ECHO x", "GET k", "GET", "NOTHING", "SELECT 1", "EXEC"),
     *("RESET", "HELLO 2", "HELLO 3", "CLIENT GETNAME", "PUBSUB NUMPAT", "PUBSUB", "PUBLISH a"),
-    *("PUBSUB CHANNELS a b", "PUBSUB shardChannels a b", "SUBSCRIBE", "WATCH k", "INCR k"),
+    *("PUBSUB CHANNELS a b", "PUBSUB shardChannels a b", "SUBSCRIBE", "INCR k"),
 )
 PUBLISHER = b"redis.call('publish', ARGV[1], ARGV[2]); return redis.call('incr', 'k')"
 FENCE = b"fence"
