@@ -7,6 +7,7 @@ from tests.resp.area import Area
 _MODULES: list[str] = [
     "grammar_hashes",
     "grammar_lists",
+    "grammar_scripts",
     "grammar_sets",
     "grammar_streams",
 ]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from time import thread_time
+from time import perf_counter, thread_time
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.publications import check_channel, with_publications
@@ -18,7 +18,7 @@ from cluster.primitives.redis.replies import (
     status,
 )
 from cluster.primitives.redis.running import run, run_row
-from cluster.primitives.redis.scripting import Scripting
+from cluster.primitives.redis.scripting import ELAPSED_SECONDS_MAX, SURE_SECONDS, Scripting
 from cluster.primitives.redis.table import PUBLIC, look_up
 from flo.wire.redis_messages import COMMANDS_MAX
 from flo.wire.routing import partition_of
@@ -74,12 +74,16 @@ class ScriptCalls(Scripting):
         self._partition_count = partition_count
         self._place = place
         self._seconds = 0.0
+        self._late_at = perf_counter() + ELAPSED_SECONDS_MAX
         self._published: list[Words] = []
 
     def run(self, db: Database, script: Script, *, may_write: bool) -> bytes:
         was_atomic, resp3, began = db.is_atomic, db.resp3, thread_time()
         effects, nbytes = len(self.effects), self.nbytes
-        seconds = SECONDS_MAX - self._seconds if was_atomic else SECONDS_MAX
+        seconds = SECONDS_MAX
+        if was_atomic:
+            is_late = perf_counter() > self._late_at
+            seconds = (SURE_SECONDS if is_late else SECONDS_MAX) - self._seconds
         db.is_atomic, self._published = True, []
         try:
             reply = script.run(partial(self._call, db, may_write), seconds)

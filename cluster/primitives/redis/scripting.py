@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
     from cluster.primitives.redis.database import Database
+
+SURE_SECONDS: Final = 0.1
+ELAPSED_SECONDS_MAX: Final = 0.45
+"""A script, or all of a transaction, may use so much processor time in any case, and more only
+until so much time has passed. On a busy machine it would else cause an election, be sent to the
+next leader, and cause another."""
 
 
 class Script(Protocol):

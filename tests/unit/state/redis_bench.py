@@ -5,6 +5,7 @@ from collections import Counter
 from cluster.primitives.kv import databases, keyspace
 from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.kv.past import digest_of
+from cluster.state.checksum import unseal
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from flo.wire.redis_messages import ATOMIC, REDIS_WRITE, TAGGED
@@ -61,6 +62,9 @@ class RedisBench(Bench):
         assert len(self.rows(Table.EXPIRY)) == expiring
         heads = [(each.head, 1 + (each.kind == ZSET)) for each in records.values() if each.head]
         expected = [(head[:8], rows * int.from_bytes(head[8:16], "little")) for head, rows in heads]
+        stores = [row for row in self.rows(Table.META) if row[0].startswith(b"scripts\x00")]
+        stores = [unseal(Table.META, *row) for row in stores]
+        expected += [(head[:8], 3 * int.from_bytes(head[8:16], "little")) for head in stores]
         found = Counter(key[:8] for key, _ in self.rows(Table.ELEMENTS))
         assert found == Counter(dict(expected))  # A stream has no such rows.
         assert len(dict(expected)) == len(expected)

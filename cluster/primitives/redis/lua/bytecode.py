@@ -1,11 +1,4 @@
-"""Two changes to the bytecode that Lua 5.1 has compiled of a script.
-
-A tail call becomes an ordinary call. The libraries are written in Lua, so `return redis.call(...)`
-would otherwise drop the frame whose line an error names.
-
-A function with many parameters before `...` gets the table `arg`. Lua 5.1.5 checks the room on its
-stack only then, and else writes beyond it if arguments are missing (CVE-2014-5461).
-"""
+"""Adapts and checks the bytecode that Lua 5.1 has compiled of a script."""
 
 from __future__ import annotations
 
@@ -13,6 +6,12 @@ import sys
 from struct import Struct
 from typing import Final
 
+from cluster.primitives.redis.replies import CommandError
+
+NOT_COMPILED: Final = "ERR Error compiling script (new function): "
+_PARAMETERS_MAX: Final = 3
+"""Before `...`. Lua 5.1.5 makes no room on its stack for missing arguments of such a function, and
+has only so many spare slots (CVE-2014-5461)."""
 _HEADER_BYTES: Final = 12
 _INT: Final = Struct("i")
 _SIZE: Final = Struct("N")
@@ -22,15 +21,14 @@ _LOW_BITS: Final = bytes([each & 63 for each in range(256)])
 _CALL: Final = 28
 _TAIL_CALL: Final = 29
 _SET_LIST: Final = 34
-_HAS_ARG: Final = 1
-_NEEDS_ARG: Final = 4
-_SPARE_SLOTS: Final = 4
 _STRING: Final = 4
 _CONSTANT_BYTES: Final = {0: 0, 1: 1, 3: 8}
 """Of nil, a boolean and a number."""
 
 
 def adapt(bytecode: bytes) -> bytes:
+    """Turns tail calls into ordinary calls. The libraries are written in Lua, so
+    `return redis.call(...)` would drop the frame whose line an error names."""
     walk = _Walk(bytecode)
     walk.function()
     return bytes(walk.code)
@@ -44,9 +42,13 @@ class _Walk:
     def function(self) -> None:
         code = self.code
         self._skip_string()
-        self._at += 2 * _INT.size + 4  # two lines; upvalues, parameters, flags of `...`, registers
-        if code[self._at - 3] > _SPARE_SLOTS and code[self._at - 2] & _HAS_ARG:
-            code[self._at - 2] |= _NEEDS_ARG
+        line = self._count()
+        self._at += _INT.size + 4  # last line; upvalues, parameters, flags of `...`, registers
+        if code[self._at - 3] > _PARAMETERS_MAX and code[self._at - 2]:
+            raise CommandError(
+                f"{NOT_COMPILED}user_script:{line}: a function has more than {_PARAMETERS_MAX}"
+                " parameters before '...': take the others from '...'"
+            )
         self._instructions(self._count())
         for _ in range(self._count()):
             kind = code[self._at]

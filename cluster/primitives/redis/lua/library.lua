@@ -68,7 +68,7 @@ local tables = copy(table, "getn")
 local function check_move(list, ...)
   if type(list) ~= "table" then return end
   local moved = #list - integer_at(2, #list, list, ...)
-  if moved > MOVED_ITEMS_MAX then stop("time") end
+  if moved > MOVED_ITEMS_MAX then stop("moves") end
   if moved > QUICK_ITEMS then check_time() end
 end
 

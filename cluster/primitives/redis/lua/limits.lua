@@ -8,7 +8,7 @@
 local flo = ...
 local collectgarbage, error, gcinfo, sethook = collectgarbage, error, gcinfo, debug.sethook
 local floor, max, min = math.floor, math.max, math.min
-local is_late, INSTRUCTIONS_MAX = flo.is_late, flo.INSTRUCTIONS_MAX
+local is_late = flo.is_late
 
 local MEMORY_KB = flo.MEMORY_BYTES_MAX / 1024
 local SMALL_KB, LARGE_KB, HUGE_KB = 32, 512, 2048
@@ -46,14 +46,15 @@ end
 
 local function check()
   instructions = instructions + (ticks - ticks_left) * step
-  if instructions > INSTRUCTIONS_MAX then stop("instructions") end
+  if instructions > flo.INSTRUCTIONS_MAX then stop("instructions") end
   if is_late() then stop("time") end
   local now = gcinfo()
   local grown = now - seen
   if now > collect_at or (grown > LARGE_KB and grown > largest) then
     now = collect()
+    if now > limit then stop("memory") end -- Python may have raised the allocator's limit.
     grown = min(grown, now - base)
-    collect_at = now + max(1024, (limit - now) / 3)
+    collect_at = min(limit, now + max(1024, (limit - now) / 3))
   end
   if grown > largest then largest = grown end
   sethook(tick, "", pace(now, largest))
@@ -76,7 +77,10 @@ end
 function flo.tidy(is_forced)
   if is_forced or largest > LARGE_KB or gcinfo() > 2 * base + 2048 then
     flo.forget_patterns()
-    base = collect()
+    repeat -- Lua's own buffers only halve each time, and would hide growth later.
+      local before = gcinfo()
+      base = collect()
+    until before - base < SMALL_KB
     seen, largest = base, SMALL_KB
   end
 end

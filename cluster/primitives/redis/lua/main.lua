@@ -11,19 +11,24 @@ local compiled = {} -- by SHA
 -- Returns bytecode, or nil and a mistake or a limit. The compiler takes quadratic time for some
 -- texts, so it gets them in pieces. The first is a blank, so that no text counts as bytecode.
 function flo.compile(text)
-  local at
+  local at, is_late
   local chunk, problem = load(function()
-    if flo.is_late() then error("time", 0) end
+    is_late = is_late or flo.is_late()
+    if is_late then return nil end
     local piece = at and string.sub(text, at, at + PIECE_BYTES - 1) or " "
     at = at and at + PIECE_BYTES or 1
     return piece
   end, "@user_script")
+  if is_late then return nil, "time" end
   if chunk then return string.dump(chunk), nil end
   return nil, problem
 end
 
+-- Returns a mistake, if Lua's check of bytecode finds one.
 function flo.install(sha, bytecode)
-  compiled[sha] = setfenv(assert(loadstring(bytecode)), globals._G)
+  local chunk, problem = loadstring(bytecode)
+  compiled[sha] = chunk and setfenv(chunk, globals._G)
+  return problem
 end
 
 function flo.forget_scripts()

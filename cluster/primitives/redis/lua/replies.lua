@@ -45,7 +45,15 @@ local function read(reply, at)
     return tonumber(line), at
   elseif kind == "*" then
     local count, items = tonumber(line), {}
-    for place = 1, count do items[place], at = read(reply, at) end
+    for place = 1, count do
+      local _, head_end, length = find(reply, "^%$(%d+)..", at)
+      if head_end then -- The usual item, without a call.
+        last = head_end + length
+        items[place], at = sub(reply, head_end + 1, last), last + 3
+      else
+        items[place], at = read(reply, at)
+      end
+    end
     return count >= 0 and items, at
   elseif kind == "+" then
     return { ok = line }, at

@@ -14,10 +14,11 @@ from hashlib import sha1
 from importlib import import_module, resources
 from math import copysign, inf
 from time import perf_counter, thread_time
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
-from cluster.primitives.redis.lua.bytecode import adapt
+from cluster.primitives.redis.lua.bytecode import NOT_COMPILED, adapt
 from cluster.primitives.redis.replies import OK, CommandError, TooMuchError, bulks
+from cluster.primitives.redis.scripting import ELAPSED_SECONDS_MAX, SURE_SECONDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.scripting import Call
 
 logger = logging.getLogger("flo.scripts")
+
+_Function: TypeAlias = "Callable[..., tuple[bytes | None, bytes | None]]"
 
 INSTRUCTIONS_MAX: Final = 5_000_000
 MEMORY_BYTES_MAX: Final = 32 << 20
@@ -41,6 +44,7 @@ _CACHE_BYTES_MAX: Final = 8 << 20
 """Of bytecode."""
 _PUSHED_WORDS_MAX: Final = 200
 """Lua reads more keys and arguments itself, since their hashes may collide."""
+_WORD_BYTES: Final = 16
 _SPARE_BYTES: Final = 64 << 10
 _MODULES: Final = (
     "limits errors matcher patterns library cjson binary cmsgpack struct replies redis main"
@@ -54,6 +58,7 @@ _LIMITS: Final = {
     b"memory": _NO_MEMORY,
     b"not enough memory": _NO_MEMORY,
     b"depth": f"{_TOO_LONG}its calls or its reply are nested too deeply",
+    b"moves": f"{_TOO_LONG}it moves millions of a table's elements",
     b"pattern": f"{_TOO_LONG}a set in its pattern is too long for the text",
     b"command": f"ERR script too large: a command has more than {COMMAND_BYTES_MAX >> 20} MiB",
 }
@@ -78,9 +83,11 @@ class Sandbox:
     def __init__(self) -> None:
         lupa = import_module("lupa.lua51")  # Only nodes that run scripts pay for it.
         self.is_broken = False
+        self.memory_bytes_max = MEMORY_BYTES_MAX
         self._lua_error: type[Exception] = lupa.LuaError
         self._lua: Any = lupa.LuaRuntime(
             encoding=None,
+            attribute_filter=_no_attribute,
             register_eval=False,
             register_builtins=False,
             unpack_returned_tuples=True,
@@ -94,13 +101,14 @@ class Sandbox:
         self._failure: BaseException | None = None
         """What ends the script, and is raised after it."""
         self._memory_end = 0
-        self._seconds = self._began = self._in_commands = self._look_at = 0.0
+        self._seconds = self._began = self._in_commands = 0.0
+        self._look_at = self._late_at = 0.0
         self._flo: Any = self._lua.table_from(self._exports())
         folder = resources.files("cluster.primitives.redis.lua")
         load = self._lua.globals()[b"loadstring"]
         for name in _MODULES.split():
             load(folder.joinpath(f"{name}.lua").read_bytes(), b"=flo")(self._flo)
-        self._run: Any = self._flo[b"run"]
+        self._run: _Function = self._flo[b"run"]
         self._tidy: Any = self._flo[b"tidy"]
         self._tidy(True)
 
@@ -129,15 +137,14 @@ class Sandbox:
             self.compiled, self._cache_bytes = {}, 0
             self._flo[b"forget_scripts"]()
         try:
-            bytecode, problem = self._limited(self._flo[b"compile"], seconds, (text,))
-            if problem in _LIMITS:
+            bytecode, problem = self._limited(self._flo[b"compile"], seconds, (text,), len(text))
+            if problem is not None and problem in _LIMITS:
                 raise _too_much(problem)
+            problem = problem or self._flo[b"install"](sha, adapt(cast(bytes, bytecode)))
             if problem is not None:
-                shown = problem.decode("utf-8", "surrogateescape")
-                raise CommandError(f"ERR Error compiling script (new function): {shown}")
-            self._flo[b"install"](sha, adapt(bytecode))
+                raise CommandError(NOT_COMPILED + problem.decode("utf-8", "surrogateescape"))
             self.compiled[sha] = Compiled(len(text) >> 10, writes)
-            self._cache_bytes += len(bytecode)
+            self._cache_bytes += len(cast(bytes, bytecode))
         finally:
             self._tidy(False)
 
@@ -158,28 +165,33 @@ class Sandbox:
             pushed += (len(keys), *keys, *arguments)
         else:
             pushed += (False, bulks(list(keys)), bulks(list(arguments)))
+        nbytes = sum(map(len, keys + arguments)) + _WORD_BYTES * (len(keys) + len(arguments))
         self._call, self._dice = call, dice
         try:
-            reply, limit = self._limited(self._run, seconds, pushed)
+            reply, limit = self._limited(self._run, seconds, pushed, nbytes)
         finally:
             self._call = self._dice = None
             if not self.is_broken:
                 self._tidy(False)
         if limit is not None:
             raise _too_much(limit)
-        encoded: bytes = reply
-        return encoded
+        return cast(bytes, reply)
 
-    def _limited(self, function: Any, seconds: float, pushed: tuple[object, ...]) -> Any:  # noqa: ANN401
+    def _limited(
+        self, function: _Function, seconds: float, pushed: tuple[object, ...], nbytes: int
+    ) -> tuple[bytes | None, bytes | None]:
+        """The function's result, or its problem."""
         lua = self._lua
         if seconds <= 0:
             raise _out_of_time()
         self._seconds, self._began, self._in_commands = seconds, thread_time(), 0.0
-        self._look_at = perf_counter() + min(seconds, LUA_SECONDS_MAX)
-        self._memory_end = lua.get_memory_used() + MEMORY_BYTES_MAX
+        now = perf_counter()
+        self._look_at = now + min(seconds, LUA_SECONDS_MAX)
+        self._late_at = now + ELAPSED_SECONDS_MAX
+        self._memory_end = lua.get_memory_used() + self.memory_bytes_max
         lua.set_max_memory(self._memory_end)
         try:
-            results = function(*pushed)
+            results = function(*pushed) if self._has_room(nbytes) else (None, b"memory")
         except self._lua_error as escaped:
             # A limit was reached just outside the protected call, so the hook may still be set.
             self.is_broken = True
@@ -199,10 +211,11 @@ class Sandbox:
             return False
         used = thread_time() - self._began
         left, left_in_lua = self._seconds - used, LUA_SECONDS_MAX - used + self._in_commands
+        left = min(left, max(SURE_SECONDS - used, self._late_at - now))
         if left <= 0 < left_in_lua:
             self._failure = _out_of_time()
         self._look_at = now + min(left, left_in_lua)
-        return self._look_at <= now
+        return left <= 0 or left_in_lua <= 0
 
     def _has_room(self, nbytes: int) -> bool:
         used: int = self._lua.get_memory_used()
@@ -259,6 +272,11 @@ class Sandbox:
 
 def sha_of(text: bytes) -> bytes:
     return sha1(text, usedforsecurity=False).hexdigest().encode()
+
+
+def _no_attribute(_owner: object, _name: object, _is_setting: bool) -> str:
+    """No script gets an object of Python. If one did, it would lead nowhere."""
+    raise AttributeError("scripts see nothing of Python")
 
 
 def _float_of(packed: bytes) -> float:

@@ -1,0 +1,79 @@
+"""Scripts on three nodes: at their limits, and when the leader dies."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+
+from bench.cluster_view import replicas_of, wait_until_led
+from bench.local_cluster import LocalCluster
+from tests.resp.connection import Connection, words
+
+TOO_LONG = b"ERR script ran too long"
+EXCESSES = {
+    "while true do pcall(function() while true do end end) end": TOO_LONG,
+    "local s = 'x' while true do s = s .. s end": TOO_LONG,
+    "local function f() pcall(f) f() end f()": TOO_LONG,
+    "return ('a'):rep(200):find('.-.-.-.-b')": TOO_LONG,
+    "while true do redis.call('get', 'a') end": TOO_LONG,
+    "local t = {} t[1] = t return t": TOO_LONG,
+    "for i = 1, 9 do redis.pcall('set', i, ('x'):rep(2 ^ 19)) end": b"ERR script too large",
+    "return ('x'):rep(3 * 2 ^ 20)": b"ERR script too large",
+    "redis.pcall('zrandmember', 'z', -100001)": b"ERR too many elements",
+}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    parent = tmp_path_factory.mktemp("scripts")
+    with LocalCluster(nodes=3, partitions=1, parent_dir=parent, keep=True) as cluster:
+        asyncio.run(wait_until_led(cluster))
+        yield cluster
+
+
+@pytest.fixture
+def client(cluster):
+    with closing(Connection(cluster.client_ports[1])) as client:
+        client.call("FLUSHDB")
+        yield client
+
+
+def state_of(cluster):
+    return replicas_of(cluster.client_ports[1])[0]
+
+
+@pytest.mark.parametrize(("body", "expected"), EXCESSES.items())
+def test_a_script_beyond_a_limit_changes_nothing(cluster, client, body, expected):
+    script = f"redis.call('set', 'a', 1) redis.call('zadd', 'z', 1, 'm') {body}".encode()
+    for _ in range(3):  # A busy machine may cause an election too, but not each time.
+        term = state_of(cluster)["term"]
+        client.send([(b"EVAL", script, b"0"), words("INCR after"), words("KEYS *")])
+        assert client.read().text.startswith(expected)
+        assert client.read().kind == b":"
+        assert client.read().texts == [b"after"]
+        if state_of(cluster)["term"] == term:
+            return
+    pytest.fail("the script has cost the leader its place")
+
+
+def test_the_scripts_of_a_transaction_share_their_time(client):
+    script = (b"EVAL", b"redis.call('incr', 'a') for _ = 1, 5e5 do end", b"0")
+    client.send([words("MULTI"), words("SET b 1"), *[script] * 1000, words("EXEC")])
+    replies = [client.read() for _ in range(1003)]
+    assert replies[-1].text.startswith(b"ERR not run: script ran too long")
+    assert client.call("DBSIZE").text == b"0"
+
+
+def test_a_new_leader_has_the_scripts_and_their_effects(cluster, client):
+    text = b"redis.call('rpush', 'l', math.random(1e9)) return redis.call('lrange', 'l', 0, -1)"
+    sha = client.call("SCRIPT LOAD", text).text
+    before = client.call("EVALSHA", sha, b"0").texts
+    leader = state_of(cluster)["leader"]
+    cluster.kill(leader)
+    with closing(Connection(cluster.client_ports[leader % 3 + 1])) as other:
+        while (reply := other.call("EVALSHA", sha, b"0")).text.startswith(b"LOADING"):
+            pass
+    cluster.start(leader)
+    asyncio.run(wait_until_led(cluster))
+    assert len(before) == 1
+    assert reply.texts[:-1] == before
