@@ -131,6 +131,8 @@ AREA = Area(
     contents=("XINFO STREAM key FULL COUNT 0",),
     normalisers={b"XPENDING": _pending, b"XINFO": _info},
     scripts=(
+        "XADD a 1 f v; XADD a 2 f v; XDEL a 1 7; XRANGE a - +; DEL a",
+        "; ".join(f"XADD a {n} f v" for n in range(1, 301)) + "; XTRIM a MAXLEN 7",
         "MULTI; XREAD BLOCK 0 STREAMS a $; XGROUP CREATE a g $ MKSTREAM;"
         " XREADGROUP GROUP g c BLOCK 0 STREAMS a >; EXEC; TYPE a; OBJECT ENCODING a",
         "XADD a 1-1 f v f w; XADD a MAXLEN ~ 1 2-* f v; XTRIM a MINID ~ 2; XTRIM a MAXLEN ~ 0",

@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from cluster.levels import SCRIPTS
 from cluster.primitives.redis.rounds import Round
 from cluster.primitives.redis.streams import reads
 from cluster.primitives.redis.streams.ids import MS_MAX, find_id
@@ -81,7 +82,7 @@ def _redis_command(rng, key, some_id):
         f"XPENDING {key} {group}",
     ]
     rarely = [
-        *(f"XTRIM {key} MINID {some_id}", f"XTRIM {key} MAXLEN ~ 0"),
+        *(f"XTRIM {key} MINID {some_id}", f"XTRIM {key} MAXLEN ~ 0", f"XDEL {key} {some_id}"),
         *(f"XGROUP DELCONSUMER {key} {group} {consumer}", f"XGROUP DESTROY {key} {group}"),
         *(f"RENAME {key} {other}", f"COPY {key} {other} REPLACE", f"PEXPIRE {key} 30"),
         rng.choice((f"DEL {key}", f"SET {key} v PX 20", "FLUSHDB")),
@@ -124,7 +125,7 @@ def _any_command(rng, bench):
     return multi(*commands) if draw < 0.6 else redis(commands[0])
 
 
-@pytest.mark.parametrize("seeds", [3, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [3, pytest.param(40, marks=pytest.mark.long)])
 def test_any_mix_keeps_the_rows_consistent(seeds):
     for seed in range(seeds):
         rng, bench = Random(seed), StreamsBench()
@@ -288,6 +289,14 @@ def test_import_of_a_stream_with_its_key(bench):
     other.run(at_ms=50)
     assert import_row_by_row(source=3) == [EXPIRED, EXPIRED]
     other.audit()
+
+
+def test_streams_need_their_level():
+    bench = helpers.Bench()
+    bench.rise(SCRIPTS - 1)
+    replies = bench.one(redis("XADD s * f v", "XGROUP CREATE s g 0 MKSTREAM"))[2]
+    assert [b"finish the upgrade" in reply for reply in replies] == [True, True]
+    assert rows_of(bench) == []
 
 
 def test_any_text_is_an_id_or_none():

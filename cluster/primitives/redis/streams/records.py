@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.database import WRITE_COST, check_reply
@@ -224,8 +225,11 @@ def _cut(named: Named, end: int) -> int:
         return 0
     swept = min(removed, _SWEPT_MAX)
     db.spend(swept, 0)
-    bounds = Bounds(max_len=stream.appended - end)
-    kept = find_first_kept(db.txn, stream, bounds) if end < stream.appended else None
+    kept: Row | None = None
+    if removed == swept:  # Walking a block is cheaper than a search among all possible ids.
+        kept = next(islice(scan_records(db.txn, stream, FIRST_ID), removed, None), None)
+    elif end < stream.appended:
+        kept = find_first_kept(db.txn, stream, Bounds(max_len=stream.appended - end))
     named.change()
     remove_before(db.writing(), stream, kept, rows=swept)
     wake_groups(db.writing(), named.full, stream)
