@@ -127,14 +127,7 @@ class Partition:
             limits=limits,
         )
         self.rounds = Rounds(self._commands, group, replica, clock)
-        self._proposing = Proposing(
-            group,
-            self._commands,
-            self._reads,
-            rounds=self.rounds,
-            stamps=self.stamps,
-            applying=self.applying,
-        )
+        self._proposing = Proposing(self.rounds, self._reads, self.stamps, self.applying)
 
     # --- requests ---
 

@@ -15,27 +15,19 @@ if TYPE_CHECKING:
     from cluster.partition.reads import PartitionReads
     from cluster.partition.rounds import Rounds
     from cluster.partition.stamps import Stamps
-    from cluster.partition.waiting_commands import Batch, WaitingCommands
-    from cluster.raft.group import RaftGroup
+    from cluster.partition.waiting_commands import Batch
 
 logger = logging.getLogger("flo.partition")
 
 
 class Proposing:
     def __init__(
-        self,
-        group: RaftGroup,
-        commands: WaitingCommands,
-        reads: PartitionReads,
-        *,
-        rounds: Rounds,
-        stamps: Stamps,
-        applying: Applying,
+        self, rounds: Rounds, reads: PartitionReads, stamps: Stamps, applying: Applying
     ) -> None:
         self.time_due = False
         """True when a timer or expiry is due: an entry has to carry the current time."""
-        self._group = group
-        self._commands = commands
+        self._group = rounds.group
+        self._commands = rounds.commands
         self._reads = reads
         self._rounds = rounds
         self._stamps = stamps

@@ -36,22 +36,22 @@ class Rounds:
         self, commands: WaitingCommands, group: RaftGroup, replica: Replica, clock: Clock
     ) -> None:
         self.pause = Pause()
-        self._commands = commands
-        self._group = group
+        self.commands = commands
+        self.group = group
         self._replica = replica
         self._clock = clock
 
     @property
     def is_due(self) -> bool:
-        return len(self._commands.scripted) > 0 and self._clock.monotonic() >= self.pause.until
+        return len(self.commands.scripted) > 0 and self._clock.monotonic() >= self.pause.until
 
     @property
     def may_begin(self) -> bool:
-        return self._group.applied_index == self._group.last_index
+        return self.group.applied_index == self.group.last_index
 
     def run(self, stamp_ms: int) -> Batch:
         """The entry to propose next, with this time. It begins with the effects of the scripts."""
-        commands, began = self._commands, self._clock.monotonic()
+        commands, began = self.commands, self._clock.monotonic()
         batch = Batch([], [], 0)
         with self._replica.view() as (txn, _):
             current = self._replica.begin_round(txn, stamp_ms)
