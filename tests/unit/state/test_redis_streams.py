@@ -235,6 +235,17 @@ def test_groups_of_redis_never_give_up_a_record(bench):
     assert bench("XPENDING s g - + 9", at_ms=2 * 10**9) == [[b"1-0", b"d", 10**9, 21]]
 
 
+@pytest.mark.parametrize(
+    "again", [redis("XREADGROUP GROUP g c STREAMS s >"), native(kit.read(b"c"))]
+)
+def test_a_dead_letter_that_is_delivered_again_is_none_any_more(bench, again):
+    once = kit.group_create(settings=kit.Settings(max_deliver=1))
+    bench.run(redis("XADD s 1 f v"), *map(native, (once, kit.read(b"c"), kit.nack((1, 0)))))
+    assert (bench("XLEN s.dlq"), bench("XPENDING s g")[0]) == (1, 0)
+    bench.run(redis("XGROUP SETID s g 0"), again, native(kit.requeue((1, 0))))
+    assert bench("XPENDING s g")[0] == 1
+
+
 def test_ordered_groups_are_left_to_flo_s_clients(bench):
     bench.run(native(kit.group_create(mode=1)), native(kit.append(b"a")), native(kit.read(b"c")))
     for command in (
