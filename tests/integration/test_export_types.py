@@ -14,7 +14,8 @@ def databases(client):
     found = {}
     for database in ("spread", 0):
         client.select(database)
-        found[database] = content(client), {key: client.pexpiretime(key) for key in client.keys("*")}
+        values = content(client)
+        found[database] = {key: (values[key], client.pexpiretime(key)) for key in values}
     return found
 
 

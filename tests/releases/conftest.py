@@ -13,7 +13,7 @@ def _id(source: Path) -> str:
 
 def _is_sampled(source: Path) -> bool:
     """All clusters of the newest release; of the others one each, of every kind in turn."""
-    releases = sorted({each.parent for each in KEPT})
+    releases = list(dict.fromkeys(each.parent for each in KEPT))
     kinds = [each for each in KEPT if each.parent == source.parent]
     number = releases.index(source.parent)
     return number == len(releases) - 1 or source == kinds[number % len(kinds)]

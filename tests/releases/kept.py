@@ -18,7 +18,11 @@ from cluster.testing import HeldPorts
 from flo import FloClient
 
 HERE = Path(__file__).parent
-KEPT = sorted(path.with_suffix("") for path in HERE.glob("*/*.jsonl"))
+KEPT = sorted(
+    (path.with_suffix("") for path in HERE.glob("*/*.jsonl")),
+    key=lambda path: ([int(part) for part in path.parent.name.split(".")], path.name),
+)
+"""The oldest release first."""
 
 
 class HeldClock:

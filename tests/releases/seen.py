@@ -44,6 +44,9 @@ async def seen(
         found["control audit"] = [plain(each) for each in (await client.keys.audit()).records]
     if "history" in namespaces:  # Since 0.9.0.
         found["history export"] = [each async for each in client.export("history")]
+    if "scripted" in namespaces:  # Since 0.10.0.
+        for space in ("redis4", "redis5", "redis6", "types"):
+            found[f"{space} database"] = [each async for each in client.export(space)]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
