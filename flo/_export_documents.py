@@ -236,7 +236,7 @@ def describe(row: Row) -> str:
     if row[0] == Kind.RUN_INPUT:
         return f"run {format_id(cast(bytes, row[4]))} of {describe((Kind.FUNCTION, *row[1:3]))}"
     if row[0] in ELEMENT_KINDS:
-        noun = _BY_NUMBER[cast(int, row[0])][0].removeprefix("set_")
+        noun = _BY_NUMBER[row[0]][0].removeprefix("set_")
         element = _element_in(row)[:_SHOWN_BYTES_MAX].decode(errors="replace")
         return f"{describe((Kind.KEY, *row[1:3]))} (for its {noun} {element!r})"
     document = to_document(row)

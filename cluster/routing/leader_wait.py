@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
 
 from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.table import FINDS, SINCE, takes_turns, topics_of
+from cluster.primitives.table import FINDS, takes_turns, topics_of
 from cluster.state.commands import EMPTY
 from flo.wire.status import Reason
 
@@ -194,8 +194,6 @@ class LeaderWait:
         finds, partition = FINDS.get(self._asked.code), self._partition
         if finds is None or not (partition.group.is_ready and partition.group.accepts_proposals):
             return False
-        if partition.replica.level < SINCE.get(self._asked.code, 0):
-            return False  # A try is refused, and tells the client why.
         return partition.look(partial(finds, self._args)) is False
 
     def _try(self) -> None:

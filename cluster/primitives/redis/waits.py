@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
+from cluster.levels import SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.kept import LIST, STREAM
 from cluster.primitives.redis import running
@@ -13,6 +14,7 @@ from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.state.commands import EMPTY, REPLIES
+from cluster.state.machine import read_level
 from flo.wire.redis_messages import RESP3, TAG, TAGGED
 
 if TYPE_CHECKING:
@@ -79,6 +81,8 @@ def finds(args: Sequence[object], txn: ReadTransaction) -> bool:
     wait = _wait_of(running.decode(cast(bytes, args[2])))
     if wait.kind == STREAM or not wait.keys:
         return True
+    if read_level(txn)[0] < SCRIPTS:
+        return True  # The try is refused, which tells the client why.
     return any(keyspace.get(txn, full) is not None for full in _full_keys(args, wait.keys))
 
 
