@@ -12,7 +12,7 @@ from bench.cluster_view import leader_of_database
 from tests.chaos.proxy import Direction, Link
 from tests.compat.redis_apps import APPS, running
 
-REDELIVERING = ("dramatiq", "dramatiq-retry", "taskiq-stream", "apscheduler")
+REDELIVERING = ("dramatiq", "taskiq-stream", "apscheduler")
 """They keep a message in the store from its first delivery until it is acknowledged."""
 COUNTERS = ("django-redis-incr", "aiocache-cas")
 SLOW_TO_RESUME = ("rq-scheduled",)

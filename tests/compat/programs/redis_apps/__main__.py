@@ -21,7 +21,7 @@ from importlib import import_module
 
 from programs.redis_apps.common import PORTS, RECORDS, URLS, eventually, record
 
-PAUSE_S = 0.1
+PAUSE_S = 0.25
 
 stopping = threading.Event()
 workers = set()
