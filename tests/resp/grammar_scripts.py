@@ -126,7 +126,8 @@ def expression(rng: Random) -> str:
             f"cjson.encode(cjson.decode({text_of_json}))",
             f"cmsgpack.pack(cjson.decode({text_of_json}))",
             f"cmsgpack.pack({_value(rng)}, {_value(rng)})",
-            f"cmsgpack.pack(cmsgpack.unpack({packed}))",
+            # Damage may make keys whose order differs: tables, and strings of 32 bytes.
+            f"cmsgpack.pack(cmsgpack.unpack({literal(msgpack.packb(_document(rng)))}))",
             f"{{cmsgpack.unpack_limit({packed}, {rng.randrange(3)}, {rng.randrange(2)})}}",
             f"bit.{rng.choice(_BITS[:-1])}({numbers})",
             f"bit.tohex({rng.choice(_NUMBERS)}, {rng.randint(-9, 9)})",

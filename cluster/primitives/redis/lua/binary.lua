@@ -1,7 +1,8 @@
 -- Numbers as bits and bytes: the library bit, and what cmsgpack and struct share.
 
 local flo = ...
-local byte, char, format, sub, upper = string.byte, string.char, string.format, string.sub, string.upper
+local byte, char, format = string.byte, string.char, string.format
+local sub, upper = string.sub, string.upper
 local floor, select, number_at = math.floor, select, flo.number_at
 
 -- Big-endian, in two's complement.

@@ -2,7 +2,8 @@
 
 local flo = ...
 local next, rawget, tonumber, type = next, rawget, tonumber, type
-local byte, find, format, match, sub = string.byte, string.find, string.format, string.match, string.sub
+local byte, find, format = string.byte, string.find, string.format
+local match, sub = string.match, string.sub
 local concat, gsub, stop = table.concat, flo.patterns.gsub, flo.stop
 
 local DEPTH_MAX = 1000
@@ -100,7 +101,8 @@ local function special(value, resp3)
   found = field(value, "big_number", "string")
   if found then return resp3 and "(" .. one_line(found) .. "\r\n" or bulk(one_line(found)) end
   found = field(value, "verbatim_string", "table")
-  local kind, text = found and field(found, "format", "string"), found and field(found, "string", "string")
+  if not found then return nil end
+  local kind, text = field(found, "format", "string"), field(found, "string", "string")
   if not (kind and text) then return nil end
   if not resp3 then return bulk(text) end
   return "=" .. sub(bulk(sub(before_nul(kind) .. "   ", 1, 3) .. ":" .. text), 2)

@@ -2,7 +2,8 @@
 
 local flo = ...
 local error, tonumber, unpack = error, tonumber, unpack
-local find, gmatch, lower, reverse, sub = string.find, string.gmatch, string.lower, string.reverse, string.sub
+local find, gmatch, lower = string.find, string.gmatch, string.lower
+local reverse, sub = string.reverse, string.sub
 local concat, min, modf = table.concat, math.min, math.modf
 local bad_argument, string_at = flo.bad_argument, flo.string_at
 
