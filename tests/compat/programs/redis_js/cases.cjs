@@ -181,7 +181,7 @@ const CASES = {
   async clean({ queue }) {
     await fill(queue, 10 * BULK);
     let removed = 0;
-    for (let ids; (ids = await queue.clean(0, BULK, "wait")).length; ) removed += ids.length;
+    for (let ids; (ids = await queue.clean(0, BULK / 2, "wait")).length; ) removed += ids.length;
     assert.deepEqual([removed, await queue.count()], [10 * BULK, 0]);
   },
 
