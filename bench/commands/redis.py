@@ -41,7 +41,7 @@ _CONNECTIONS_MAX = 1_000
     default="all",
     metavar="NAME,...",
     callback=chosen(list(OPERATIONS)),
-    help=f"Some of {', '.join(OPERATIONS)}; the last is {OPERATIONS['pipeline']}.",
+    help=f"Some of {', '.join(OPERATIONS)}; docs/benchmarks.md explains them.",
 )
 @click.option(
     "--outstanding",
@@ -70,7 +70,7 @@ def redis(
     """Measure Redis commands on Flo and on Redis.
 
     Three nodes of Flo, one Redis that syncs every write, and a Redis with a replica and WAIT 1 take
-    turns. Each outstanding command has its own connection, except in pipelines. About 6 minutes.
+    turns. Each outstanding command has its own connection, except in pipelines. About 10 minutes.
     """
     cases = tuple(
         Case(operation, number)

@@ -36,6 +36,16 @@ def start_redis(servers: Servers, label: str, *options: str) -> int:
     return port
 
 
+def start_with_replica(servers: Servers) -> int:
+    """Starts two, and returns the port of the primary."""
+    # A diskless first copy would begin after five seconds.
+    port = start_redis(servers, "primary", "--repl-diskless-sync", "no")
+    start_redis(servers, "replica", "--replicaof", "127.0.0.1", str(port))
+    # Until then the replica does not sync what it receives.
+    servers.wait_for_text("replica", "AOF rewrite finished successfully")
+    return port
+
+
 class RedisNode:
     """A single node: acknowledged writes are on one disk."""
 

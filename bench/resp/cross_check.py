@@ -12,7 +12,7 @@ from pathlib import Path
 from bench.compare import MARKED_FROM
 from bench.peers.redis import start_redis
 from bench.peers.servers import Servers
-from bench.resp.load import KEYS, Endpoint, connections, words
+from bench.resp.load import KEYS, SINGLE, Endpoint, connections, words
 from bench.rows import Row
 from bench.window import Window
 
@@ -31,7 +31,7 @@ def cross_check(rows: Sequence[Row], window: Window, directory: Path | None) -> 
         port = start_redis(servers, "redis")
         endpoint = Endpoint("", port, servers.cpu_seconds)
         for row in rows:
-            if row["system"] == "redis":
+            if row["system"] == "redis" and row["operation"] in SINGLE:
                 asyncio.run(endpoint.prepare(row["operation"], b"x" * row["value_bytes"]))
                 row["redis_benchmark_ops_s"] = _redis_benchmark(port, row, window)
                 print(line(row, ours[row["operation"], row["outstanding"]]))

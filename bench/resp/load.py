@@ -6,23 +6,30 @@ from functools import partial
 from itertools import cycle, islice
 from random import Random
 
-from bench.peers.closed_loop import Link, connect, drive, send_all
+from bench.peers.closed_loop import Link, close, connect, drive, send_all
 from bench.peers.peer import Load
 from bench.peers.redis_links import CommandLink
 from bench.peers.resp import RefusedError, cut_replies, encode
+from bench.resp import pairs
 from bench.window import Sample
 
 KEYS = 10_000
 PIPELINE = 16
+LOCKERS = 16
 OPERATIONS = {
     "set": "SET",
     "get": "GET",
     "incr": "INCR",
     "zadd": "ZADD of a new score, in one sorted set",
     "pipeline": f"SET in pipelines of {PIPELINE}",
+    "list": "LPUSH, and a BRPOP that waits for it on another connection",
+    "lock": "SET NX PX, then EVALSHA of the release",
+    "set-locks": f"SET, while {LOCKERS} other connections do `lock`",
+    "set-endless": "SET, while another connection sends scripts that never end",
 }
+SINGLE = ("set", "get", "incr", "zadd", "pipeline")
+"""The operations of one command, without other load."""
 
-_WAIT = encode(b"WAIT", b"1", b"0")
 _FILL_OUTSTANDING = 256
 
 
@@ -64,7 +71,7 @@ class RequestLink(Link):
     def _send(self) -> None:
         request = b"".join(islice(self._commands, self._count))
         self._begun = time.perf_counter()
-        self.transport.write(request + _WAIT if self._waits else request)
+        self.transport.write(request + pairs.WAIT if self._waits else request)
 
     def _failures(self, data: bytes) -> int | None:
         """How many commands failed; None while replies are missing."""
@@ -92,13 +99,33 @@ class Endpoint:
         self._commands: dict[str, Iterator[bytes]] = {}
 
     async def sample(self, operation: str, load: Load) -> Sample:
+        port, waits, others = self._port, self._waits, list[Link]()
+        if operation == "list":
+            links, others = await pairs.list_links(port, load.outstanding, load.value, waits=waits)
+        elif operation == "lock":
+            links = await pairs.lock_links(port, load.outstanding, waits=waits)
+        else:
+            links = await self._links(operation.partition("-")[0], load)
+            if operation == "set-locks":
+                others = await pairs.lock_links(port, LOCKERS, waits=waits)
+            elif operation == "set-endless":
+                others = await pairs.endless_links(port)
+            for link in others:
+                link.begin(1)
+        try:
+            sample = await drive(links, load.outstanding, load.window, self.cpu_seconds)
+            sample.errors += sum(link.lost.done() for link in others)
+            return sample
+        finally:
+            await close(others)
+
+    async def _links(self, operation: str, load: Load) -> list[Link]:
         commands = await self.prepare(operation, load.value)
         usual = {"get": b"$%d\r\n%s\r\n" % (load.value_bytes, load.value), "zadd": b":0\r\n"}
         make = partial(
             RequestLink, Sample(), commands, usual.get(operation, b"+OK\r\n"), waits=self._waits
         )
-        links = await connect(self._port, [make] * connections(operation, load.outstanding))
-        return await drive(links, load.outstanding, load.window, self.cpu_seconds)
+        return [*await connect(self._port, [make] * connections(operation, load.outstanding))]
 
     async def prepare(self, operation: str, value: bytes) -> Iterator[bytes]:
         """The endless commands of an operation. The first call writes all of its keys."""

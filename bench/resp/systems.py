@@ -9,7 +9,7 @@ from pathlib import Path
 from bench.cluster_view import leader_of_database
 from bench.measured_cluster import MeasuredCluster
 from bench.peers.peer import Peer, version_of
-from bench.peers.redis import REDIS, start_redis
+from bench.peers.redis import REDIS, start_redis, start_with_replica
 from bench.peers.servers import Servers
 from bench.resp.load import OPERATIONS, Endpoint
 from flo import __version__
@@ -17,6 +17,8 @@ from flo import __version__
 
 def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
     """All of them by name; `settings` are for Flo's nodes."""
+    # Redis does not end a script.
+    ending = {name: text for name, text in OPERATIONS.items() if name != "set-endless"}
     found = (
         Peer(
             "flo",
@@ -33,11 +35,11 @@ def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
             partial(_flo, settings, at_leader=False),
             clients="follower",
         ),
-        Peer("redis", REDIS.about, OPERATIONS, REDIS.missing, partial(_redis, replicated=False)),
+        Peer("redis", REDIS.about, ending, REDIS.missing, partial(_redis, replicated=False)),
         Peer(
             "redis-wait",
             "a primary and a replica, both appendfsync always; WAIT 1 follows each write",
-            {name: text for name, text in OPERATIONS.items() if name != "get"},
+            {name: text for name, text in ending.items() if name != "get"},
             REDIS.missing,
             partial(_redis, replicated=True),
         ),
@@ -58,11 +60,6 @@ def _flo(
 @contextmanager
 def _redis(directory: Path | None, *, replicated: bool) -> Generator[Endpoint]:
     with Servers("redis", directory) as servers:
-        # A diskless first copy would begin after five seconds.
-        port = start_redis(servers, "primary", "--repl-diskless-sync", "no")
-        if replicated:
-            start_redis(servers, "replica", "--replicaof", "127.0.0.1", str(port))
-            # Until then the replica does not sync what it receives.
-            servers.wait_for_text("replica", "AOF rewrite finished successfully")
+        port = start_with_replica(servers) if replicated else start_redis(servers, "redis")
         version = version_of("redis-server", "--version")
         yield Endpoint(version, port, servers.cpu_seconds, waits=replicated)

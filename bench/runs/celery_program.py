@@ -9,9 +9,35 @@ def _echo(ticket: str) -> str:
     return ticket
 
 
+def _wait_after_writes(replicas: str) -> None:
+    """Celery cannot send WAIT, so redis-py does it after each command or pipeline that writes. Its
+    pool gives one thread the connection that it has used last."""
+    client = import_module("redis.client")
+    command, pipeline = client.Redis.execute_command, client.Pipeline.execute
+
+    def execute_command(self: object, *words: object, **options: object) -> object:
+        reply = command(self, *words, **options)
+        if words[0] in ("LPUSH", "SET", "SETEX"):
+            command(self, "WAIT", replicas, 0)
+        return reply
+
+    def execute(self: object, *arguments: object, **options: object) -> object:
+        replies = pipeline(self, *arguments, **options)
+        pool = vars(self)["connection_pool"]
+        connection = pool.get_connection()
+        connection.send_command("WAIT", replicas, 0)
+        connection.read_response()
+        pool.release(connection)
+        return replies
+
+    client.Redis.execute_command, client.Pipeline.execute = execute_command, execute
+
+
 class _Program:
     def __init__(self, given: program.Assignment) -> None:
         self._given = given
+        if "replicas" in given.tuning:
+            _wait_after_writes(given.tuning["replicas"])
         self._celery = import_module("celery")
         self._app = self._celery.Celery(broker=f"{given.address}/0", backend=f"{given.address}/1")
         self._app.conf.update(

@@ -13,11 +13,11 @@ from typing import NamedTuple
 import uvloop
 
 from bench.apart import installed
-from bench.cluster_view import wait_until_settled
+from bench.cluster_view import leader_of_database, wait_until_settled
 from bench.local_cluster import free_ports
 from bench.measured_cluster import MeasuredCluster
 from bench.peers.peer import version_of
-from bench.peers.redis import RedisNode
+from bench.peers.redis import RedisNode, start_with_replica
 from bench.peers.servers import Servers
 from bench.runs import celery_program, dbos_program, flo_program
 from bench.runs.program import READY, Assignment
@@ -90,6 +90,24 @@ def _redis(place: Place) -> Generator[Backend]:
         node = RedisNode(servers)
         about = f"Redis {node.version}, ONE node, appendfsync always"
         yield Backend(f"redis://127.0.0.1:{node.port}", about, node.cpu_seconds)
+
+
+@contextmanager
+def _flo_for_redis(place: Place) -> Generator[Backend]:
+    directory, nodes, partitions, settings = place
+    with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
+        port = cluster.client_ports[uvloop.run(leader_of_database(cluster, 0))]
+        about = f"Flo {__version__}, nodes: {nodes}, as Redis; a write is synced by a majority"
+        yield Backend(f"redis://127.0.0.1:{port}", about, cluster.cpu_seconds)
+
+
+@contextmanager
+def _redis_with_replica(place: Place) -> Generator[Backend]:
+    _require("redis-server", "Debian: apt-get install redis-server")
+    with Servers("redis", place.directory) as servers:
+        port = start_with_replica(servers)
+        about = "Redis with a replica, both appendfsync always; WAIT 1 follows each write"
+        yield Backend(f"redis://127.0.0.1:{port}", about, servers.cpu_seconds)
 
 
 @contextmanager
@@ -175,3 +193,7 @@ SYSTEMS = {
         ((), ("caller_threads=256", "threads=4 caller_threads=1")),
     ),
 }
+SYSTEMS["celery-flo"] = SYSTEMS["celery"]._replace(serve=_flo_for_redis)
+SYSTEMS["celery-wait"] = SYSTEMS["celery"]._replace(
+    serve=_redis_with_replica, tuning=SYSTEMS["celery"].tuning | {"replicas": (1, 1)}
+)

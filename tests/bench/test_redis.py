@@ -36,12 +36,14 @@ def test_all_systems_are_measured_in_one_run(tmp_path):
         measured.setdefault(each["system"], []).append(each["operation"])
         assert each["errors"] == 0
         assert 0 < each["p50_ms"] <= each["p99_ms"]
-        assert (each.get("redis_benchmark_ops_s", 0) > 0) == (each["system"] == "redis")
+        is_checked = each["system"] == "redis" and each["operation"] in load.SINGLE
+        assert (each.get("redis_benchmark_ops_s", 0) > 0) == is_checked
+    with_scripts = ["list", "lock", "set-locks"]
     assert measured == {
-        "flo": ["set", "get", "incr", "zadd", "pipeline"],
+        "flo": ["set", "get", "incr", "zadd", "pipeline", *with_scripts, "set-endless"],
         "flo-other": ["set", "get"],
-        "redis": ["set", "get", "incr", "zadd", "pipeline"],
-        "redis-wait": ["set", "incr", "zadd", "pipeline"],
+        "redis": ["set", "get", "incr", "zadd", "pipeline", *with_scripts],
+        "redis-wait": ["set", "incr", "zadd", "pipeline", *with_scripts],
     }
     assert list(tmp_path.iterdir()) == [file]
 

@@ -12,6 +12,7 @@ from flo.wire import messages as wire
 from flo.wire.engine_messages import EngineTake, SystemRead
 from flo.wire.group_messages import GroupRead
 from flo.wire.queue_messages import QueueDequeue
+from flo.wire.redis_messages import RedisTake
 from flo.wire.run_messages import RunAwait, RunTake
 from flo.wire.status import Ran, Reason, Refusal
 from flo.wire.stream_messages import StreamRead
@@ -40,7 +41,9 @@ _NOT_NOW = frozenset(
 )
 """Refusals that faults explain. Any other one is a bug."""
 
-_WAITING = (QueueDequeue, StreamRead, GroupRead, RunTake, RunAwait, EngineTake, SystemRead)
+_WAITING = (
+    *(QueueDequeue, StreamRead, GroupRead, RunTake, RunAwait, EngineTake, SystemRead, RedisTake),
+)
 
 
 @dataclass

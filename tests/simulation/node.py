@@ -94,8 +94,8 @@ WITH_RUNS = Setup(
     transfer=TransferConfig(piece_bytes=8_000, window_bytes=24_000),
 )
 """Reports and deliveries are larger than other commands, and so are the states."""
-WITH_REDIS = Setup(wal=replace(WAL, segment_bytes=4_000, batch_bytes_max=3_000))
-"""An entry must hold four flushes, each with the journal of its database."""
+WITH_REDIS = Setup(wal=replace(WAL, segment_bytes=6_000, batch_bytes_max=5_000))
+"""An entry must hold four flushes or scripts, each with the journal of its database."""
 
 
 def address_of(node_id: NodeId) -> str:

@@ -23,7 +23,20 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 TTL_MS = 300
-_READ = ("GET journal", "GET left", "GET right", "GET count", "GET brief", "ZRANGE jobs 0 -1")
+_READ = (
+    *("GET journal", "GET left", "GET right", "GET count", "GET brief", "ZRANGE jobs 0 -1"),
+    *("HGET fields n", "SMEMBERS members", "LRANGE items 0 -1", "XLEN records", "LINDEX short 0"),
+)
+_SCRIPTS = {
+    # It writes what it has read: on any other state than the latest, tokens or counts get lost.
+    b"step": b"""local r=redis.call
+r('SET','journal',(r('GET','journal') or '')..ARGV[1])
+r('SET','count',(r('GET','count') or 0)+1)
+local m=r('SPOP','members') if m then r('RPUSH','items',m) end
+return m""",
+    b"excess": b"redis.call('APPEND','journal','never,') return string.rep('x',2^30)",
+    b"push": b"return redis.call('RPUSH',KEYS[1],ARGV[1])",
+}
 
 
 @dataclass(eq=False)
@@ -37,7 +50,11 @@ class RedisCall(AccountCall):
     def replies(self) -> list[Reply]:
         if not isinstance(self.said, wire.RedisReplies):
             return []
-        return [read_reply(BytesIO(each)) for each in self.said.replies]
+        return [read_reply(BytesIO(each)) for each in self.said.replies if each]
+
+    @property
+    def is_put_off(self) -> bool:
+        return self.said == wire.RedisReplies(())
 
 
 def database(world: World, number: int) -> Account:
@@ -67,16 +84,26 @@ class RedisClient(AccountClient):
         if rng.random() < 0.5:
             self._last_read = self.read()
             return self._last_read
-        adding = f"ZADD jobs {rng.randrange(5)} {token}"
-        expiring = f"SET brief {token} PX {TTL_MS} GET"
-        command = rng.choice(("INCR count", adding, adding, "ZPOPMIN jobs", expiring))
-        return self._write((f"APPEND journal {token}", command), token)
+        if rng.random() < 0.25:
+            return self.write((f"EVAL step 0 {token}",), token)
+        adding = (f"ZADD jobs {rng.randrange(5)} {token}",)
+        commands = rng.choice(
+            (
+                *(("INCR count",), adding, adding, ("ZPOPMIN jobs",), ("LPOP items",)),
+                *[(f"SET brief {token} PX {TTL_MS} GET",)] * 2,
+                *[(f"SADD members {token} {token}2", "HINCRBY fields n 1")] * 2,
+                (f"XADD records MAXLEN 3 * token {token}",),
+                ("LPOP short", f"RPUSH short {token}", f"PEXPIRE short {TTL_MS}"),
+                ("EVAL excess 0",),
+            )
+        )
+        return self.write((f"APPEND journal {token}", *commands), token)
 
     def read(self) -> RedisCall:
         commands = (*_READ, "WATCH journal left right")
         account, flags = self.account, wire.TAGGED | wire.ATOMIC
-        body = wire.RedisRead(account.name, account.partition, flags, _packed(commands))
-        return self._record(RedisCall(body, is_write=False, commands=commands))
+        body = wire.RedisRead(account.name, account.partition, flags, self.packed(commands))
+        return self.record(RedisCall(body, is_write=False, commands=commands))
 
     def _check_and_set(self, read: RedisCall, token: str) -> RedisCall:
         """Moves a unit between two keys, or deletes all but the journal."""
@@ -84,23 +111,25 @@ class RedisClient(AccountClient):
         versions = map(int, read.replies[-1].texts)
         watched = tuple(zip(words("journal left right"), versions, strict=True))
         if self.rng.random() < 0.2:
-            call = self._write(("FLUSHDB", f"APPEND journal {journal}{token}"), token, watched[:1])
+            call = self.write(("FLUSHDB", f"APPEND journal {journal}{token}"), token, watched[:1])
             call.premise = {"journal": journal}
         else:
             transfer = (f"SET left {int(left or 0) - 1}", f"SET right {int(right or 0) + 1}")
-            call = self._write((f"APPEND journal {token}", *transfer), token, watched[1:])
+            noting = self.rng.choice((f"APPEND journal {token}", f"EVAL step 0 {token}"))
+            call = self.write((noting, *transfer), token, watched[1:])
             call.premise = {"left": left, "right": right}
         return call
 
-    def _write(
-        self, commands: tuple[str, ...], token: str, watched: wire.Watched = ()
-    ) -> RedisCall:
+    def write(self, commands: tuple[str, ...], token: str, watched: wire.Watched = ()) -> RedisCall:
         account = self.account
         flags = wire.TAGGED | (wire.ATOMIC if watched else 0)
-        body = wire.RedisWrite(account.name, account.partition, flags, _packed(commands), watched)
-        return self._record(RedisCall(body, commands=commands, token=token))
+        flags |= wire.SCRIPTED * any(each.startswith("EVAL") for each in commands)
+        body = wire.RedisWrite(
+            account.name, account.partition, flags, self.packed(commands), watched
+        )
+        return self.record(RedisCall(body, commands=commands, token=token))
 
-    def _record(self, call: RedisCall) -> RedisCall:
+    def record(self, call: RedisCall) -> RedisCall:
         call.start = self.account.now()
         self.account.calls.append(call)
         return call
@@ -112,6 +141,8 @@ class RedisClient(AccountClient):
         is_watching = isinstance(call.body, wire.RedisWrite) and bool(call.body.watched)
         return is_watching and refusal.reason is Reason.CAS_MISMATCH
 
-
-def _packed(commands: tuple[str, ...]) -> bytes:
-    return pack([words(each) for each in commands])
+    @staticmethod
+    def packed(commands: tuple[str, ...]) -> bytes:
+        """The names of scripts are replaced by their texts."""
+        split = [words(each) for each in commands]
+        return pack([(it[0], _SCRIPTS[it[1]], *it[2:]) if it[0] == b"EVAL" else it for it in split])

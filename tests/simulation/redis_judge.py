@@ -16,11 +16,15 @@ def judge_database(account: Account, last: RedisCall) -> Counter[str]:
     tokens = [f"{each}," for each in text_of(last.replies[0]).split(",")[:-1]]
     assert len(set(tokens)) == len(tokens), "a write was applied twice"
     writes = {each.token: each for each in calls if each.is_write}
+    assert set(tokens) <= set(writes), "a script that exceeded a limit has changed something"
     model = _Model()
     for token, call in writes.items():
         is_applied = token in tokens
         if call.replies:
             assert is_applied or call.end > last.start, f"acknowledged write {token} is lost"
+        elif call.is_put_off:
+            assert not is_applied, f"write {token} was put off, yet applied"
+            model.met["put off"] += 1
         elif call.outcome is Outcome.UNKNOWN:
             model.met["unknown, applied" if is_applied else "unknown, not applied"] += 1
         else:
@@ -48,7 +52,11 @@ class _Model:
         self.met: Counter[str] = Counter()
         self._strings: defaultdict[str, str] = defaultdict(str)
         self._jobs: list[tuple[str, str]] = []
-        self._expiring: RedisCall | None = None
+        self._expiring: dict[str, RedisCall] = {}
+        self._members: set[str] = set()
+        self._member_count = 0
+        self._items: list[str | None] = []
+        """None for a member that a script without a reply has drawn; `_members` still has it."""
 
     def check(self, call: RedisCall) -> None:
         assert not call.also, f"{call.commands} got two answers"
@@ -58,15 +66,21 @@ class _Model:
         replies = [text_of(each) for each in call.replies] or [None] * len(call.commands)
         for command, reply in zip(call.commands, replies, strict=True):
             name, *arguments = command.split()
-            if arguments[:1] == ["brief"]:
-                self._check_expiry(call, reply)
+            if arguments[:1] in (["brief"], ["short"]):
+                if name in ("SET", "GET", "LPOP", "LINDEX"):
+                    self._check_expiry(arguments[0], call, reply)
+            elif name == "EVAL":
+                self._check_script(reply, *arguments)
+            elif name in ("SMEMBERS", "LRANGE", "LPOP"):
+                self._check_drawn(name, reply)
             elif name != "WATCH":
                 expected = self._apply(name, *arguments)
-                assert reply in (None, expected), f"{command}: {reply!r}, not {expected!r}"
+                is_id = name == "XADD"
+                assert is_id or reply in (None, expected), f"{command}: {reply!r}, not {expected!r}"
             self.met[name] += 1
 
-    def _check_expiry(self, call: RedisCall, reply: str | None) -> None:
-        put = self._expiring
+    def _check_expiry(self, key: str, call: RedisCall, reply: str | None) -> None:
+        put = self._expiring.get(key)
         if reply:
             assert put is not None, f"{reply} outlived a flush"
             assert reply == put.token, f"{reply} was replaced by {put.token}"
@@ -77,7 +91,38 @@ class _Model:
             assert (call.end - put.start) * 1000 > TTL_MS - _MARGIN_MS, "a key expired early"
             self.met["expired"] += 1
         if call.is_write:
-            self._expiring = call
+            self._expiring[key] = call
+
+    def _check_script(self, reply: str | None, name: str, _keys: str, token: str = "") -> None:
+        if name == "excess":
+            assert reply is None or reply.startswith("ERR script"), reply
+            self.met["script ended"] += 1
+            return
+        self._apply("APPEND", "journal", token)
+        self._apply("INCR", "count")
+        if not self._member_count:
+            assert not reply, f"a script drew {reply} from an empty set"
+            return
+        assert reply is None or reply in self._members, f"a script drew {reply!r}"
+        self._members.discard(reply)
+        self._member_count -= 1
+        self._items.append(reply)
+        self.met["drawn"] += 1
+
+    def _check_drawn(self, name: str, reply: str | None) -> None:
+        """The replicas must have drawn what the script has seen at the leader."""
+        items = self._items
+        if name == "LPOP":
+            items, self._items = items[:1], items[1:]
+        if reply is None:
+            return
+        got = reply.split()
+        if name == "SMEMBERS":
+            assert len(got) == self._member_count, f"{got} are not {self._member_count} members"
+            assert self._members.issuperset(got), f"a script drew another member than one of {got}"
+        else:
+            known = [seen if item is None else item for item, seen in zip(items, got, strict=False)]
+            assert (len(got), got) == (len(items), known), f"a script drew {items}, not {got}"
 
     def _apply(self, name: str, key: str = "", *arguments: str) -> str:
         strings = self._strings
@@ -88,7 +133,7 @@ class _Model:
             case "SET":
                 strings[key] = arguments[0]
                 return "OK"
-            case "INCR":
+            case "INCR" | "HINCRBY":
                 strings[key] = str(int(strings[key] or 0) + 1)
             case "ZADD":
                 self._jobs = sorted([*self._jobs, (arguments[0], arguments[1])])
@@ -97,8 +142,17 @@ class _Model:
                 return " ".join(reversed(self._jobs.pop(0))) if self._jobs else ""
             case "ZRANGE":
                 return " ".join(member for _, member in self._jobs)
+            case "SADD":
+                self._members.update(arguments)
+                self._member_count += len(arguments)
+                return str(len(arguments))
+            case "XADD":
+                strings[key] = str(min(3, int(strings[key] or 0) + 1))
+            case "XLEN":
+                return strings[key] or "0"
             case "FLUSHDB":
                 strings.clear()
-                self._jobs, self._expiring = [], None
+                self._jobs, self._expiring, self._items = [], {}, []
+                self._members, self._member_count = set(), 0
                 return "OK"
         return strings[key]

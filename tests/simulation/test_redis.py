@@ -4,7 +4,9 @@ from collections import Counter
 
 import pytest
 
-from cluster.primitives.redis import operations
+from cluster.partition.rounds import Rounds
+from cluster.primitives.redis import operations, rounds
+from cluster.primitives.table import RULES
 from tests.builds import interpreted_only
 from tests.simulation import ablations
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
@@ -14,9 +16,10 @@ from tests.simulation.test_simulation import run
 FIXED_SEEDS = 5
 ABLATION_SEEDS = 100
 AT_LEAST = {
-    "INCR": 50,
-    "ZADD": 100,
-    "ZPOPMIN": 50,
+    **dict.fromkeys(("INCR", "ZPOPMIN", "XADD", "PEXPIRE", "script ended"), 30),
+    **dict.fromkeys(("ZADD", "SADD", "HINCRBY", "LPOP", "drawn"), 70),
+    **dict.fromkeys(("BLPOP", "BLMOVE", "BZPOPMIN", "XREADGROUP", "woken", "timed out"), 30),
+    "EVAL": 250,
     "ZRANGE": 300,
     "FLUSHDB": 10,
     "watched": 80,
@@ -58,6 +61,22 @@ def watched_keys_are_ignored(patch: pytest.MonkeyPatch) -> None:
     )
 
 
+def rounds_do_not_wait_for_the_log(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Rounds, "may_begin", True)
+
+
+def effects_ignore_their_place(patch: pytest.MonkeyPatch) -> None:
+    def apply(context, command):
+        context.effects_run = command[6]
+        return rounds.apply_effects(context, command)
+
+    patch.setitem(RULES.handlers, rounds.EFFECTS, apply)
+
+
+def replicas_draw_anew(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(rounds, "draw_of", lambda _place, _effect: -1)
+
+
 @interpreted_only("it replaces functions of the server")
 @pytest.mark.parametrize(
     ("switch_off", "verdict"),
@@ -65,6 +84,9 @@ def watched_keys_are_ignored(patch: pytest.MonkeyPatch) -> None:
         (ablations.new_tries_take_new_sequences, "applied twice"),
         (ablations.unknown_is_told_as_not_run, "refused, yet applied"),
         (watched_keys_are_ignored, "a transaction ran although"),
+        (rounds_do_not_wait_for_the_log, "is lost"),
+        (replicas_draw_anew, "a script drew"),
+        pytest.param(effects_ignore_their_place, "AssertionError", marks=pytest.mark.long),
         pytest.param(
             ablations.reads_without_confirmation, "a stale request", marks=pytest.mark.long
         ),
