@@ -24,7 +24,6 @@ from cluster.levels import ACCESS, LEVELS
 from cluster.partition.alarm import Alarm
 from cluster.partition.partition import Partition
 from cluster.partition.postman import Postman
-from cluster.partition.rounds import Pause
 from cluster.partition.storing import Storing
 from cluster.partition.transactions import Budget
 from cluster.partition.turn import Turns
@@ -99,7 +98,6 @@ class Assembly:
         self._transfer_config = transfer_config
         self._clock = devices.clock
         self._repairs = Repairs(data.directory, devices.clock, devices.rng)
-        self._script_pause = Pause()
         self._transaction_budget = Budget()
         self._commands_room = Room(config.limits.calls_bytes_max)
         self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
@@ -304,7 +302,6 @@ class Assembly:
         partition.refuse_new = self.upgrade.refuse_new
         partition.on_snapshot = self.compaction.snapshot_received
         partition.on_learned = self._learned
-        partition.rounds.pause = self._script_pause
         if partition.partition_id != CONTROL:
             look = partial(self.postman.look_at, partition.partition_id)
             partition.waiting.watchers[POSTED] = look

@@ -126,8 +126,8 @@ class Partition:
             clock=clock,
             limits=limits,
         )
-        self.rounds = Rounds(self._commands, group, replica, clock)
-        self._proposing = Proposing(self.rounds, self._reads, self.stamps, self.applying)
+        self._rounds = Rounds(self._commands, group, replica, clock)
+        self._proposing = Proposing(self._rounds, self._reads, self.stamps, self.applying)
 
     # --- requests ---
 
@@ -353,6 +353,7 @@ class Partition:
 
     def _give_up_all(self) -> None:
         leader = self.group.leader
+        self._rounds.drop()
         in_log, queued = self._commands.give_up()
         for waiter in in_log:
             waiter.on_unknown()

@@ -41,22 +41,23 @@ class Proposing:
         return self._commands.are_queued or self._reads.need_entry or self.time_due
 
     def run(self) -> None:
-        commands = self._commands
+        commands, rounds = self._commands, self._rounds
         if self._applying.disk_full:
+            rounds.drop()
             while commands.scripted:
                 commands.drop_scripted().on_result((Reason.WRITES_STOPPED,))
-        elif self._rounds.is_due and self._rounds.may_begin:
-            stamp_ms = self._stamps.now_ms()
-            if not self._propose(self._rounds.run(stamp_ms), stamp_ms):
+        elif rounds.is_due:
+            batch = rounds.run(self._stamps.now_ms())
+            if batch is None or not self._propose(batch, rounds.stamp_ms, rounds.has_rested):
                 return
         while commands.are_queued or self._reads.need_entry or self.time_due:
-            if not self._propose(commands.next_batch(), self._stamps.now_ms()):
+            if not self._propose(commands.next_batch(), self._stamps.now_ms(), False):
                 return
 
-    def _propose(self, batch: Batch, stamp_ms: int) -> bool:
-        """False if no further entry can be proposed now."""
+    def _propose(self, batch: Batch, stamp_ms: int, is_old: bool) -> bool:
+        """False if no further entry can be proposed now. A time that `is_old` serves no read."""
         commands, reads = self._commands, self._reads
-        self.time_due = False
+        self.time_due = self.time_due and is_old
         try:
             if self._applying.disk_full:
                 raise LogFullError
@@ -74,6 +75,6 @@ class Proposing:
             return True
         self._stamps.follow(stamp_ms)
         commands.proposed(batch, position)
-        if reads.need_entry:
+        if reads.need_entry and not is_old:
             reads.wait_for_entry(position.index)
         return True

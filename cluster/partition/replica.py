@@ -152,9 +152,11 @@ class Replica:
     def partition_count(self) -> int:
         return cast("Context", self._machine.context).posts.partition_count
 
-    def begin_round(self, txn: ReadTransaction, stamp_ms: int) -> Round:
+    def begin_round(
+        self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], bool] | None = None
+    ) -> Round:
         """A round of scripts above the applied state, which `view` has given as `txn`."""
-        return Round(cast("Context", self._machine.context), txn, stamp_ms)
+        return Round(cast("Context", self._machine.context), txn, stamp_ms, rest)
 
     def listen(self, *, listening: bool) -> None:
         """Sets whether calls are blocked here; see `Context.listening`."""

@@ -152,12 +152,10 @@ class WaitingCommands:
         self._queue, self._waiters, self._sizes, self._queue_bytes = [], [], [], 0
         return Batch(commands, waiters, nbytes)
 
-    def has_room_in(self, batch: Batch, nbytes: int) -> bool:
-        """Whether a batch of effects with so many bytes may get more, whose size is unknown."""
+    def has_room_for(self, count: int, nbytes: int) -> bool:
+        """Whether so many effects, of so many bytes, may get another one, whose size is unknown."""
         limits = self._limits
-        return (
-            len(batch.commands) < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
-        )
+        return count < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
 
     def move_scripted(self, batch: Batch, effects: "Command") -> None:
         """Takes the oldest command with scripts, and adds its effects to the batch."""

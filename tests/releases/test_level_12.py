@@ -48,6 +48,8 @@ async def test_what_is_new_is_refused_until_the_level_is_raised(tmp_path):
                     await theirs.execute_command(*command.split())
         with pytest.raises(ResponseError, match=r"0\.10\.0"):
             await theirs.pipeline().set("k", 1).eval("return 1", 0).execute()
+        with pytest.raises(ResponseError, match=r"0\.10\.0"):
+            await theirs.pipeline().set("k", 1).hset("h", "a", 1).execute()
         with pytest.raises(FloError, match=r"0\.10\.0"):
             await client.import_objects([ELEMENT], source="list")
         assert (await export_of(client), data_of(node)) == (exported, tables)

@@ -1,6 +1,7 @@
 """Scripts on three nodes: at their limits, and when the leader dies."""
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -10,6 +11,10 @@ from bench.local_cluster import LocalCluster
 from tests.resp.connection import Connection, words
 
 TOO_LONG = b"ERR script ran too long"
+LONG = (
+    b"for i = 1, 99 do redis.call('sadd', 's', i) end "
+    b"while true do redis.call('sintercard', 1, 's') end"
+)
 EXCESSES = {
     "while true do pcall(function() while true do end end) end": TOO_LONG,
     "local s = 'x' while true do s = s .. s end": TOO_LONG,
@@ -54,6 +59,18 @@ def test_a_script_beyond_a_limit_changes_nothing(cluster, client, body, expected
         if state_of(cluster)["term"] == term:
             return
     pytest.fail("the script has cost the leader its place")
+
+
+def test_reads_go_on_during_a_long_script_and_see_nothing_of_it(cluster, client):
+    with closing(Connection(cluster.client_ports[2])) as reader:
+        client.send([(b"EVAL", b"redis.call('set', 'a', 1) " + LONG, b"0")])
+        with ThreadPoolExecutor(1) as pool:
+            reply, reads = pool.submit(client.read), 0
+            while not reply.done():
+                assert reader.call("EXISTS a").text == b"0"
+                reads += 1
+    assert reply.result().text.startswith(TOO_LONG)
+    assert reads > 10
 
 
 def test_the_scripts_of_a_transaction_share_their_time(client):

@@ -49,6 +49,17 @@ def test_fresh_or_named_seed(size: int, fresh_or_named_seed: int) -> None:
     run(plan_of(fresh_or_named_seed, size, has_redis=True))
 
 
+@pytest.mark.parametrize(
+    "seed", [0, 1, *[pytest.param(n, marks=pytest.mark.long) for n in range(2, 40)]]
+)
+def test_rounds_that_take_many_turns(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each script rests at each command, so faults meet it halfway."""
+    monkeypatch.setattr("cluster.partition.rounds.SLICE_S", -1)
+    monkeypatch.setattr("cluster.primitives.redis.stopwatch.SAMPLE_S", 0)
+    simulation = run(plan_of(seed, 3, has_redis=True))
+    assert simulation.crowd.redis.evidence["EVAL"]
+
+
 def test_stored_plan_replays_exactly() -> None:
     plan = plan_of(5, 4, has_redis=True)
     assert run(plan).trace == run(from_text(to_text(plan, ""))).trace

@@ -125,6 +125,8 @@ def test_no_coroutine_awaits_while_it_handles_an_error() -> None:
 def test_what_computes_does_not_look_around(folder: str) -> None:
     for path in sources(folder):
         found = imported(tree_of(path)) & IMPURE_MODULES
+        if path.name == "stopwatch.py":  # Only a leader's scripts use it, never a log entry.
+            found -= {"time"}
         assert not found, f"{path.relative_to(ROOT)} imports {sorted(found)}"
 
 

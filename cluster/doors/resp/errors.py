@@ -19,7 +19,7 @@ NO_AUTH: Final = (
 _SHOWN_BYTES: Final = 128
 _INSTEAD: Final = {
     "use EVAL": "FUNCTION FCALL FCALL_RO MODULE",
-    "a script ends by itself within 300 ms, and has no debugger": "SCRIPT|KILL SCRIPT|DEBUG",
+    "a script ends by itself within a second, and has no debugger": "SCRIPT|KILL SCRIPT|DEBUG",
     "read the values, and compute this in the client": "LCS",
     "a stream loses records at its front only. Use XTRIM": "XSETID",
     "every write is on disk before its reply": "SAVE BGSAVE BGREWRITEAOF LASTSAVE WAITAOF",

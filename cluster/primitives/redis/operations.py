@@ -12,11 +12,14 @@ from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
 from cluster.primitives.redis.rounds import EFFECTS, apply_effects
 from cluster.primitives.redis.script_calls import ScriptCalls
+from cluster.primitives.redis.stopwatch import READ_SECONDS_MAX, Stopwatch
+from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.transaction.commands import keep_history
 from cluster.state.commands import REPLIES
 from cluster.state.fields import NAME, U64, VALUE, ListOf, Number
 from cluster.state.overlay import Overlay
 from flo.wire.redis_messages import (
+    ATOMIC,
     COMMANDS_MAX,
     FLAGS_MAX,
     REDIS_AWAIT,
@@ -51,7 +54,9 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
     db.revision = view.recent.last
     if flags & SCRIPTED:
-        db.scripting = ScriptCalls(view.partition, view.partition_count)
+        db.scripting = ScriptCalls(
+            Stopwatch(READ_SECONDS_MAX), view.partition, view.partition_count
+        )
     if not db.is_atomic:
         return running.run_pipeline(db, commands)
     try:
@@ -105,7 +110,12 @@ def _is_scripted(command: Sequence[object]) -> bool:
 
 
 def _level_of_write(command: Sequence[object]) -> int:
-    return SCRIPTS if _is_scripted(command) else REDIS
+    """A transaction must not run in part; in a pipeline each command gets its own error."""
+    if _is_scripted(command):
+        return SCRIPTS
+    commands = running.decode(cast(bytes, command[6])) if cast(int, command[5]) & ATOMIC else None
+    rows = [look_up(COMMANDS, words) for words in commands or ()]
+    return max([REDIS, *[row.level for row in rows if row is not None]])
 
 
 def _slot(body: tuple[object, ...]) -> int:

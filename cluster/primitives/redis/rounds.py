@@ -15,12 +15,15 @@ from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError, error
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, PIPELINE_BYTES_MAX, PIPELINE_WORK_MAX
 from cluster.primitives.redis.script_calls import EFFECTS_BYTES_MAX, ScriptCalls, draw_of
+from cluster.primitives.redis.stopwatch import WRITE_SECONDS_MAX, Stopwatch
 from cluster.state.commands import REPLIES
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
 from flo.wire.redis_messages import TAGGED
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.primitives.redis.command import Words
     from cluster.state.commands import Command, Result
     from cluster.state.store import ReadTransaction
@@ -56,9 +59,17 @@ def apply_effects(context: Context, command: EffectsCommand) -> Result:
 
 
 class Round:
-    """`applied` is the context of the state machine, whose state is `txn`."""
+    """`applied` is the context of the state machine, whose state is `txn`. `rest` is that of
+    `Stopwatch`."""
 
-    def __init__(self, applied: Context, txn: ReadTransaction, stamp_ms: int) -> None:
+    def __init__(
+        self,
+        applied: Context,
+        txn: ReadTransaction,
+        stamp_ms: int,
+        rest: Callable[[], bool] | None = None,
+    ) -> None:
+        self._watch = Stopwatch(WRITE_SECONDS_MAX, rest)
         self._partition = applied.posts.partition
         self._partition_count = applied.posts.partition_count
         self._context = context = Context(self._partition, self._partition_count)
@@ -83,7 +94,8 @@ class Round:
         context.revision += 1
         db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
         db.write_in(context, value_bytes_max)
-        db.scripting = calls = ScriptCalls(self._partition, self._partition_count, self._place)
+        calls = ScriptCalls(self._watch, self._partition, self._partition_count, self._place)
+        db.scripting = calls
         result = pack(self._run(db, calls, running.decode(packed), watched))
         effects = pack(calls.effects) if calls.effects else b""
         place = self._place

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from time import perf_counter, thread_time
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.publications import check_channel, with_publications
@@ -18,7 +17,7 @@ from cluster.primitives.redis.replies import (
     status,
 )
 from cluster.primitives.redis.running import run, run_row
-from cluster.primitives.redis.scripting import ELAPSED_SECONDS_MAX, SURE_SECONDS, Scripting
+from cluster.primitives.redis.scripting import Scripting
 from cluster.primitives.redis.table import PUBLIC, look_up
 from flo.wire.redis_messages import COMMANDS_MAX
 from flo.wire.routing import partition_of
@@ -27,10 +26,8 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.scripting import Script
+    from cluster.primitives.redis.stopwatch import Stopwatch
 
-SECONDS_MAX: Final = 0.3
-"""Processor time of a script with its commands, or of all scripts of a transaction. Followers hear
-nothing meanwhile, and begin an election after half a second at the earliest."""
 EFFECTS_BYTES_MAX: Final = 3 << 20
 """Of the commands that a script or transaction writes with or publishes, and its replies. With the
 rest of its round they must fit in a log entry."""
@@ -64,7 +61,9 @@ _OF_CONNECTIONS: Final = frozenset(
 class ScriptCalls(Scripting):
     """The scripts of one request. `place` counts the earlier requests of its round with effects."""
 
-    def __init__(self, partition: int, partition_count: int, place: int = 0) -> None:
+    def __init__(
+        self, watch: Stopwatch, partition: int, partition_count: int, place: int = 0
+    ) -> None:
         self.effects: list[Words] = []
         """The commands that have changed something, in order."""
         self.nbytes = 0
@@ -73,29 +72,27 @@ class ScriptCalls(Scripting):
         self._partition = partition
         self._partition_count = partition_count
         self._place = place
-        self._seconds = 0.0
-        self._late_at = perf_counter() + ELAPSED_SECONDS_MAX
+        self._watch = watch
+        self._began = watch.used
         self._published: list[Words] = []
 
     def run(self, db: Database, script: Script, *, may_write: bool) -> bytes:
-        was_atomic, resp3, began = db.is_atomic, db.resp3, thread_time()
-        effects, nbytes = len(self.effects), self.nbytes
-        seconds = SECONDS_MAX
-        if was_atomic:
-            is_late = perf_counter() > self._late_at
-            seconds = (SURE_SECONDS if is_late else SECONDS_MAX) - self._seconds
+        watch, was_atomic, resp3 = self._watch, db.is_atomic, db.resp3
+        effects, nbytes, began = len(self.effects), self.nbytes, watch.used
+        elements, bytes_spent = db.elements, db.nbytes
         db.is_atomic, self._published = True, []
+        watch.start(began - self._began if was_atomic else 0.0)
         try:
-            reply = script.run(partial(self._call, db, may_write), seconds)
+            reply = script.run(partial(self._call, db, may_write), watch)
             self.check(len(reply))
         except TooMuchError:
             del self.effects[effects:]
             self.nbytes, self.is_spoiled = nbytes, True
             raise
         finally:
-            took = thread_time() - began
-            self._seconds += took
-            db.extra_work += int(took * _WORK_PER_S)
+            watch.stop()
+            db.extra_work += int((watch.used - began) * _WORK_PER_S)
+            db.elements, db.nbytes = elements, bytes_spent
             db.is_atomic, db.resp3 = was_atomic, resp3
         self.nbytes -= sum([_bytes_of(each) for each in self._published])  # The reply has them.
         return with_publications(reply, self._published)
@@ -124,6 +121,7 @@ class ScriptCalls(Scripting):
 
     def _call(self, db: Database, may_write: bool, words: Words, resp3: bool) -> bytes:
         db.resp3 = resp3
+        db.elements = db.nbytes = 0  # Time limits their sum; replicas too count each by itself.
         row = look_up(PUBLIC, words)
         try:
             if row is None:

@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
     from cluster.primitives.redis.database import Database
-
-SURE_SECONDS: Final = 0.1
-ELAPSED_SECONDS_MAX: Final = 0.45
-"""A script, or all of a transaction, may use so much processor time in any case, and more only
-until so much time has passed. On a busy machine it would else cause an election, be sent to the
-next leader, and cause another."""
+    from cluster.primitives.redis.stopwatch import Stopwatch
 
 
 class Script(Protocol):
     """A script with its keys and arguments."""
 
-    def run(self, call: Call, seconds: float) -> bytes:
+    def run(self, call: Call, watch: Stopwatch) -> bytes:
         """Returns the reply, also for an error of the script. Raises `TooMuchError` at a limit,
-        such as `seconds` of this thread's processor time, and whatever `call` raises."""
+        such as that of `watch`, and whatever `call` raises."""
         ...
 
 

@@ -26,7 +26,9 @@ if TYPE_CHECKING:
 
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
+    from cluster.primitives.redis.lua.sandbox import Sandbox
     from cluster.primitives.redis.scripting import Call, Scripting
+    from cluster.primitives.redis.stopwatch import Stopwatch
 
 TEXT_BYTES_MAX: Final = 1 << 20
 _SHA_BYTES: Final = 40
@@ -39,26 +41,28 @@ _SHEBANG_BYTES_MAX: Final = 1024
 class _Compilation(Script):
     """It counts as a script, since it takes a script's time."""
 
-    def __init__(self, sha: bytes, text: bytes) -> None:
+    def __init__(self, box: Sandbox, sha: bytes, text: bytes) -> None:
+        self._box = box
         self._sha = sha
         self._text = text
 
-    def run(self, call: Call, seconds: float) -> bytes:
+    def run(self, call: Call, watch: Stopwatch) -> bytes:
         text, writes = self._text, _declares_writes(self._text)
         body = text if writes is None else text[text.index(b"\n") :]
-        sandbox().compile(self._sha, body, seconds, writes=writes)
+        self._box.compile(self._sha, body, watch, writes=writes)
         return OK
 
 
 class _Execution(Script):
-    def __init__(self, db: Database, sha: bytes, words: tuple[Words, Words]) -> None:
+    def __init__(self, db: Database, box: Sandbox, sha: bytes, words: tuple[Words, Words]) -> None:
+        self._box = box
         self._db = db
         self._sha = sha
         self._words = words
 
-    def run(self, call: Call, seconds: float) -> bytes:
+    def run(self, call: Call, watch: Stopwatch) -> bytes:
         db = self._db
-        return sandbox().run(self._sha, self._words, call, seconds, resp3=db.resp3, dice=db.dice)
+        return self._box.run(self._sha, self._words, call, watch, resp3=db.resp3, dice=db.dice)
 
 
 def _declares_writes(text: bytes) -> bool | None:
@@ -92,12 +96,12 @@ def _check_length(text: bytes) -> None:
         raise CommandError(f"ERR the script has {len(text)} bytes: at most {TEXT_BYTES_MAX}")
 
 
-def _compile(db: Database, text: bytes) -> bytes:
+def _compile(db: Database, box: Sandbox, text: bytes) -> bytes:
     """Returns the SHA."""
     _check_length(text)
     sha = sha_of(text)
-    if sha not in sandbox().compiled:
-        _scripting(db).run(db, _Compilation(sha, text), may_write=False)
+    if sha not in box.compiled:
+        _scripting(db).run(db, _Compilation(box, sha, text), may_write=False)
     return sha
 
 
@@ -110,25 +114,27 @@ def _keys_and_arguments(words: Words) -> tuple[Words, Words]:
     return words[3 : 3 + count], words[3 + count :]
 
 
-def _execute(db: Database, sha: bytes, words: tuple[Words, Words], may_write: bool) -> bytes:
-    writes = sandbox().compiled[sha].writes
+def _execute(
+    db: Database, box: Sandbox, sha: bytes, words: tuple[Words, Words], may_write: bool
+) -> bytes:
+    writes = box.compiled[sha].writes
     if writes and not may_write:
         raise CommandError("ERR Can not execute a script with write flag using *_ro command.")
-    script = _Execution(db, sha, words)
+    script = _Execution(db, box, sha, words)
     return _scripting(db).run(db, script, may_write=may_write and writes is not False)
 
 
 def _eval(db: Database, words: Words) -> bytes:
-    given = _keys_and_arguments(words)
-    sha = _compile(db, words[1])
+    given, box = _keys_and_arguments(words), sandbox()
+    sha = _compile(db, box, words[1])
     if not ScriptStore(db).has(sha):
         _scripting(db).run_effect(db, (b"flo.script", words[1], BY_EVAL))
-    return _execute(db, sha, given, True)
+    return _execute(db, box, sha, given, True)
 
 
 def _eval_ro(db: Database, words: Words) -> bytes:
-    given = _keys_and_arguments(words)
-    return _execute(db, _compile(db, words[1]), given, False)
+    given, box = _keys_and_arguments(words), sandbox()
+    return _execute(db, box, _compile(db, box, words[1]), given, False)
 
 
 def _run_stored(db: Database, words: Words, may_write: bool) -> bytes:
@@ -137,11 +143,12 @@ def _run_stored(db: Database, words: Words, may_write: bool) -> bytes:
     sha, given, store = words[1].lower(), _keys_and_arguments(words), ScriptStore(db)
     if not store.has(sha):  # The thread may have compiled it for another namespace, or before.
         raise CommandError(_NO_SCRIPT)
-    if sha not in sandbox().compiled:
+    box = sandbox()
+    if sha not in box.compiled:
         text = store.text_of(sha)
         assert text is not None, "the rows of a script come and go together"
-        _compile(db, text)
-    return _execute(db, sha, given, may_write)
+        _compile(db, box, text)
+    return _execute(db, box, sha, given, may_write)
 
 
 def _evalsha(db: Database, words: Words) -> bytes:
@@ -153,7 +160,7 @@ def _evalsha_ro(db: Database, words: Words) -> bytes:
 
 
 def _load(db: Database, words: Words) -> bytes:
-    _compile(db, words[2])
+    _compile(db, sandbox(), words[2])
     return _scripting(db).run_effect(db, (b"flo.script", words[2], BY_LOAD))
 
 

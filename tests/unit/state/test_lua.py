@@ -4,10 +4,13 @@ from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
 import pytest
+from greenlet import getcurrent, greenlet
 
+from cluster.primitives.redis import stopwatch
 from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.lua.sandbox import Sandbox, sandbox, sha_of
 from cluster.primitives.redis.replies import OK, TooMuchError, bulk, bulks
+from cluster.primitives.redis.stopwatch import Stopwatch
 from cluster.primitives.view import ClockBehindError
 from flo.wire.resp import decode_reply
 from tests.resp.grammar_scripts import search
@@ -67,12 +70,19 @@ CHANGES = (
 )
 
 
-def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3):
+def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3, rest=None):
     box, text = box or sandbox(), script.encode()
     sha = sha_of(text)
     if sha not in box.compiled:
-        box.compile(sha, text, 0.3, writes=None)
-    return box.run(sha, ((), (b"a",)), call, seconds, resp3=False, dice=lambda: Dice(b""))
+        box.compile(sha, text, started(0.3), writes=None)
+    watch = started(seconds, rest)
+    return box.run(sha, ((), (b"a",)), call, watch, resp3=False, dice=lambda: Dice(b""))
+
+
+def started(seconds, rest=None):
+    watch = Stopwatch(seconds, rest)
+    watch.start()
+    return watch
 
 
 @pytest.mark.parametrize("script", ENDLESS, ids=lambda each: each[-50:])
@@ -165,6 +175,27 @@ def test_a_full_cache_begins_anew():
             900_000 + number
         )
     assert len(box.compiled) < 12
+
+
+def test_scripts_that_rest_do_not_disturb_each_other(monkeypatch):
+    monkeypatch.setattr(stopwatch, "SAMPLE_S", 0)
+    main, replies, rests = getcurrent(), {}, 0
+
+    def rest():
+        main.switch()
+        return True
+
+    def count(step):
+        script = f"local n = 0 for _ = 1, 2000 do n = n + {step} pcall(error) end return n"
+        replies[step] = decode_reply(run(script, rest=rest))
+
+    running = {step: greenlet(count) for step in (1, 2, 3)}
+    while len(replies) < 3:
+        rests += 1
+        for step, each in running.items():
+            each.switch(step)
+    assert replies == {1: 2000, 2: 4000, 3: 6000}
+    assert rests > 10
 
 
 def test_each_thread_has_its_own():

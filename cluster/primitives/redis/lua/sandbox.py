@@ -1,4 +1,4 @@
-"""A Lua runtime for scripts, one for each thread. The files `*.lua` are its libraries.
+"""A Lua runtime for scripts. The files `*.lua` are its libraries.
 
 An allocation that fails while Python pushes a value would jump over Python's frames. So Python
 makes no tables, and returns a string only after `_has_room`.
@@ -13,12 +13,11 @@ import threading
 from hashlib import sha1
 from importlib import import_module, resources
 from math import copysign, inf
-from time import perf_counter, thread_time
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
 from cluster.primitives.redis.lua.bytecode import NOT_COMPILED, adapt
 from cluster.primitives.redis.replies import OK, CommandError, TooMuchError, bulks
-from cluster.primitives.redis.scripting import ELAPSED_SECONDS_MAX, SURE_SECONDS
+from cluster.primitives.redis.stopwatch import LUA_SECONDS_MAX, Stopwatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,8 +32,6 @@ _Function: TypeAlias = "Callable[..., tuple[bytes | None, bytes | None]]"
 
 INSTRUCTIONS_MAX: Final = 5_000_000
 MEMORY_BYTES_MAX: Final = 32 << 20
-LUA_SECONDS_MAX: Final = 0.1
-"""Processor time without that of the script's commands."""
 COMMAND_BYTES_MAX: Final = 3 << 20
 C_STEPS_MAX: Final = 10_000_000
 """The worst case of a search for a pattern that nothing can interrupt."""
@@ -63,6 +60,7 @@ _LIMITS: Final = {
     b"command": f"ERR script too large: a command has more than {COMMAND_BYTES_MAX >> 20} MiB",
 }
 _REMEDY: Final = "; it changed nothing. Work in smaller parts"
+_NO_WATCH: Final = Stopwatch(0.0)
 _threads: Final = threading.local()
 
 
@@ -73,16 +71,21 @@ class Compiled(NamedTuple):
 
 
 def sandbox() -> Sandbox:
-    found: Sandbox | None = getattr(_threads, "sandbox", None)
-    if found is None or found.is_broken:
-        found = _threads.sandbox = Sandbox()
-    return found
+    """One of this thread in which no script rests."""
+    boxes: list[Sandbox] = vars(_threads).setdefault("boxes", [])
+    for at, box in enumerate(boxes):
+        if box.is_broken:
+            boxes[at] = Sandbox()
+        if not boxes[at].is_busy:
+            return boxes[at]
+    boxes.append(Sandbox())
+    return boxes[-1]
 
 
 class Sandbox:
     def __init__(self) -> None:
         lupa = import_module("lupa.lua51")  # Only nodes that run scripts pay for it.
-        self.is_broken = False
+        self.is_broken = self.is_busy = False
         self.memory_bytes_max = MEMORY_BYTES_MAX
         self._lua_error: type[Exception] = lupa.LuaError
         self._lua: Any = lupa.LuaRuntime(
@@ -101,8 +104,7 @@ class Sandbox:
         self._failure: BaseException | None = None
         """What ends the script, and is raised after it."""
         self._memory_end = 0
-        self._seconds = self._began = self._in_commands = 0.0
-        self._look_at = self._late_at = 0.0
+        self._watch = _NO_WATCH
         self._flo: Any = self._lua.table_from(self._exports())
         folder = resources.files("cluster.primitives.redis.lua")
         load = self._lua.globals()[b"loadstring"]
@@ -131,13 +133,13 @@ class Sandbox:
             b"bit_xor": operator.xor,
         }
 
-    def compile(self, sha: bytes, text: bytes, seconds: float, *, writes: bool | None) -> None:
+    def compile(self, sha: bytes, text: bytes, watch: Stopwatch, *, writes: bool | None) -> None:
         """Raises `CommandError` for a mistake in the text, and `TooMuchError`."""
         if len(self.compiled) >= _CACHED_MAX or self._cache_bytes > _CACHE_BYTES_MAX:
             self.compiled, self._cache_bytes = {}, 0
             self._flo[b"forget_scripts"]()
         try:
-            bytecode, problem = self._limited(self._flo[b"compile"], seconds, (text,), len(text))
+            bytecode, problem = self._limited(self._flo[b"compile"], watch, (text,), len(text))
             if problem is not None and problem in _LIMITS:
                 raise _too_much(problem)
             problem = problem or self._flo[b"install"](sha, adapt(cast(bytes, bytecode)))
@@ -153,7 +155,7 @@ class Sandbox:
         sha: bytes,
         words: tuple[Words, Words],
         call: Call,
-        seconds: float,
+        watch: Stopwatch,
         *,
         resp3: bool,
         dice: Callable[[], Dice],
@@ -168,7 +170,7 @@ class Sandbox:
         nbytes = sum(map(len, keys + arguments)) + _WORD_BYTES * (len(keys) + len(arguments))
         self._call, self._dice = call, dice
         try:
-            reply, limit = self._limited(self._run, seconds, pushed, nbytes)
+            reply, limit = self._limited(self._run, watch, pushed, nbytes)
         finally:
             self._call = self._dice = None
             if not self.is_broken:
@@ -178,26 +180,23 @@ class Sandbox:
         return cast(bytes, reply)
 
     def _limited(
-        self, function: _Function, seconds: float, pushed: tuple[object, ...], nbytes: int
+        self, function: _Function, watch: Stopwatch, pushed: tuple[object, ...], nbytes: int
     ) -> tuple[bytes | None, bytes | None]:
         """The function's result, or its problem."""
         lua = self._lua
-        if seconds <= 0:
-            raise _out_of_time()
-        self._seconds, self._began, self._in_commands = seconds, thread_time(), 0.0
-        now = perf_counter()
-        self._look_at = now + min(seconds, LUA_SECONDS_MAX)
-        self._late_at = now + ELAPSED_SECONDS_MAX
+        self._watch, self.is_busy = watch, True
         self._memory_end = lua.get_memory_used() + self.memory_bytes_max
         lua.set_max_memory(self._memory_end)
         try:
-            results = function(*pushed) if self._has_room(nbytes) else (None, b"memory")
+            is_ready = not self._is_late(False) and self._has_room(nbytes)
+            results = function(*pushed) if is_ready else (None, b"memory")
         except self._lua_error as escaped:
             # A limit was reached just outside the protected call, so the hook may still be set.
             self.is_broken = True
             results = None, b"memory" if isinstance(escaped, MemoryError) else b"time"
         finally:
             lua.set_max_memory(0)
+            self._watch, self.is_busy = _NO_WATCH, False
         failure, self._failure = self._failure, None
         if failure is not None:
             raise failure
@@ -205,17 +204,15 @@ class Sandbox:
 
     # --- what Lua calls; none of it may raise ---
 
-    def _is_late(self) -> bool:
-        now = perf_counter()
-        if now < self._look_at:  # The thread's clock is the slower one to read.
-            return False
-        used = thread_time() - self._began
-        left, left_in_lua = self._seconds - used, LUA_SECONDS_MAX - used + self._in_commands
-        left = min(left, max(SURE_SECONDS - used, self._late_at - now))
-        if left <= 0 < left_in_lua:
-            self._failure = _out_of_time()
-        self._look_at = now + min(left, left_in_lua)
-        return left <= 0 or left_in_lua <= 0
+    def _is_late(self, in_lua: bool = True) -> bool:
+        try:
+            is_late = self._watch.is_late(in_lua)
+        except BaseException as failure:
+            self._failure = failure
+            return True
+        if is_late:
+            self._failure = _out_of_time(self._watch)
+        return is_late
 
     def _has_room(self, nbytes: int) -> bool:
         used: int = self._lua.get_memory_used()
@@ -229,17 +226,16 @@ class Sandbox:
 
     def _run_command(self, resp3: bool, *words: bytes) -> object:
         """A simple reply as its value, True for OK, and another one as itself and True."""
-        call, began = self._call, perf_counter()
+        call = self._call
         assert call is not None, "no script runs"
+        if self._is_late():
+            return None
         try:
             reply = call(words, resp3)
         except BaseException as failure:
             self._failure = failure
             return None
-        now = perf_counter()
-        self._in_commands += now - began
-        if now >= self._look_at and self._is_late():
-            self._failure = self._failure or _too_much(b"time")
+        if self._is_late(False):
             return None
         kind = reply[0]
         if kind == 58:  # an integer
@@ -293,5 +289,8 @@ def _too_much(limit: bytes) -> TooMuchError:
     return TooMuchError(_LIMITS[limit] + _REMEDY)
 
 
-def _out_of_time() -> TooMuchError:
-    return TooMuchError(f"{_TOO_LONG}its commands or its transaction take too much time{_REMEDY}")
+def _out_of_time(watch: Stopwatch) -> TooMuchError:
+    if watch.is_lua_late:
+        return _too_much(b"time")
+    most = f"{watch.seconds_max * 1000:.0f} ms"
+    return TooMuchError(f"{_TOO_LONG}its commands or its transaction take over {most}{_REMEDY}")
