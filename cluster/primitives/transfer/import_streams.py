@@ -167,6 +167,8 @@ class _StreamImport:
         partition, key_hash = cast("tuple[int, int]", row[4:6])
         if (stream.count and of <= stream.last) or partition >= stream.partition_count:
             return REFUSED
+        if of < stream.first and self._context.level >= SCRIPTS:
+            return REFUSED  # A client has appended and trimmed meanwhile.
         headers, payload = encode_headers(cast("Headers", row[6])), cast(bytes, row[7])
         place = (stream.appended, stream.appended_bytes)
         record = Record(of, *place, partition, key_hash, headers=headers, payload=payload)

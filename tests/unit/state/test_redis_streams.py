@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from cluster.levels import SCRIPTS
+from cluster.primitives.redis import database
 from cluster.primitives.redis.rounds import Round
 from cluster.primitives.redis.streams import reads
 from cluster.primitives.redis.streams.ids import MS_MAX, find_id
@@ -12,7 +13,7 @@ from cluster.primitives.stream.reads import Range, read_stream
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from flo._export_documents import to_document, to_row
-from flo.wire.export_messages import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, WRITTEN, Kind
+from flo.wire.export_messages import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
 from flo.wire.redis_messages import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
 from tests.unit.state import helpers
@@ -282,6 +283,63 @@ def test_a_reader_that_is_far_behind_gets_pages(bench):
     assert len({records[0][0] for records in read}) == 9
     following, claimed, _ = bench("XAUTOCLAIM s g d 0 0")
     assert (following, len(claimed)) == (read[1][0][0], 1)
+
+
+@pytest.mark.parametrize("name", ["@events", "@topics"])
+def test_the_streams_of_the_engine_are_only_read(bench, name):
+    """An id in the future would move all later events there, and a key could expire."""
+    spread = {"flags": 0, "namespace": helpers.NAMESPACE}
+    bench("XADD t * f v", **spread)
+    making = (f"XADD {name} {MS_MAX} f v", f"XGROUP CREATE {name} g 0 MKSTREAM")
+    for command in (*making, f"RENAME t {name}", f"COPY t {name}"):
+        assert bench.is_refused(command, "only Flo", **spread)
+    bench.one(kit.append(b"event", stream=name.encode()))
+    assert bench.is_refused(making[0], "only Flo", **spread)
+    assert bench(making[1], **spread) == b"OK"
+    assert len(bench(f"XREADGROUP GROUP g c STREAMS {name} >", **spread)[0][1]) == 1
+    assert bench(making[0]) == b"%d-0" % MS_MAX
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *("XINFO GROUPS s", "XRANGE s 0 0", "XTRIM s MINID 0"),
+        *("XGROUP SETID s g 0", "MEMORY USAGE s"),
+    ],
+)
+def test_a_record_that_is_only_looked_at_counts_as_read(bench, monkeypatch, command):
+    bench.run(redis(["XADD", "s", "1", "f", bytes(1000)], "XGROUP CREATE s g 0"))
+    monkeypatch.setattr(database, "READ_BYTES_MAX", 5000)
+    assert bench.one(multi(*[command] * 4))[0] == 0
+    assert b"too much data" in bench.one(multi(*[command] * 5))[1]
+
+
+def test_the_history_of_several_streams_meets_its_limit_before_a_change(bench, monkeypatch):
+    for key in "st":
+        bench.run(redis(*[f"XADD {key} * f v"] * 6, f"XGROUP CREATE {key} g 0"))
+        bench(f"XREADGROUP GROUP g other COUNT 5 STREAMS {key} >")
+        bench(f"XREADGROUP GROUP g c STREAMS {key} >")
+    monkeypatch.setattr(reads, "ELEMENTS_MAX", 11)
+    before = rows_of(bench)
+    assert bench.is_refused("XREADGROUP GROUP g c STREAMS s t 0 0", "one stream at a time")
+    assert rows_of(bench) == before
+    assert len(bench("XREADGROUP GROUP g c STREAMS s t > 0")[0][1]) == 1
+
+
+@pytest.mark.parametrize(("level", "outcome"), [(SCRIPTS - 1, WRITTEN), (SCRIPTS, REFUSED)])
+def test_an_import_behind_a_trim_does_not_break_group_reads(bench, level, outcome):
+    bench.one(native(kit.append(b"old")))
+    stream, record = numbered(rows_of(bench))
+    other = helpers.Bench()
+    other.rise(level)
+    other.one(bring_back([stream]))
+    other.run(native(kit.append(b"new")), native(kit.trim(bounds=kit.Bounds(0))), at_ms=5)
+    found = outcomes(other.one(bring_back([record]), at_ms=5))
+    if level < SCRIPTS:
+        other.rise()
+    read = redis("XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >")
+    assert other.one(read, at_ms=5)[2] == (b"+OK\r\n", b"*-1\r\n")
+    assert list(found) == [outcome]
 
 
 def test_import_of_a_stream_with_its_key(bench):

@@ -82,7 +82,7 @@ class _Claim:
             return
         work = self._named.work(self._name, self._group)
         if moves:
-            entries.move_cursor(work, self.cursor)
+            entries.move_cursor(self._named, self._group, self.cursor)
         for of, entry in self.gone.items():
             work.drop(of, entry)
         if self._counts:

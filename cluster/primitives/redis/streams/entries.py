@@ -13,7 +13,7 @@ from cluster.primitives.group import rows as rows
 from cluster.primitives.group.rows import LEASED, NO_SLOT, Entry
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.streams.named import find_stream, quoted
-from cluster.primitives.stream.rows import Id, get_record, next_id, scan_records
+from cluster.primitives.stream.rows import Id, get_record, next_id
 from cluster.state.timers import NEVER_MS
 from flo.wire.export_messages import IMPORT_DELIVERIES_MAX
 from flo.wire.group_messages import GroupMode
@@ -124,7 +124,7 @@ def assign(work: GroupWork, of: Id, consumer: bytes, count: int, delivered_ms: i
     work.restore(of, Entry(LEASED, due_ms, token, delivered_ms, NO_SLOT, consumer, token - count))
 
 
-def move_cursor(work: GroupWork, to: Id) -> None:
-    following = next(scan_records(work.context.txn, work.stream, next_id(to)), None)
-    work.group.cursor_ms, work.group.cursor_sequence = to
-    work.group.cursor_ordinal = work.stream.appended if following is None else following.ordinal
+def move_cursor(named: Named, group: Group, to: Id) -> None:
+    """For a group that is open for changes."""
+    group.cursor_ordinal = named.ordinal_from(next_id(to))
+    group.cursor_ms, group.cursor_sequence = to

@@ -108,7 +108,7 @@ def create(db: Database, words: Words) -> bytes:
     take_kept(db.writing(), named.full, name)
     work = open_group(db.writing(), db.namespace, stream_name(named.full), name)
     work.group.ack_timeout_ms = work.group.max_deliver = 0
-    entries.move_cursor(work, cursor)
+    entries.move_cursor(named, work.group, cursor)
     work.finish()
     return OK
 
@@ -123,7 +123,7 @@ def set_id(db: Database, words: Words) -> bytes:
         cursor = to_bound(words[4])
         check_stored(cursor)
     work = named.work(words[3], group)
-    entries.move_cursor(work, cursor)
+    entries.move_cursor(named, group, cursor)
     work.finish()
     work.context.touch(topic_of(named.full), EVERYBODY)
     return OK

@@ -13,7 +13,7 @@ from cluster.primitives.redis.streams.groups import wrong_words
 from cluster.primitives.redis.streams.ids import id_reply
 from cluster.primitives.redis.streams.named import find_stream
 from cluster.primitives.redis.streams.records import in_range
-from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, next_id, scan_records
+from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, next_id
 
 if TYPE_CHECKING:
     from cluster.primitives.group.rows import Group, Member
@@ -40,8 +40,8 @@ def _checked(reply: bytes) -> bytes:
 
 def stream_bytes(db: Database, key: bytes) -> int:
     """An estimate: all records are taken to have the fields of the first."""
-    stream = _need(db, key).stream
-    first = next(scan_records(db.txn, stream, FIRST_ID), None)
+    named = _need(db, key)
+    stream, first = named.stream, named.first_from(FIRST_ID)
     each = 0 if first is None else _RECORD_BYTES + len(first.headers)
     return stream.payload_bytes + stream.count * each
 
@@ -51,7 +51,7 @@ def stream_info(db: Database, words: Words) -> bytes:
     stream, options = named.stream, [word.upper() for word in words[3:5]]
     if (len(words), options) not in ((3, []), (4, [b"FULL"]), (6, [b"FULL", b"COUNT"])):
         raise wrong_words(words)
-    first = next(scan_records(db.txn, stream, FIRST_ID), None)
+    first = named.first_from(FIRST_ID)
     fields = {
         b"length": integer(stream.count),
         b"radix-tree-keys": integer(0),
@@ -78,13 +78,11 @@ def stream_info(db: Database, words: Words) -> bytes:
 
 def _progress(named: Named, group: Group) -> dict[bytes, bytes]:
     """Not from `cursor_ordinal`, which falls behind if the cursor was set beyond the last id."""
-    stream = named.stream
-    following = next(scan_records(named.db.txn, stream, next_id(group.cursor)), None)
-    read = stream.appended if following is None else following.ordinal
+    read = named.ordinal_from(next_id(group.cursor))
     return {
         b"last-delivered-id": id_reply(group.cursor),
         b"entries-read": integer(read),
-        b"lag": integer(stream.appended - read),
+        b"lag": integer(named.stream.appended - read),
     }
 
 

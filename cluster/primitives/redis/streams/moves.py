@@ -80,7 +80,8 @@ def _copy_group(
     group = work.group
     group.ack_timeout_ms, group.max_deliver = source.ack_timeout_ms, source.max_deliver
     group.retries = source.retries
-    entries.move_cursor(work, source.cursor)
+    group.cursor_ms, group.cursor_sequence = source.cursor
+    group.cursor_ordinal = source.cursor_ordinal
     for consumer, member in members:
         work.set_joined(consumer, joined=member.joined)
         work.saw(consumer, member.seen_ms)

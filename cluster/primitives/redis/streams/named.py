@@ -17,14 +17,16 @@ from cluster.primitives.stream.rows import (
     STREAM_KIND,
     decode_stream,
     records_prefix,
+    scan_records,
 )
+from flo.wire.engine_terms import EVENTS, TOPICS
 from flo.wire.limits import GROUP_NAME_BYTES_MAX
 from flo.wire.routing import routing_part, stream_home
 
 if TYPE_CHECKING:
     from cluster.primitives.group.rows import Group
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.stream.rows import Stream
+    from cluster.primitives.stream.rows import Id, Row, Stream
 
 _STREAMS: Final = b"\x00" + STREAM_KIND
 
@@ -48,6 +50,18 @@ class Named:
         if self.db.is_tagged and not self.stream.has_key:
             put_key(context, self.full, self.stream, 0)
         context.streams.changed(self.full, self.stream)
+
+    def first_from(self, start: Id) -> Row | None:
+        """The first record from this id on. It counts as read, also if only its place matters."""
+        row = next(scan_records(self.db.txn, self.stream, start), None)
+        if row is not None:
+            self.db.spend(0, len(row.headers) + len(row.payload))
+        return row
+
+    def ordinal_from(self, start: Id) -> int:
+        """How many records were appended before this id."""
+        row = self.first_from(start)
+        return self.stream.appended if row is None else row.ordinal
 
     def group(self, name: bytes) -> Group | None:
         if len(name) > GROUP_NAME_BYTES_MAX:
@@ -90,6 +104,7 @@ def find_stream(db: Database, key: bytes) -> Named | None:
 
 def make_stream(db: Database, key: bytes) -> Named:
     """For a key that `find_stream` has not found."""
+    check_not_engine(db, key)
     context, full = db.writing(), _STREAMS + db.prefix + key
     db.forget()
     live_stream(context, full)  # Deletes a hidden one.
@@ -101,6 +116,7 @@ def make_stream(db: Database, key: bytes) -> Named:
 def make_room(db: Database, key: bytes) -> bytes:
     """Deletes a key in favour of a stream; returns the full key for that."""
     _check_name(db, key)
+    check_not_engine(db, key)
     other, full = _stored(db, key), _STREAMS + db.prefix + key
     if other is not None and not other.has_key:
         raise CommandError("ERR a client of Flo has made a stream of the new name: delete it there")
@@ -111,6 +127,14 @@ def make_room(db: Database, key: bytes) -> bytes:
     for name in list(scan_kept(context.txn, full, b"")):
         take_kept(context, full, name)
     return full
+
+
+def check_not_engine(db: Database, key: bytes) -> None:
+    """The engine takes the ids in its streams for times, and they must not go with a key."""
+    if not db.is_tagged and key in (EVENTS, TOPICS):
+        raise CommandError(
+            f"ERR only Flo creates and appends to {key.decode()}: use its client, or another name"
+        )
 
 
 def _check_name(db: Database, key: bytes) -> None:

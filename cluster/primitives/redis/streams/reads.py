@@ -8,7 +8,15 @@ from cluster.primitives.kv.kept import STREAM
 from cluster.primitives.redis.command import Wait
 from cluster.primitives.redis.database import ELEMENTS_MAX
 from cluster.primitives.redis.numbers import to_int
-from cluster.primitives.redis.replies import SYNTAX, CommandError, array, bulk, bulks, null_array
+from cluster.primitives.redis.replies import (
+    SYNTAX,
+    CommandError,
+    TooMuchError,
+    array,
+    bulk,
+    bulks,
+    null_array,
+)
 from cluster.primitives.redis.streams import entries
 from cluster.primitives.redis.streams.ids import id_reply, to_id
 from cluster.primitives.redis.streams.named import find_stream
@@ -105,8 +113,7 @@ class _Page:
 
     @property
     def is_full(self) -> bool:
-        is_long = self._total >= PAGE_RECORDS or self._nbytes >= PAGE_BYTES
-        return is_long or self._db.elements > ELEMENTS_MAX
+        return self._total >= PAGE_RECORDS or self._nbytes >= PAGE_BYTES
 
     def add(self, of: Id, row: Row | None) -> bool:
         """Whether another record of this stream may follow."""
@@ -188,13 +195,22 @@ def xreadgroup(db: Database, words: Words) -> bytes:
     name, where = read.group or b"", " in XREADGROUP with GROUP option"
     db.spend(len(read.keys), 0)
     starts: list[Id] = []
+    searched = 0
     for key, text in zip(read.keys, read.ids, strict=True):
         group = entries.need_group(db, key, name, where)[1]
         if text == b"$":
             raise CommandError(_NO_DOLLAR)
         starts.append(LAST_ID if text == b">" else to_id(text))
         entries.check_shared(group)
+        if starts[-1] != LAST_ID:
+            searched += group.pending
     entries.check_name(read.consumer, "consumer")
+    # Once the first stream has changed, no limit could stop the search in the others.
+    if len(starts) > 1 and searched > ELEMENTS_MAX:
+        raise TooMuchError(
+            f"ERR the groups have more than {ELEMENTS_MAX} pending entries: read those of one"
+            " stream at a time"
+        )
     page = _Page(db, read.count)
     for key, after in zip(read.keys, starts, strict=True):
         if page.is_full:
@@ -215,6 +231,8 @@ def _read_new(named: Named, group: Group, read: _Read, page: _Page) -> None:
         taken.append(row)
         if not page.add(row.id, row):
             break
+    if not taken:  # Up to level 11, an import could count records that a trim had passed.
+        return
     page.end_stream(named.key)
     work = named.work(read.group or b"", group)
     entries.greet(work, read.consumer)

@@ -20,7 +20,7 @@ from cluster.primitives.redis.replies import (
     wrong_arity,
 )
 from cluster.primitives.redis.streams.ids import check_stored, id_reply, to_end, to_id, to_start
-from cluster.primitives.redis.streams.named import find_stream, make_stream
+from cluster.primitives.redis.streams.named import check_not_engine, find_stream, make_stream
 from cluster.primitives.stream.commands import add_records
 from cluster.primitives.stream.keys import renew_key
 from cluster.primitives.stream.rows import (
@@ -132,6 +132,7 @@ def xadd(db: Database, words: Words) -> bytes:
         raise CommandError(wrong_arity("xadd"))
     if wanted == FIRST_ID and not counts_on:
         raise CommandError("ERR The ID specified in XADD must be greater than 0-0")
+    check_not_engine(db, words[1])
     named = find_stream(db, words[1])
     if named is None and not options.makes_stream:
         return null(db.resp3)
@@ -198,11 +199,9 @@ def xdel(db: Database, words: Words) -> bytes:
     db.spend(len(words) - 2, 0)
     ordinals: set[int] = set()
     for of in [to_id(text) for text in words[2:]]:
-        row = next(scan_records(db.txn, stream, of), None)
-        if row is not None:
-            db.spend(0, len(row.headers) + len(row.payload))
-            if row.id == of:
-                ordinals.add(row.ordinal)
+        row = named.first_from(of)
+        if row is not None and row.id == of:
+            ordinals.add(row.ordinal)
     if not ordinals:
         return ZERO
     end = stream.removed + len(ordinals)
@@ -241,8 +240,7 @@ def _first_kept(named: Named, options: _Options) -> int:
     stream = named.stream
     end = stream.appended - options.max_len
     if options.min_id is not None:
-        row = next(scan_records(named.db.txn, stream, options.min_id), None)
-        end = stream.appended if row is None else row.ordinal
+        end = named.ordinal_from(options.min_id)
     if not options.is_rough:
         return end
     limit = _LIMIT_DEFAULT if options.limit < 0 else options.limit
@@ -279,6 +277,7 @@ def in_range(named: Named, start: Id, end: Id, count: int, *, back: bool = False
         scan_records_back(db.txn, stream, end) if back else scan_records(db.txn, stream, start)
     ):
         if not start <= row.id <= end:
+            db.spend(0, len(row.headers) + len(row.payload))
             break
         found.append(record_reply(db, row))
         nbytes += len(found[-1])
