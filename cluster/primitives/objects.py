@@ -8,6 +8,7 @@ applied.
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from cluster.primitives.kv import keyspace
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 CACHED_MAX = 4096
-"""Maximum decoded records, so that memory does not grow with the number of names."""
+"""Maximum unchanged decoded records, so that memory does not grow with the number of names."""
 
 
 class Storable(Protocol):
@@ -81,12 +82,16 @@ class Objects(Generic[T]):
         self._changed.pop(full, None)
         keyspace.delete(txn, full)
 
-    def forget(self, prefix: bytes) -> None:
+    def forget(self, txn: ReadTransaction, prefix: bytes) -> None:
         """Drops cached records that begin with `prefix`, since their rows are being deleted as
-        garbage."""
-        for known in (self._cache, self._changed):
-            for full in [each for each in known if each.startswith(prefix)]:
-                del known[full]
+        garbage. It walks those rows or the cache, whichever is shorter."""
+        most = len(self._cache)
+        names = [full for full, _ in islice(keyspace.scan(txn, prefix, b""), most)]
+        if len(names) == most:
+            names = [full for full in self._cache if full.startswith(prefix)]
+        for full in names:
+            self._cache.pop(full, None)
+            self._changed.pop(full, None)
 
     def flush(self, txn: WriteTransaction) -> None:
         """Writes changed records: before a scan over names, and after entries were applied."""
@@ -95,7 +100,7 @@ class Objects(Generic[T]):
         self._changed.clear()
 
     def _remember(self, full: bytes, record: T) -> None:
-        if len(self._cache) >= CACHED_MAX:
+        if len(self._cache) - len(self._changed) >= CACHED_MAX:
             self._cache = dict(self._changed)
         self._cache[full] = record
 

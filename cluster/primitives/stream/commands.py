@@ -228,7 +228,7 @@ def drop_stream(context: Context, full: bytes, stream: Stream, *, keeps_settings
         groups = object_key(GROUP_KIND, prefix, b"")
         if keeps_settings:
             keep_settings(context, full, groups)
-        context.groups.forget(groups)
+        context.groups.forget(txn, groups)
         context.garbage.add(txn, Table.KV, groups)
         for table in GROUP_TABLES:
             context.garbage.add(txn, table, prefix)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -289,3 +289,35 @@ class TestObjects:
                 found = objects.get(read, object_key(b"q", b"default", b"%d" % number))
                 assert found is not None
                 assert found.number == number
+
+    def test_many_changes_do_not_empty_the_cache_at_each_new_name(self) -> None:
+        """Each time it would copy all changed records, and one Redis command has up to 100,000."""
+        store, objects, kept = MemoryStore(), Objects(decode), Number(1)
+        for number in range(CACHED_MAX):
+            objects.changed(b"\x00q%d" % number, Number(number))
+        with store.write() as txn:
+            objects.create(txn, b"\x00qa", kept)
+            objects.create(txn, b"\x00qb", Number(2))
+            assert objects.get(txn, b"\x00qa") is kept
+
+    @pytest.mark.parametrize("stored", [1, 5])
+    def test_forgetting_walks_the_shorter_of_prefix_and_cache(self, stored: int) -> None:
+        looked: list[bytes] = []
+
+        class Name(bytes):
+            def startswith(self, *args: Any) -> bool:
+                looked.append(self)
+                return super().startswith(*args)
+
+        store, objects = MemoryStore(), Objects(decode)
+        with store.write() as txn:
+            for number in range(stored):
+                objects.create(txn, b"\x00qa%d" % number, Number(1))
+            objects.load()
+            objects.changed(b"\x00qa0", Number(2))
+            objects.changed(Name(b"\x00qb"), Number(3))
+            objects.forget(txn, b"\x00qa")
+            assert stored > 2 or not looked
+            objects.flush(txn)
+            found = [objects.get(txn, name) for name in (b"\x00qa0", b"\x00qb")]
+        assert [each and each.number for each in found] == [1, 3]
