@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.client_requests import ClientRequests
-from cluster.doors.connection import Seen, address_of, enter, has_send_queue, tune
+from cluster.doors.connection import Seen, address_of, enter, has_hung_up, has_send_queue, tune
 from cluster.doors.door import Received, Replied
 from cluster.doors.presence import SILENCE_MAX_S
 
@@ -331,7 +331,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     @property
     def is_gone(self) -> bool:
-        return self._answers.is_gone
+        return self._answers.is_gone or (self._read_paused and has_hung_up(self._transport))
 
     def seen(self) -> Seen:
         protocol, library, name = self._requests.door.introduce()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import select
 import socket
 import sys
 import termios
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 _SYSTEM_BYTES: Final = 128 << 10
 """Size of the kernel's receive buffer. Left to itself, it grows to megabytes per connection, and
 the node would be busy with leftover requests after many clients have disconnected."""
+_HUNG_UP: Final[int] = getattr(select, "POLLRDHUP", 0)
 _UNREAD_S: Final = 30
 """How much longer than `connection_stall_s` the kernel waits for a client to confirm data."""
 _TEXT_BYTES_MAX: Final = 200
@@ -105,6 +107,16 @@ def has_send_queue(transport: asyncio.Transport) -> bool:
     except (OSError, ValueError):
         return False
     return int.from_bytes(told, sys.byteorder) > _QUEUE_BYTES
+
+
+def has_hung_up(transport: asyncio.Transport) -> bool:
+    """Whether the kernel has the end of what the client sends, perhaps behind unread bytes. Only
+    Linux tells of more than a reset."""
+    if transport.is_closing():
+        return True
+    poll = select.poll()
+    poll.register(transport.get_extra_info("socket").fileno(), _HUNG_UP)
+    return len(poll.poll(0)) > 0
 
 
 def text_of(told: bytes) -> str | None:

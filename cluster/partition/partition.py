@@ -218,14 +218,14 @@ class Partition:
         self.transactions.end_idle()
         self.look_at_time()
 
-    def before_sync(self) -> None:
+    def before_sync(self, *, may_propose: bool = True) -> None:
         """Proposes queued commands and lets the Raft group decide what to send."""
         if self.broken:
             return
         try:
             self._notice_leadership()
             self._reads.ask()
-            if self._needs_entry():
+            if may_propose and self._needs_entry():
                 self._propose()
             self.group.advance()
             self.transfer.advance()
@@ -282,11 +282,16 @@ class Partition:
 
     # --- proposing ---
 
+    @property
+    def has_scripts(self) -> bool:
+        """Whether proposing would begin with a slice of a round."""
+        return self._rounds.is_due and self._needs_entry()
+
     def _needs_entry(self) -> bool:
         return not self.is_held and self._proposing.is_needed
 
     def _propose(self) -> None:
-        if len(self.waiting):
+        if len(self.waiting) and not self._rounds.is_resting:  # Or each slice would wake more.
             self.waiting.wake_early(self._commands.announced())
         self._proposing.run()
 

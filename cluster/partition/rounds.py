@@ -61,13 +61,19 @@ class Rounds:
         return len(self.commands.scripted) > 0
 
     @property
+    def is_resting(self) -> bool:
+        return self._running is not None
+
+    @property
     def may_begin(self) -> bool:
         return self.group.applied_index == self.group.last_index
 
     def run(self, now_ms: int) -> Batch | None:
         """Runs a slice. After the last one it returns the entry to propose, with `stamp_ms`."""
         if self._index != self.group.last_index:
-            self.drop()  # The level was raised meanwhile.
+            self.drop()  # A backup or a new level has added an entry.
+        if self._running is None:
+            self.commands.refuse_overdue_scripts()
         self._slice_end = self._clock.monotonic() + SLICE_S
         with self._replica.view() as (txn, _):
             running, self._running = self._running, None

@@ -38,7 +38,8 @@ _STUCK_S: Final = 2.0
 _WRITE_AGAIN_S: Final = 0.5
 """Delay before a write that failed for lack of space is tried again."""
 _WORK_S: Final = 0.02
-"""Time limit for applying in one turn; the remaining partitions apply in the next one."""
+"""Time limit for beginning scripts in one turn, and for applying; the remaining partitions follow
+in the next one."""
 
 
 class Network(Protocol):
@@ -149,9 +150,13 @@ class Turns:
         if self._stopped:
             return
         news, self._news = self._news, {}
+        until = self._clock.monotonic() + _WORK_S
         try:
             for partition in news:
-                partition.before_sync()
+                is_late = partition.has_scripts and self._clock.monotonic() > until
+                if is_late:
+                    self.request(partition)  # Now, so that it comes before those that have run.
+                partition.before_sync(may_propose=not is_late)
                 # At once, so that the next partition sees how much data its connections already
                 # have to send.
                 self._queue(partition.take_early(), partition)

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
+_SCRIPT_PATIENCE: Final = 4
+"""Times `partition_wait_s`. By default a call ends a second later, which a script may take."""
 
 
 def tell_refused(waiters: "list[Waiter]", error: Exception) -> None:
@@ -48,9 +50,10 @@ class Batch:
 class Scripted:
     """A command that waits for a round of scripts."""
 
-    __slots__ = ("command", "size", "waiter")
+    __slots__ = ("at", "command", "size", "waiter")
 
-    def __init__(self, command: "Command", size: int, waiter: "Waiter") -> None:
+    def __init__(self, command: "Command", size: int, waiter: "Waiter", at: float) -> None:
+        self.at = at
         self.command = command
         self.size = size
         self.waiter = waiter
@@ -121,7 +124,7 @@ class WaitingCommands:
             return False
         self._room.take(size)
         if is_scripted(command):
-            self.scripted.append(Scripted(command, size, waiter))
+            self.scripted.append(Scripted(command, size, waiter, self._clock.monotonic()))
             self._scripted_bytes += size
             return True
         self._queue.append(command)
@@ -171,6 +174,14 @@ class WaitingCommands:
         self._scripted_bytes -= scripted.size
         self._room.give(scripted.size)
         return scripted.waiter
+
+    def refuse_overdue_scripts(self) -> None:
+        """`Pace` cannot foresee how long scripts take. Those of calls that have timed out would
+        keep all later ones waiting until these time out too."""
+        oldest = self._clock.monotonic() - _SCRIPT_PATIENCE * self._limits.partition_wait_s
+        while self.scripted and self.scripted[0].at < oldest:
+            code = self.scripted[0].command[0]
+            self.load.refuse(self.drop_scripted(), code, ())
 
     def fill(self, batch: Batch, nbytes: int) -> None:
         """Adds the queue to a batch of effects with so many bytes, if it all fits."""

@@ -4,6 +4,7 @@ import asyncio
 import signal
 import socket
 import struct
+import sys
 import time
 from contextlib import ExitStack, closing, contextmanager
 
@@ -177,6 +178,17 @@ def test_a_client_that_is_gone_takes_nothing_and_runs_nothing(nodes, leave):
     nodes.call("RPUSH a x y")
     assert staying.reply() == [b"a", b"x"]
     assert nodes.call("MULTI", "LRANGE a 0 -1", "GET ran", "EXEC") == [[b"y"], None]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells of an unread end")
+@pytest.mark.parametrize("leave", [Client.close, Client.reset])
+def test_a_client_that_leaves_behind_a_long_pipeline_takes_nothing(nodes, leave):
+    gone = nodes.block("BLPOP a 0")
+    gone.start(*[f"SET ran {'x' * 1000}"] * 100)
+    leave(gone)
+    nodes.call("RPUSH a x")
+    until(lambda: nodes.at[nodes.followers[0]].count("blocked_clients") == 0)
+    until(lambda: nodes.call("MULTI", "LRANGE a 0 -1", "GET ran", "EXEC") == [[b"x"], None])
 
 
 def test_a_client_that_leaves_during_the_commit_takes_nothing(nodes):

@@ -31,7 +31,7 @@ NOT_YET: Final[Result] = (0, REPLIES, ())
 CHANGED: Final[Result] = (int(Reason.CAS_MISMATCH), b"a watched key has changed")
 MALFORMED: Final[Result] = (int(Reason.MALFORMED), b"these are no lists of a command's words")
 ELSEWHERE: Final[Result] = (int(Reason.WRONG_ROUTING_KEY), b"a key lives in another partition")
-_UNKNOWN: Final = "ERR the partition does not know this command: finish the upgrade of all nodes"
+UNKNOWN: Final = "ERR the partition does not know this command: finish the upgrade of all nodes"
 
 
 def run_pipeline(db: Database, commands: tuple[Words, ...]) -> Result:
@@ -66,7 +66,7 @@ def run(db: Database, words: Words) -> bytes:
     """The reply of one command. Raises `TooMuchError` only if the database `is_atomic`."""
     row, context = look_up(COMMANDS, words), db.context
     if row is None or row.run is None or row.level > (NEWEST if context is None else context.level):
-        return error(_UNKNOWN)
+        return error(UNKNOWN)
     mistake = row.mistake_in(words, db.namespace, db.is_tagged)
     if mistake is not None:
         return error(mistake)

@@ -16,7 +16,7 @@ from cluster.primitives.redis.replies import (
     shown,
     status,
 )
-from cluster.primitives.redis.running import run, run_row
+from cluster.primitives.redis.running import UNKNOWN, run, run_row
 from cluster.primitives.redis.scripting import Scripting
 from cluster.primitives.redis.table import PUBLIC, look_up
 from flo.wire.redis_messages import COMMANDS_MAX
@@ -136,6 +136,9 @@ class ScriptCalls(Scripting):
             return error(str(failure))
 
     def _allow(self, db: Database, row: Command, words: Words) -> None:
+        context = db.context
+        if context is not None and row.level > context.level:
+            raise CommandError(UNKNOWN)  # The replicas would not run it.
         if not row.takes(len(words)):
             raise CommandError(_WRONG_ARITY)
         if row.is_script or "noscript" in row.flags:

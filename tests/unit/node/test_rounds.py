@@ -1,0 +1,105 @@
+"""Rounds of scripts among the other work of a node."""
+
+import pytest
+
+from cluster.primitives.redis.running import homes
+from cluster.state.commands import encode_entry
+from cluster.storage.wal_config import WalConfig
+from flo.wire.redis_messages import DATABASES
+from tests.unit.node.small_cluster import SmallCluster
+from tests.unit.node.test_resp_blocking import Connection
+
+LONG = ["EVAL", "for _ = 1, 200 do redis.call('incr', 'n') end return 1", 0]
+"""It takes several milliseconds on any machine, and the stopwatch looks once in each."""
+
+
+@pytest.fixture
+def cluster():
+    """Each reading of its clock takes `step_s`."""
+    cluster = SmallCluster(owners=(1,) * 4, nodes=(1,), wal_config=WalConfig(segment_bytes=8 << 20))
+    cluster.clock.step_s = 0.0
+    read = cluster.clock.monotonic
+
+    def monotonic():
+        cluster.clock.advance(cluster.clock.step_s)
+        return read()
+
+    cluster.clock.monotonic = monotonic
+    return cluster
+
+
+def partition_of(cluster, number=0):
+    return cluster.nodes[1].partitions[homes(4)[DATABASES[number]]]
+
+
+def turn(cluster):
+    callbacks = cluster.nodes[1].callbacks
+    for _ in range(len(callbacks)):
+        callbacks.popleft()()
+
+
+def resting(cluster):
+    """A client whose script rests."""
+    client = Connection(cluster)
+    client("SET n 0")
+    client.replies.clear()
+    cluster.clock.step_s = 0.011
+    client.send(LONG)
+    turn(cluster)
+    cluster.clock.step_s = 0.0
+    assert partition_of(cluster).unanswered == 1
+    return client
+
+
+def test_the_partitions_of_a_node_take_turns_with_their_scripts(cluster):
+    numbers = {partition_of(cluster, each): each for each in range(16)}
+    clients = [Connection(cluster) for _ in numbers]
+    for client, number in zip(clients, numbers.values(), strict=True):
+        client(f"SELECT {number}", "SET n 0")
+    cluster.clock.step_s = 0.011
+    for client in clients:
+        client.send(LONG)
+    for turns in range(1, 5):
+        turn(cluster)
+        assert sum(each._rounds.is_resting for each in numbers) == turns
+    cluster.clock.step_s = 0.0
+    cluster.settle()
+    assert [client.replies[-1] for client in clients] == [1] * 4
+
+
+def test_a_script_that_has_waited_too_long_does_not_run(cluster):
+    first, late = resting(cluster), Connection(cluster).send(LONG)
+    cluster.clock.advance(4.1)
+    fresh = Connection(cluster).send(LONG)
+    cluster.settle()
+    assert first.replies == fresh.replies == [1]
+    assert "not run" in late.replies[0].message
+    assert first("GET n") == b"400"
+
+
+def test_a_push_that_waits_for_a_script_wakes_one_pop(cluster):
+    waiters = [Connection(cluster)("BLPOP a 0") for _ in range(5)]
+    resting(cluster)
+    Connection(cluster).send("RPUSH a x")
+    before, cluster.clock.step_s = partition_of(cluster).commands_applied, 0.011
+    cluster.settle()
+    assert [each.replies for each in waiters] == [[[b"a", b"x"]], [], [], [], []]
+    assert partition_of(cluster).commands_applied - before == 3
+
+
+def test_a_script_begins_anew_after_the_entry_of_a_backup(cluster):
+    client, partition = resting(cluster), partition_of(cluster)
+    partition.group.propose(encode_entry(partition.stamps.now_ms(), ()))
+    cluster.settle()
+    assert client.replies == [1]
+    assert client("GET n") == b"200"
+
+
+def test_a_full_disk_ends_a_resting_script(cluster):
+    client, partition = resting(cluster), partition_of(cluster)
+    partition.applying.disk_full = True
+    cluster.settle()
+    cluster.tick()
+    assert "not run" in client.replies[0].message
+    assert client("GET n") == b"0"
+    assert client(LONG) == 1
