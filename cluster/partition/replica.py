@@ -153,7 +153,7 @@ class Replica:
         return cast("Context", self._machine.context).posts.partition_count
 
     def begin_round(
-        self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], bool] | None = None
+        self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], bool] = _always
     ) -> Round:
         """A round of scripts above the applied state, which `view` has given as `txn`."""
         return Round(cast("Context", self._machine.context), txn, stamp_ms, rest)

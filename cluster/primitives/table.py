@@ -21,6 +21,7 @@ from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
+from cluster.primitives.redis.rounds import EFFECTS
 from cluster.primitives.runs.lanes import LANE_TIMER, lane_due
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
@@ -183,6 +184,7 @@ RULES: Final = Rules(
         LANE_TIMER: lane_due,
     },
     rows_of=rows_of,
+    before_timers=EFFECTS,
 )
 
 

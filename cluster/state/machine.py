@@ -35,6 +35,8 @@ class Rules(NamedTuple):
     """Handlers by timer kind."""
     rows_of: Callable[[DecodedCommand], int]
     """Approximate number of further rows that a command may touch."""
+    before_timers: int = 0
+    """The code of commands that begin an entry, and must find the state that the last one left."""
 
 
 _STATE_KEY: Final = b"state"
@@ -184,9 +186,12 @@ class StateMachine:
         handlers, sessions = rules.handlers, context.sessions
         # Leaders' clocks differ, so all replicas keep the time from going back in the same way.
         context.begin_entry(txn, index, max(context.stamp_ms, stamp_ms))
-        context.timers.run(context, rules.timers)
         results: list[Result] = []
+        are_timers_due = True
         for command in commands:
+            if are_timers_due and command[0] != rules.before_timers:
+                are_timers_due = False
+                context.timers.run(context, rules.timers)
             handler, session_id, sequence = handlers[command[0]], command[1], command[2]
             if not session_id:
                 result = handler(context, command)
@@ -199,5 +204,7 @@ class StateMachine:
                     if result[0] != EMPTY:
                         sessions.keep(session_id, sequence, result)
             results.append(result)
+        if are_timers_due:
+            context.timers.run(context, rules.timers)
         context.end_entry(commands, rules.rows_of)
         return results

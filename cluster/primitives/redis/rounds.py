@@ -67,7 +67,7 @@ class Round:
         applied: Context,
         txn: ReadTransaction,
         stamp_ms: int,
-        rest: Callable[[], bool] | None = None,
+        rest: Callable[[], bool],
     ) -> None:
         self._watch = Stopwatch(WRITE_SECONDS_MAX, rest)
         self._partition = applied.posts.partition

@@ -16,6 +16,11 @@ WRITE_SECONDS_MAX: Final = 1.0
 """Of a script with its commands, or of all scripts of a transaction. A read holds up its node; a
 write lets other work run, but its replicas apply its effects at once."""
 
+_HOLD_S: Final = 0.2
+_SURE_SECONDS: Final = 0.02
+"""A script that cannot rest ends when so much time has passed, once it has had so much of the
+processor. On a busy machine it would else keep heartbeats back."""
+
 SAMPLE_S = 0.001
 """The thread's clock is slow to read, so the time since the last reading counts for what runs at
 the next."""
@@ -25,13 +30,23 @@ class Stopwatch:
     """`rest` is called now and then while a script runs. It may let the thread do other work, and
     returns false if the script has to end."""
 
-    __slots__ = ("_left", "_left_in_lua", "_read_at", "_reading", "_rest", "seconds_max", "used")
+    __slots__ = (
+        "_end",
+        "_left",
+        "_left_in_lua",
+        "_read_at",
+        "_reading",
+        "_rest",
+        "seconds_max",
+        "used",
+    )
 
     def __init__(self, seconds_max: float, rest: Callable[[], bool] | None = None) -> None:
         self.seconds_max = seconds_max
         self.used = 0.0
         """By all scripts so far."""
         self._rest = rest
+        self._end = perf_counter() + _HOLD_S
         self._left = self._left_in_lua = self._reading = self._read_at = 0.0
 
     def start(self, used: float = 0.0) -> None:
@@ -54,7 +69,10 @@ class Stopwatch:
             self._left -= took
             if in_lua:
                 self._left_in_lua -= took
-            if self._rest is not None and not self._rest():
+            if not (self._is_brief() if self._rest is None else self._rest()):
                 self._left = -inf
             self._reading, self._read_at = thread_time(), perf_counter() + SAMPLE_S
         return self._left <= 0 or self._left_in_lua <= 0
+
+    def _is_brief(self) -> bool:
+        return self.used < _SURE_SECONDS or perf_counter() < self._end

@@ -1,5 +1,6 @@
 """The sandbox of scripts by itself."""
 
+import itertools
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
@@ -70,7 +71,7 @@ CHANGES = (
 )
 
 
-def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3, rest=None):
+def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3, rest=lambda: True):
     box, text = box or sandbox(), script.encode()
     sha = sha_of(text)
     if sha not in box.compiled:
@@ -79,7 +80,7 @@ def run(script, call=lambda _words, _resp3: OK, box=None, seconds=0.3, rest=None
     return box.run(sha, ((), (b"a",)), call, watch, resp3=False, dice=lambda: Dice(b""))
 
 
-def started(seconds, rest=None):
+def started(seconds, rest=lambda: True):
     watch = Stopwatch(seconds, rest)
     watch.start()
     return watch
@@ -196,6 +197,12 @@ def test_scripts_that_rest_do_not_disturb_each_other(monkeypatch):
             each.switch(step)
     assert replies == {1: 2000, 2: 4000, 3: 6000}
     assert rests > 10
+
+
+def test_a_script_that_cannot_rest_ends_by_the_clock(monkeypatch):
+    monkeypatch.setattr(stopwatch, "perf_counter", itertools.count().__next__)
+    with pytest.raises(TooMuchError, match="ran too long"):
+        run("for _ = 1, 1e5 do redis.call('get', 'a') end", seconds=60, rest=None)
 
 
 def test_each_thread_has_its_own():

@@ -6,7 +6,6 @@ import pytest
 
 from cluster.levels import SCRIPTS
 from cluster.primitives.redis import database
-from cluster.primitives.redis.rounds import Round
 from cluster.primitives.redis.streams import reads
 from cluster.primitives.redis.streams.ids import MS_MAX, find_id
 from cluster.primitives.stream.reads import Range, read_stream
@@ -165,7 +164,7 @@ def test_a_script_has_the_same_effects_as_its_commands(bench):
     commands = ["XGROUP CREATE s g 0 MKSTREAM", "XADD s * f v", "DEL s", "XADD s * f w"]
     commands += ["XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "RENAME s t"]
     with bench.read() as txn:
-        round_ = Round(bench.replica._machine.context, txn, helpers.START_MS)
+        round_ = bench.replica.begin_round(txn, helpers.START_MS)
         effects = round_.run(redis(*commands, flags=TAGGED | SCRIPTED))
     assert rows_of(bench) == []
     direct = StreamsBench()

@@ -8,7 +8,9 @@ from cluster.primitives.redis.script_store import SCRIPTS_MAX, STORE_BYTES_MAX
 from cluster.state.store import Table
 from flo.wire.redis_messages import SCRIPTED, TAGGED
 from flo.wire.resp import decode_reply
-from tests.unit.state.redis_bench import RedisBench, redis
+from tests.unit.state.helpers import START_MS
+from tests.unit.state.redis_bench import RedisBench, native, redis
+from tests.unit.state.stream_kit import Bounds, create
 
 
 @pytest.fixture
@@ -26,6 +28,21 @@ def in_round(bench, *commands):
 
 def stored(bench, *texts):
     return bench(["SCRIPT", "EXISTS", *[sha1(each.encode()).hexdigest() for each in texts]])
+
+
+def test_effects_find_a_record_that_retention_removes_in_their_entry(bench):
+    bench.one(native(create(bounds=Bounds(max_age_s=1), stream=b"s")))
+    old = bench("XADD s * n old")
+    bench("XADD s * n new", at_ms=900)
+    bench("XGROUP CREATE s g 0", at_ms=900)
+    script = "return redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 1, 'STREAMS', 's', '>')"
+    with bench.replica.view() as (txn, _):
+        effects = bench.replica.begin_round(txn, START_MS + 1500).run(
+            redis(["EVAL", script, 0], flags=TAGGED | SCRIPTED)
+        )
+    assert old in bench.one(effects, at_ms=1500)[2][0]
+    ((_, ((_, fields),)),) = bench("XREADGROUP GROUP g c STREAMS s >", at_ms=1500)
+    assert (fields, bench("XLEN s", at_ms=1500)) == ([b"n", b"new"], 1)
 
 
 def test_the_oldest_scripts_of_eval_go_first(bench):
