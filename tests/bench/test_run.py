@@ -17,7 +17,7 @@ from bench.workloads import ANYWHERE, WORKLOADS
 if TYPE_CHECKING:
     from bench.rows import Row
 
-BRIEFLY = ("--count", "20", "--warmup", "0", "--repetitions", "1", "--keys", "200")
+BRIEFLY = ("--count", "20", "--warmup", "0", "--repetitions", "1", "--keys", "1000")
 
 
 def bench(*arguments: str) -> Result:

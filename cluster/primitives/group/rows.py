@@ -64,6 +64,7 @@ _SLOT = Struct("<QQ")
 _PAUSED = Struct("<Q")
 _MORE_IN_BYTE = 1 << 7
 """Set in the mode of a group or the state of an entry if further fields follow."""
+_MAY_LEAD = 1 << 6
 _MORE_IN_SLOT = 1 << 63
 """The same in the number of entries of a slot."""
 _DUE = Struct("<I")
@@ -115,6 +116,8 @@ class Group:
     paused: int = 0
     letters_id: int = 0
     letters: int = 0
+    may_lead: bool = False
+    """A Redis client has moved the cursor or forced a claim, so entries may lie beyond it."""
 
     @property
     def cursor(self) -> Id:
@@ -135,8 +138,9 @@ class Group:
     def encode(self) -> bytes:
         more = (*self.retries, self.paused, self.letters_id, self.letters)
         is_longer = more != _NO_MORE
+        mode = self.mode | _MORE_IN_BYTE * is_longer | _MAY_LEAD * self.may_lead
         head = _GROUP.pack(
-            *(self.group_id, self.stream_id, self.mode | _MORE_IN_BYTE * is_longer),
+            *(self.group_id, self.stream_id, mode),
             *(self.ack_timeout_ms, self.max_deliver, self.max_standbys, self.slots),
             *(self.cursor_ms, self.cursor_sequence, self.cursor_ordinal),
             *(self.pending, self.due, self.parked, self.members),
@@ -149,6 +153,7 @@ class Group:
 def decode_group(body: bytes) -> Group:
     group = Group(*_GROUP.unpack_from(body))
     end = _GROUP.size
+    group.may_lead, group.mode = group.mode & _MAY_LEAD != 0, group.mode & ~_MAY_LEAD
     if group.mode & _MORE_IN_BYTE:
         group.mode ^= _MORE_IN_BYTE
         first_ms, max_ms, *counts = _GROUP_MORE.unpack_from(body, end)

@@ -124,14 +124,10 @@ class Choice:
         """Selects records after the group's cursor."""
         work = self._work
         txn, start = work.context.txn, next_id(work.group.cursor)
-        # A Redis client may have moved the cursor back, behind records that are pending.
-        ahead = (
-            next(rows.scan_entries(txn, work.prefix, start), None) if work.group.pending else None
-        )
         passed = 0
         for row in scan_records(txn, work.stream, start):
             slot = work.slot_of(row)
-            if ahead is not None and work.find(row.id) is not None:
+            if work.group.may_lead and work.find(row.id) is not None:
                 passed += 1
                 if passed > CLAIM_LOOKED_MAX:
                     work.context.touch(work.topic, 1)

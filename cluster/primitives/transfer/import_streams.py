@@ -238,6 +238,7 @@ class _StreamImport:
             return REFUSED
         if work.find(of) is not None or letters.find(self._context.txn, work.group, of):
             return REFUSED
+        work.group.may_lead = work.group.may_lead or of > work.group.cursor
         slot = work.slot_of(record)
         if state == ENTRY_PARKED:
             if slot == NO_SLOT:

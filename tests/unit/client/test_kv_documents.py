@@ -142,7 +142,9 @@ async def test_a_wait_comes_on_top_of_the_time_out(client: FloClient, cluster: F
     context = node.requests[-1].context
     assert context is not None
     assert context.deadline_ms is not None
-    assert node.requests[-1].body == wire.KvGet(b"default", b"k", 60_000, wait_for_change=True)
+    body = node.requests[-1].body
+    assert body == wire.KvGet(b"default", b"k", body.wait_ms, wait_for_change=True)
+    assert 59_500 <= body.wait_ms <= 60_000  # The client subtracts what has passed.
     assert context.deadline_ms > 60_000
 
 

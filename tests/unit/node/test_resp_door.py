@@ -186,8 +186,8 @@ def test_a_cursor_outlasts_other_scans_but_not_its_time(send):
 
 
 def test_commands_that_are_not_served_name_a_remedy(send):
-    script, setting, module = send("EVALSHA x 0", "config set a b", "JSON.GET a")
-    assert script.startswith("ERR 'EVALSHA' is not served by Flo: ")
+    script, setting, module = send("FCALL x 0", "config set a b", "JSON.GET a")
+    assert script.startswith("ERR 'FCALL' is not served by Flo: ")
     assert setting == "ERR 'CONFIG SET' is not served by Flo: settings are in flo.toml"
     assert module.startswith("ERR 'JSON.GET' is not served")
     served = [row.name for rows in GROUPS.values() for row in rows if not row.is_sub]

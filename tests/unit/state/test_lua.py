@@ -89,7 +89,7 @@ def started(seconds, rest=lambda: True):
 @pytest.mark.parametrize("script", ENDLESS, ids=lambda each: each[-50:])
 def test_a_script_ends_at_a_limit_that_it_cannot_catch(script):
     with pytest.raises(TooMuchError, match=r"^ERR script (ran too long|too large)"):
-        run(script)
+        run(script, seconds=0.1)
     assert run("return 1") == b":1\r\n"
 
 
@@ -199,10 +199,11 @@ def test_scripts_that_rest_do_not_disturb_each_other(monkeypatch):
     assert rests > 10
 
 
-def test_a_script_that_cannot_rest_ends_by_the_clock(monkeypatch):
+def test_a_script_on_a_busy_machine_ends_by_the_clock(monkeypatch):
     monkeypatch.setattr(stopwatch, "perf_counter", itertools.count().__next__)
-    with pytest.raises(TooMuchError, match="ran too long"):
-        run("for _ = 1, 1e5 do redis.call('get', 'a') end", seconds=60, rest=None)
+    monkeypatch.setattr(stopwatch, "thread_time", itertools.count(0, 0.001).__next__)
+    watch = started(1.0)
+    assert 100 <= next(looks for looks in itertools.count(1) if watch.is_late()) <= 102
 
 
 def test_each_thread_has_its_own():

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
 from cluster.primitives.redis.lua.bytecode import NOT_COMPILED, adapt
 from cluster.primitives.redis.replies import OK, CommandError, TooMuchError, bulks
-from cluster.primitives.redis.stopwatch import LUA_SECONDS_MAX, Stopwatch
+from cluster.primitives.redis.stopwatch import Stopwatch
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -51,7 +51,7 @@ _TOO_LONG: Final = "ERR script ran too long: "
 _NO_MEMORY: Final = f"{_TOO_LONG}it needs more than {MEMORY_BYTES_MAX >> 20} MiB of memory"
 _LIMITS: Final = {
     b"instructions": f"{_TOO_LONG}more than {INSTRUCTIONS_MAX} instructions",
-    b"time": f"{_TOO_LONG}more than {LUA_SECONDS_MAX * 1000:.0f} ms in Lua",
+    b"time": f"{_TOO_LONG}it has reached a limit",
     b"memory": _NO_MEMORY,
     b"not enough memory": _NO_MEMORY,
     b"depth": f"{_TOO_LONG}its calls or its reply are nested too deeply",
@@ -188,7 +188,7 @@ class Sandbox:
         self._memory_end = lua.get_memory_used() + self.memory_bytes_max
         lua.set_max_memory(self._memory_end)
         try:
-            is_ready = not self._is_late(False) and self._has_room(nbytes)
+            is_ready = not self._is_late() and self._has_room(nbytes)
             results = function(*pushed) if is_ready else (None, b"memory")
         except self._lua_error as escaped:
             # A limit was reached just outside the protected call, so the hook may still be set.
@@ -204,9 +204,9 @@ class Sandbox:
 
     # --- what Lua calls; none of it may raise ---
 
-    def _is_late(self, in_lua: bool = True) -> bool:
+    def _is_late(self) -> bool:
         try:
-            is_late = self._watch.is_late(in_lua)
+            is_late = self._watch.is_late()
         except BaseException as failure:
             self._failure = failure
             return True
@@ -228,14 +228,12 @@ class Sandbox:
         """A simple reply as its value, True for OK, and another one as itself and True."""
         call = self._call
         assert call is not None, "no script runs"
-        if self._is_late():
-            return None
         try:
             reply = call(words, resp3)
         except BaseException as failure:
             self._failure = failure
             return None
-        if self._is_late(False):
+        if self._is_late():
             return None
         kind = reply[0]
         if kind == 58:  # an integer
@@ -290,7 +288,5 @@ def _too_much(limit: bytes) -> TooMuchError:
 
 
 def _out_of_time(watch: Stopwatch) -> TooMuchError:
-    if watch.is_lua_late:
-        return _too_much(b"time")
     most = f"{watch.seconds_max * 1000:.0f} ms"
-    return TooMuchError(f"{_TOO_LONG}its commands or its transaction take over {most}{_REMEDY}")
+    return TooMuchError(f"{_TOO_LONG}it or its transaction has used up its {most}{_REMEDY}")

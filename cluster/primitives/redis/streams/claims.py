@@ -88,6 +88,7 @@ class _Claim:
         if self._counts:
             entries.greet(work, self._consumer)
         for of, count in self._counts.items():
+            work.group.may_lead = work.group.may_lead or of > work.group.cursor
             entries.assign(work, of, self._consumer, count, self.delivered_ms)
         work.finish()
 

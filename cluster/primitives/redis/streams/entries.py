@@ -126,5 +126,6 @@ def assign(work: GroupWork, of: Id, consumer: bytes, count: int, delivered_ms: i
 
 def move_cursor(named: Named, group: Group, to: Id) -> None:
     """For a group that is open for changes."""
+    group.may_lead = group.may_lead or to < group.cursor
     group.cursor_ordinal = named.ordinal_from(next_id(to))
     group.cursor_ms, group.cursor_sequence = to

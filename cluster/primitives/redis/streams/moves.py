@@ -79,7 +79,7 @@ def _copy_group(
 ) -> None:
     group = work.group
     group.ack_timeout_ms, group.max_deliver = source.ack_timeout_ms, source.max_deliver
-    group.retries = source.retries
+    group.retries, group.may_lead = source.retries, source.may_lead
     group.cursor_ms, group.cursor_sequence = source.cursor
     group.cursor_ordinal = source.cursor_ordinal
     for consumer, member in members:
