@@ -19,7 +19,8 @@ def runs(**given: Unpack[Given]) -> None:
     """Measure jobs and functions beside Celery and DBOS.
 
     These are installed from PyPI, apart, the first time. Celery needs redis-server on the PATH,
-    DBOS needs initdb and postgres. Both servers are single nodes, which replicate nothing.
+    DBOS needs initdb and postgres. Both servers are single nodes, which replicate nothing;
+    celery-flo and celery-wait are Celery on Flo, and on a Redis with a replica.
     """
     hold_contest(SYSTEMS, given, {})
 
