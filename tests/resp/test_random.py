@@ -30,3 +30,9 @@ def test_difference_is_found_and_shrunk(ports):
         pytest.raises(AssertionError, match=r"^\n  0> SUBSTR missing 0 1\ndiffers at SUBSTR"),
     ):
         Comparison(Ports(ports.redis, other), 2).check(steps)
+
+
+def test_watch_notices_a_stream_that_came_and_was_renamed(ports):
+    lines = ("WATCH {t}a", "XADD {t}a 1-0 f v", "RENAME {t}a {t}b", "MULTI", "EXEC")
+    steps = [Step(int(at in (1, 2)), words(line), False) for at, line in enumerate(lines)]
+    Comparison(ports, 2, True).check(steps)

@@ -12,7 +12,7 @@ from cluster.primitives.redis.database import WRITE_COST
 from cluster.primitives.redis.streams import entries
 from cluster.primitives.redis.streams.named import find_stream, make_room
 from cluster.primitives.stream.commands import open_stream
-from cluster.primitives.stream.keys import put_key, remove_key
+from cluster.primitives.stream.keys import put_key
 from cluster.primitives.stream.rows import (
     FIRST_ID,
     put_record,
@@ -35,7 +35,7 @@ def rename_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int
     named = find_stream(db, source)
     assert named is not None, "its key is there"
     full, context, stream = make_room(db, target), db.writing(), named.stream
-    remove_key(context, named.full, stream)
+    db.delete(source, with_elements=False)
     context.streams.delete(context.txn, named.full)
     context.streams.create(context.txn, full, stream)
     name_id(context.txn, stream.stream_id, full)
