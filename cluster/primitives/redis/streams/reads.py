@@ -62,6 +62,10 @@ class _Read:
         self.group: bytes | None = None
         self.consumer = b""
         self.is_acked = True
+        self._read(words)
+
+    def _read(self, words: Words) -> None:
+        # Not in `__init__`: compiled, `group` would keep the type None there.
         in_group, at = words[0].upper() == b"XREADGROUP", 1
         while at + 1 >= len(words) or words[at].upper() != b"STREAMS":
             at = self._read_option(words, at, in_group)
