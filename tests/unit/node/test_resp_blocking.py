@@ -18,6 +18,7 @@ from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.storage.wal_config import WalConfig
 from flo.wire.limits import WAIT_MS_MAX
 from flo.wire.resp import decode_reply
+from tests.builds import interpreted_only
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.node.test_waiting import Looked
 from tests.unit.state.redis_bench import words_of, zadd
@@ -133,6 +134,7 @@ def test_more_goes_back_than_a_log_entry_holds(cluster):
     assert other("LRANGE k 0 -1") == elements
 
 
+@interpreted_only("it replaces a method of the router")
 def test_a_return_that_the_partition_puts_off_is_repeated(cluster):
     other, waiter = Connection(cluster, 2), Connection(cluster)
     other("RPUSH k a")

@@ -15,6 +15,7 @@ from flo._export_documents import to_document, to_row
 from flo.wire.export_messages import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
 from flo.wire.redis_messages import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
+from tests.builds import interpreted_only
 from tests.unit.state import helpers
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of
@@ -306,6 +307,7 @@ def test_the_streams_of_the_engine_are_only_read(bench, name):
         *("XGROUP SETID s g 0", "MEMORY USAGE s"),
     ],
 )
+@interpreted_only("it lowers a limit")
 def test_a_record_that_is_only_looked_at_counts_as_read(bench, monkeypatch, command):
     bench.run(redis(["XADD", "s", "1", "f", bytes(1000)], "XGROUP CREATE s g 0"))
     monkeypatch.setattr(database, "READ_BYTES_MAX", 5000)
@@ -313,6 +315,7 @@ def test_a_record_that_is_only_looked_at_counts_as_read(bench, monkeypatch, comm
     assert b"too much data" in bench.one(multi(*[command] * 5))[1]
 
 
+@interpreted_only("it lowers a limit")
 def test_the_history_of_several_streams_meets_its_limit_before_a_change(bench, monkeypatch):
     for key in "st":
         bench.run(redis(*[f"XADD {key} * f v"] * 6, f"XGROUP CREATE {key} g 0"))
