@@ -1,7 +1,8 @@
 """One replica of a partition: its Raft group, its state, and the requests waiting for them.
 
-All commands that arrive in one turn become one log entry. Each waiter gets exactly one of: a
-result, `not_leader` (nothing was appended), or `unknown` (the command may or may not be applied).
+All commands that arrive in one turn become one log entry, unless they wait for a round of scripts.
+Each waiter gets exactly one of: a result, `not_leader` (nothing was appended), or `unknown` (the
+command may or may not be applied).
 """
 
 import logging
