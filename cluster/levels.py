@@ -68,6 +68,7 @@ LEVELS: tuple[Level, ...] = (
         "Redis hashes, sets, lists and streams; blocking pops; scripts and their effects;"
         " published messages between nodes.",
     ),
+    Level(13, "0.11.0", "Pulses between nodes, in place of the heartbeats of idle partitions."),
 )
 """All levels that this program knows, in order."""
 
@@ -94,6 +95,9 @@ HISTORY: Final = 11
 
 SCRIPTS: Final = 12
 """From this level on there are all types of Redis, blocking pops, scripts and publications."""
+
+PULSES: Final = 13
+"""Programs of this level send pulses, and expect them."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
