@@ -9,6 +9,7 @@ from hashlib import blake2b
 from typing import Final
 
 ID_BYTES: Final = 16
+_NEAR_ENGINE: Final = 0x77
 _DIGITS: Final = "0123456789abcdefghijklmnopqrstuv"
 _PAIRS: Final = [first + second for first in _DIGITS for second in _DIGITS]
 
@@ -16,6 +17,16 @@ _PAIRS: Final = [first + second for first in _DIGITS for second in _DIGITS]
 def new_id(slot: int, now_ms: int, chance: int) -> bytes:
     """An id that no other run has; `chance` are 64 random bits."""
     return (slot << 112 | now_ms << 64 | chance).to_bytes(ID_BYTES, "big")
+
+
+def near_engine_id(slot: int, now_ms: int, chance: int) -> bytes:
+    """The id of a child for which a run of the engine waits in the same partition."""
+    return new_id(slot, now_ms, _NEAR_ENGINE << 56 | chance >> 8)
+
+
+def is_near_engine(run: bytes) -> bool:
+    """A hint that the end of this run gives the engine work; by chance also true of others."""
+    return run[8] == _NEAR_ENGINE
 
 
 def derived_id(slot: int | None, namespace: bytes, function: bytes, key: bytes) -> bytes:

@@ -11,6 +11,7 @@ from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     clock,
     delivery,
+    forecasts,
     listens,
     messages,
     orders,
@@ -32,7 +33,6 @@ from flo.wire import run_messages as wire
 from flo.wire import run_ops as ops
 from flo.wire import run_shapes as shapes
 from flo.wire import workflow_ops
-from flo.wire.engine_terms import WORKFLOW
 from flo.wire.errors import ProtocolError
 from flo.wire.registry import OPS
 from flo.wire.run_edits import EDITED
@@ -136,13 +136,6 @@ def _take_topics(args: Sequence[Any]) -> Topics:
     return b"t" + want + worker, WORKER_TOPIC + worker, *functions[:-1], b"l" + want, functions[-1]
 
 
-def _started_topic(command: Fields) -> Topics:
-    namespace, _, function, _, delay_ms, _, labels, _ = command[4:]
-    if function.startswith(WORKFLOW):
-        return (ENGINE_TOPIC,)
-    return () if delay_ms or labels else (function_key(namespace, function),)
-
-
 def _change_topics(args: Sequence[Any]) -> Topics:
     return (CHANGED + args[1],)
 
@@ -197,7 +190,7 @@ _ORDER_COST = 128 << 10
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
     _operation(ops.START, shapes.START, shapes.STARTED, _start)._replace(
-        announces=_started_topic, needs=delivery.level_of_start
+        announces=forecasts.of_start, needs=delivery.level_of_start
     ),
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
         empty=wire.Tasks(()),
@@ -211,6 +204,7 @@ RUN_OPERATIONS = (
         arguments=_report_arguments,
         early=_refuse_report,
         needs=_level_of_report,
+        announces=forecasts.of_report,
         rows_at=13,
         lists_at=(17,),
     ),
@@ -227,6 +221,7 @@ RUN_OPERATIONS = (
         requests=(),
         level=RUNS,
         needs=delivery.level_of_posts,
+        announces=forecasts.of_delivery,
         rows_at=5,
         lists_at=(6,),
     ),

@@ -20,7 +20,8 @@ from flo.functions._following import end_of, id_after, position_of, stream_slot
 from flo.functions._gateway import Gateway
 from flo.wire.engine_terms import EVENTS, WORKFLOW
 from flo.wire.limits import READ_LIMIT_MAX
-from flo.wire.run_ids import new_id, slot_of_id
+from flo.wire.routing import partition_of_slot
+from flo.wire.run_ids import near_engine_id, new_id, slot_of_id
 from flo.wire.run_messages import RunDetails, RunGet, RunReport, Step
 from flo.wire.run_terms import Next
 from flo.wire.stream_messages import Records, StreamRead
@@ -114,7 +115,10 @@ class _Cluster:
         return self._gateway.now_ms()
 
     def new_id(self, function: bytes) -> bytes:
-        return new_id(self._gateway.home(function), self.now_ms(), self.chance.getrandbits(64))
+        slot, count = self._gateway.home(function), self._gateway.partition_count
+        is_near = partition_of_slot(slot, count) == partition_of_slot(slot_of_id(self._run), count)
+        make = near_engine_id if is_near else new_id
+        return make(slot, self.now_ms(), self.chance.getrandbits(64))
 
     async def steps(self, first: int) -> Sequence[Step]:
         body = RunGet(self.namespace, self._run, first)

@@ -23,11 +23,12 @@ from flo.wire.engine_terms import (
     value_at,
 )
 from flo.wire.routing import partition_of
+from flo.wire.run_ids import near_engine_id, new_id
 from flo.wire.run_ops import COMMIT
 from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.run_terms import PATHS_MAX, Define, Next, RunState, StepKind, StepStatus
 from flo.wire.status import Reason
-from tests.unit.node.run_kit import NS, done, receive
+from tests.unit.node.run_kit import NS, call, done, receive
 
 
 def take(runs, **fields):
@@ -73,6 +74,27 @@ def test_a_waiting_take_gets_a_run_that_starts_later(runs):
     waiting = runs.cluster.start(engine.EngineTake(ENGINE, 1, b"w", wait_ms=5000))
     run = runs.start(b"w")
     assert [each.task.run for each in waiting.answer.tasks] == [run]
+
+
+@pytest.mark.parametrize(("slot", "make_id"), [(1, near_engine_id), (2, new_id)])
+def test_a_call_and_its_answer_share_their_entries_with_waiting_takes(runs, slot, make_id):
+    def entries():
+        return [runs.partition(each).replica.applied_index for each in sorted({1, slot})]
+
+    runs.rule(b"w", engine=True)
+    runs.start(b"w")
+    ((_, task),) = take(runs)
+    for number in (1, 2):  # The first round also opens sessions.
+        worker = runs.cluster.start(runs.taking(slot=slot, wait_ms=5000))
+        waiting = runs.cluster.start(engine.EngineTake(ENGINE, 1, b"w", wait_ms=5000))
+        runs.cluster.settle()
+        child = wire.RunStart(NS, make_id(slot, number, 2**63), b"f", b"")
+        before = entries()
+        runs.report(task, steps=(call(child.run),), posts=(child,))
+        runs.report(worker.answer.tasks[0], Next.COMPLETE)
+        ((_, task),) = waiting.answer.tasks
+    assert task.step_count == 2
+    assert entries() == [each + 2 for each in before]
 
 
 def test_a_function_stays_with_its_server_and_a_disabled_one_starts_nothing(runs):

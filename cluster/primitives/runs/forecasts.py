@@ -1,0 +1,57 @@
+"""The takes for which a command will probably have a run; see `Operation.announces`.
+
+A forecast reads only the command. A wrong one costs a take that finds nothing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
+from cluster.primitives.runs.layouts import ANSWER, START_CHILD
+from flo.wire.engine_terms import WORKFLOW
+from flo.wire.run_ids import is_near_engine
+from flo.wire.run_ops import START
+from flo.wire.run_terms import Next
+
+if TYPE_CHECKING:
+    from cluster.primitives.operation import Topics
+    from cluster.primitives.runs.layouts import Fields
+
+_COMPLETE: Final = int(Next.COMPLETE)
+_FOR_ENGINE: Final[Topics] = (ENGINE_TOPIC,)
+
+
+def of_start(command: Fields) -> Topics:
+    return _of_start(command, 4)
+
+
+def of_report(command: Fields) -> Topics:
+    topics: Topics = _of_posts(command[17]) if command[17] else ()
+    if command[9] == _COMPLETE and is_near_engine(command[5]):
+        return topics + _FOR_ENGINE
+    return topics
+
+
+def of_delivery(command: Fields) -> Topics:
+    return _of_posts(command[6])
+
+
+def _of_posts(posts: list[Fields] | tuple[Fields, ...]) -> Topics:
+    topics: list[bytes] = []
+    for post in posts:
+        code: int = post[0]
+        if code in (START, START_CHILD):
+            topics += _of_start(post, 1)
+        elif code == ANSWER:
+            topics.append(ENGINE_TOPIC)
+    return tuple(topics)
+
+
+def _of_start(fields: Fields, first: int) -> Topics:
+    """The fields of the request begin at `first`."""
+    function: bytes = fields[first + 2]
+    if function.startswith(WORKFLOW):
+        return _FOR_ENGINE
+    is_held_back = fields[first + 4] or fields[first + 6]  # by a delay, or by labels
+    return () if is_held_back else (function_key(fields[first], function),)
