@@ -8,7 +8,7 @@ Extended v1, for a request with one of our tags: the v2 form, with "not found" t
 from __future__ import annotations
 
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from flo.wire.errors import LocalProtocolError, unreadable
 from flo.wire.frames import response_frame
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from flo.wire.messages import Body, Result
     from flo.wire.op import Op
 
-_REASON_RAN = Struct("<HB")
-_INVOKE = 0x301
+_REASON_RAN: Final = Struct("<HB")
+_INVOKE: Final = 0x301
 """Of this operation, official clients show the message of "not found"."""
 
 _STATUS_OF_BYTE = {int(status): status for status in Status}
@@ -28,7 +28,7 @@ _REASONS = frozenset(int(reason) for reason in Reason)
 _RANS = frozenset(int(ran) for ran in Ran)
 
 # How v1 encodes the result `Codec.missing`. The command did run, but found nothing to do.
-_MISSING = Refusal(Reason.NOT_FOUND, Ran.YES, "")
+_MISSING: Final = Refusal(Reason.NOT_FOUND, Ran.YES, "")
 
 _REASON_OF_V1_STATUS = {
     Status.NOT_FOUND: Reason.NOT_FOUND,

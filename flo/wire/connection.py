@@ -19,7 +19,7 @@ from flo.wire.frames import (
     REQUEST_HEADER,
     TABLE_HASH,
     FrameBuffer,
-    checksum,
+    checksum_at,
 )
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT, check_namespace
 from flo.wire.oversized import DISCARDED_BYTES_MAX, Oversized
@@ -27,6 +27,7 @@ from flo.wire.payload import EMPTY_PAYLOAD, split_payload, split_table_payload
 from flo.wire.registry import OPS, V2_TABLE_CODES
 from flo.wire.status import Ran, Reason, Refusal
 from flo.wire.tlv import has_own_tag, read_context
+from flo.wire.tuples import build
 from flo.wire.unserved import not_served
 
 if TYPE_CHECKING:
@@ -150,7 +151,6 @@ class ServerConnection:
         joined = self._buffer.join(data)
         if joined is None:
             return b""
-        view = memoryview(joined)
         size = len(joined)
         at = 0
         while size - at >= HEADER_BYTES:
@@ -165,10 +165,10 @@ class ServerConnection:
             if end > size:
                 self._buffer.keep(joined, at, needed=end - at)
                 return b""
-            if checksum(view[at:end]) != crc:
+            if checksum_at(joined, at, end) != crc:
                 return self._end(items, _fatal(version, "the checksum does not match"))
             item = self._read(header, joined, at)
-            if type(item) is Rejected and item.close:
+            if isinstance(item, Rejected) and item.close:
                 return self._end(items, item)
             items.append(item)
             at = end
@@ -242,7 +242,7 @@ class ServerConnection:
                 return Rejected(version, 0, error.refusal, close=True)
             extended = context is not None or (version == 1 and has_own_tag(payload.options))
             return Rejected(version, request_id, error.refusal, False, extended)
-        return Request(version, request_id, op, body, context)
+        return build(Request, (version, request_id, op, body, context))
 
 
 def _may_begin_frame(part: bytes) -> bool:

@@ -5,7 +5,7 @@ Clients and nodes share this: both give back what was taken for somebody who is 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from flo.wire.action_messages import ActionAwait, ActionComplete, ActionFail, ActionTouch, Awaited
 from flo.wire.engine_messages import EngineTake, EngineTasks
@@ -32,16 +32,17 @@ from flo.wire.queue_messages import (
 from flo.wire.run_ids import parse_id, slot_of_id
 from flo.wire.run_messages import Lease, RunTake, RunTouch, Tasks
 from flo.wire.stream_messages import Records
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages import Body, Result
     from flo.wire.outcomes import Outcome
 
-TAKES = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait, EngineTake))
+TAKES: Final = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait, EngineTake))
 """Requests that lease messages, records or runs."""
 
 _OF_MESSAGES = (QueueAck, QueueNack, QueueTouch, GroupAck, GroupNack, GroupTouch)
-REPORTS = frozenset((*_OF_MESSAGES, ActionComplete, ActionFail, ActionTouch))
+REPORTS: Final = frozenset((*_OF_MESSAGES, ActionComplete, ActionFail, ActionTouch))
 """What a worker says about messages or runs that it has, while it waits for more."""
 
 Settle: TypeAlias = QueueSettle | GroupSettle | RunTouch
@@ -53,26 +54,38 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
     None if it delivers nothing, or without tokens, as a partition below level 5 does: then only the
     end of the lease brings the messages back. Runs are released, whatever the outcome.
     """
-    if isinstance(request, RunTake | ActionAwait | EngineTake):
-        return _release(request, answer)
     if isinstance(request, QueueDequeue):
         if not isinstance(answer, QueueMessages):
             return None
         messages = tuple(
-            SettledMessage(message.sequence, message.token, outcome)
+            build(SettledMessage, (message.sequence, message.token, outcome, None))
             for message in answer.messages
             if message.token
         )
-        return QueueSettle(request.namespace, request.queue, messages) if messages else None
-    if not isinstance(request, GroupRead | GroupClaim) or not isinstance(answer, Records | Claimed):
+        return (
+            build(QueueSettle, (request.namespace, request.queue, messages)) if messages else None
+        )
+    if isinstance(request, (GroupRead, GroupClaim)):
+        return _of_records(request, answer, outcome)
+    if isinstance(request, (RunTake, ActionAwait, EngineTake)):
+        return _release(request, answer)
+    return None
+
+
+def _of_records(
+    request: GroupRead | GroupClaim, answer: object, outcome: Outcome
+) -> GroupSettle | None:
+    if not isinstance(answer, (Records, Claimed)):
         return None
     records = tuple(
-        SettledRecord(record.id, record.token, outcome) for record in answer.records if record.token
+        build(SettledRecord, (record.id, record.token, outcome, None))
+        for record in answer.records
+        if record.token
     )
     if not records:
         return None
-    namespace, stream, group, consumer = request[:4]
-    return GroupSettle(namespace, stream, group, consumer, records)
+    fields = (request.namespace, request.stream, request.group, request.consumer, records)
+    return build(GroupSettle, fields)
 
 
 def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> RunTouch | None:

@@ -13,10 +13,20 @@ from typing import Final
 
 from flo.wire.errors import LocalProtocolError, unreadable
 
+_U8: Final = Struct("<B")
 _U16: Final = Struct("<H")
 _U32: Final = Struct("<I")
 _U64: Final = Struct("<Q")
 _I64: Final = Struct("<q")
+
+
+def u16_at(data: bytes, at: int) -> int:
+    """Compiled, this arithmetic takes a fraction of the time of a `Struct`."""
+    return data[at] | data[at + 1] << 8
+
+
+def u32_at(data: bytes, at: int) -> int:
+    return data[at] | data[at + 1] << 8 | data[at + 2] << 16 | data[at + 3] << 24
 
 
 class Reader:
@@ -42,12 +52,10 @@ class Reader:
         return self._data[self._advance(1)]
 
     def u16(self) -> int:
-        value: int = _U16.unpack_from(self._data, self._advance(2))[0]
-        return value
+        return u16_at(self._data, self._advance(2))
 
     def u32(self) -> int:
-        value: int = _U32.unpack_from(self._data, self._advance(4))[0]
-        return value
+        return u32_at(self._data, self._advance(4))
 
     def u64(self) -> int:
         value: int = _U64.unpack_from(self._data, self._advance(8))[0]
@@ -134,7 +142,7 @@ def _pack(layout: Struct, value: int) -> bytes:
 def u8(value: int) -> bytes:
     if not 0 <= value <= 0xFF:
         raise LocalProtocolError(f"{value} does not fit an integer field of 1 byte")
-    return bytes((value,))
+    return _pack(_U8, value)
 
 
 def u16(value: int) -> bytes:

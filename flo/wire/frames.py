@@ -28,6 +28,9 @@ _CRC: Final = Struct("<I").pack
 _REQUEST_TAIL: Final = Struct("<HBBQ").pack
 _RESPONSE_TAIL: Final = Struct("<BBHQ").pack
 
+# Up to this length, a copy of a frame is cheaper than views of it.
+_COPIED_BYTES_MAX: Final = 2048
+
 _HASH_OF_REVISION: Final = (0, 0, TABLE_HASH)
 
 # The twelve bytes after the checksum, precomputed for the 24 combinations of revision and status.
@@ -42,25 +45,35 @@ def checksum(frame: memoryview) -> int:
     return crc32(frame[CRC_END:], crc32(frame[:CRC_AT]))
 
 
+def checksum_at(data: bytes, at: int, end: int) -> int:
+    """The `checksum` of the frame between two offsets."""
+    if end - at > _COPIED_BYTES_MAX:
+        return checksum(memoryview(data)[at:end])
+    return crc32(data[at : at + CRC_AT] + data[at + CRC_END : end])
+
+
 def request_frame(revision: int, request_id: int, code: int, payload: bytes) -> bytes:
     """A whole request frame. Raises `LocalProtocolError` for a payload of 4 GiB or more."""
-    _check_payload(payload)
-    head = _HEAD(MAGIC, len(payload), request_id)
-    tail = _REQUEST_TAIL(code, revision, 0, _HASH_OF_REVISION[revision]) + payload
-    return head + _CRC(crc32(tail, crc32(head))) + tail
+    return _frame(
+        request_id, _REQUEST_TAIL(code, revision, 0, _HASH_OF_REVISION[revision]), payload
+    )
 
 
 def response_frame(revision: int, request_id: int, status: Status, data: bytes) -> bytes:
     """A whole response frame. Raises `LocalProtocolError` for data of 4 GiB or more."""
-    _check_payload(data)
-    head = _HEAD(MAGIC, len(data), request_id)
-    tail = _RESPONSE_TAILS[revision][status] + data
-    return head + _CRC(crc32(tail, crc32(head))) + tail
+    return _frame(request_id, _RESPONSE_TAILS[revision][status], data)
 
 
-def _check_payload(payload: bytes) -> None:
+def _frame(request_id: int, tail: bytes, payload: bytes) -> bytes:
+    """`tail` is the part of the header that follows the checksum."""
     if len(payload) > 0xFFFF_FFFF:
         raise LocalProtocolError(f"{len(payload)} bytes do not fit a frame: it ends at 4 GiB")
+    head = _HEAD(MAGIC, len(payload), request_id)
+    if len(payload) > _COPIED_BYTES_MAX:
+        crc = crc32(payload, crc32(head + tail))
+    else:
+        crc = crc32(head + tail + payload)
+    return head + _CRC(crc) + tail + payload
 
 
 class FrameBuffer:

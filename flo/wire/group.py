@@ -53,6 +53,7 @@ from flo.wire.stream_fields import (
     write_records,
 )
 from flo.wire.stream_messages import Records, StreamId
+from flo.wire.tuples import build
 
 _CLAIM = Struct("<IQQI")
 # The cursor of a claim that has reached the end.
@@ -106,7 +107,8 @@ def decode_done(_data: bytes, _request: GroupBody) -> Done:
 def _decode_read(integer: Integer, payload: Payload, _value_bytes_max: int) -> GroupRead:
     options = payload.options
     count, wait_ms = limit_option(options, integer), wait_option(options, integer)
-    return GroupRead(*_read_member(payload), count, wait_ms)
+    namespace, stream, group, consumer = _read_member(payload)
+    return build(GroupRead, (namespace, stream, group, consumer, count, wait_ms))
 
 
 def _encode_read(read: GroupRead) -> Payload:
@@ -116,7 +118,7 @@ def _encode_read(read: GroupRead) -> Payload:
 
 
 def _decode_ack(payload: Payload, _value_bytes_max: int) -> GroupAck:
-    return GroupAck(*read_acked(payload))
+    return build(GroupAck, read_acked(payload))
 
 
 def _encode_ack(ack: GroupAck) -> Payload:

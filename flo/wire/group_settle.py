@@ -42,6 +42,7 @@ from flo.wire.outcomes import (
 from flo.wire.payload import Payload
 from flo.wire.queue_messages import Purged
 from flo.wire.stream_fields import ID, check_name, limit_of, pack, read_id, read_ids, write_ids
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages import Body, Done
@@ -56,12 +57,12 @@ def _decode_settle(payload: Payload, _value_bytes_max: int) -> GroupSettle:
     check_range("number of reports", count, least=0, most=GROUP_IDS_MAX)
     items = tuple(_read_item(reader) for _ in range(count))
     reader.finish()
-    return GroupSettle(namespace, stream, group, consumer, items)
+    return build(GroupSettle, (namespace, stream, group, consumer, items))
 
 
 def _read_item(reader: Reader) -> SettledRecord:
     place, token, outcome = read_id(reader), reader.u32(), check_outcome(reader.u8())
-    return SettledRecord(place, token, outcome, reader.optional_u32())
+    return build(SettledRecord, (place, token, outcome, reader.optional_u32()))
 
 
 def _encode_settle(settle: GroupSettle) -> Payload:

@@ -40,6 +40,7 @@ from flo.wire.messages import (
 )
 from flo.wire.payload import Payload
 from flo.wire.status import Reason
+from flo.wire.tuples import build
 
 _FOUND = 0
 _MISSING = 2
@@ -83,7 +84,7 @@ def _decode_put(payload: Payload, value_bytes_max: int) -> KvPut:
     check_key(namespace, key)
     check_length("value", value, value_bytes_max)
     if not options:
-        return KvPut(namespace, key, value)
+        return build(KvPut, (namespace, key, value, None, False, False, None, None, None))
     return KvPut(
         namespace,
         key,
@@ -126,7 +127,7 @@ def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
     namespace, key, _, options, _ = payload
     check_key(namespace, key)
     if not options:
-        return KvGet(namespace, key)
+        return build(KvGet, (namespace, key, 0, False, None, None))
     change_ms = tlv.integer_option(options, tlv.WAIT_FOR_CHANGE_MS, 4)
     block_ms = tlv.integer_option(options, tlv.BLOCK_MS, 4) or 0
     return KvGet(

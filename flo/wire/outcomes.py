@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from flo.wire.fields import Reader, u32
 from flo.wire.limits import check_range
@@ -32,6 +32,9 @@ class Outcome(IntEnum):
     """Its lease ends after the time that is given, from now."""
 
 
+_OUTCOMES: Final[tuple[Outcome, ...]] = tuple(Outcome)
+
+
 class Retries(NamedTuple):
     """The pause after a failure: `first_ms`, doubled after each further one, at most `max_ms`."""
 
@@ -47,8 +50,8 @@ class Settled(NamedTuple):
 
 
 def check_outcome(outcome: int) -> Outcome:
-    check_range("outcome", outcome, least=0, most=max(Outcome))
-    return Outcome(outcome)
+    check_range("outcome", outcome, least=0, most=len(_OUTCOMES) - 1)
+    return _OUTCOMES[outcome]
 
 
 def read_retries(reader: Reader) -> Retries:

@@ -11,7 +11,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from flo.wire.errors import LocalProtocolError, ProtocolError, unreadable
-from flo.wire.fields import b16
+from flo.wire.fields import b16, u16_at, u32_at
 from flo.wire.tlv import (
     NO_OPTIONS,
     Options,
@@ -20,6 +20,7 @@ from flo.wire.tlv import (
     parse_options,
     read_own_block,
 )
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages import CallContext
@@ -46,14 +47,6 @@ class Payload(NamedTuple):
 EMPTY_PAYLOAD: Final = Payload(DEFAULT_NAMESPACE, b"", b"")
 
 
-def _u16(data: bytes, at: int) -> int:
-    return data[at] | data[at + 1] << 8
-
-
-def _u32(data: bytes, at: int) -> int:
-    return data[at] | data[at + 1] << 8 | data[at + 2] << 16 | data[at + 3] << 24
-
-
 def _cut(field: str) -> ProtocolError:
     return unreadable(f"the payload ends inside its {field}")
 
@@ -64,40 +57,40 @@ def split_payload(data: bytes, at: int, end: int) -> Payload:
     Every length is compared with the end of the frame before anything is sliced.
     """
     key_at = at + 2
-    if key_at > end or (key_at := key_at + _u16(data, at)) + 2 > end:
+    if key_at > end or (key_at := key_at + u16_at(data, at)) + 2 > end:
         raise _cut("namespace")
-    value_at = key_at + 2 + _u16(data, key_at)
+    value_at = key_at + 2 + u16_at(data, key_at)
     if value_at + 4 > end:
         raise _cut("key")
-    options_at = value_at + 4 + _u32(data, value_at)
+    options_at = value_at + 4 + u32_at(data, value_at)
     if options_at > end:
         raise _cut("value")
     namespace = data[at + 2 : key_at] or DEFAULT_NAMESPACE
     key = data[key_at + 2 : value_at]
     value = data[value_at + 4 : options_at]
     if options_at == end:  # old clients leave the field out
-        return Payload(namespace, key, value)
+        return build(Payload, (namespace, key, value, NO_OPTIONS, None))
     options_at += 2
-    if options_at > end or options_at + _u16(data, options_at - 2) != end:
+    if options_at > end or options_at + u16_at(data, options_at - 2) != end:
         raise unreadable("the options field does not end with the payload")
-    if options_at == end:
-        return Payload(namespace, key, value)
     context = read_own_block(data, options_at, end)
-    if context is not None:
-        return Payload(namespace, key, value, NO_OPTIONS, context)
-    return Payload(namespace, key, value, parse_options(data, options_at, end))
+    if context is not None or options_at == end:
+        return build(Payload, (namespace, key, value, NO_OPTIONS, context))
+    return build(Payload, (namespace, key, value, parse_options(data, options_at, end), None))
 
 
 def split_table_payload(data: bytes, at: int, end: int) -> Payload:
     """Decodes the payload of a v2 table operation: two names, then its body."""
     key_at = at + 2
-    if key_at > end or (key_at := key_at + _u16(data, at)) + 2 > end:
+    if key_at > end or (key_at := key_at + u16_at(data, at)) + 2 > end:
         raise _cut("namespace")
-    body_at = key_at + 2 + _u16(data, key_at)
+    body_at = key_at + 2 + u16_at(data, key_at)
     if body_at > end:
         raise _cut("key")
     namespace = data[at + 2 : key_at] or DEFAULT_NAMESPACE
-    return Payload(namespace, data[key_at + 2 : body_at], data[body_at:end])
+    return build(
+        Payload, (namespace, data[key_at + 2 : body_at], data[body_at:end], NO_OPTIONS, None)
+    )
 
 
 def join_payload(payload: Payload) -> bytes:

@@ -49,6 +49,7 @@ from flo.wire.queue_messages import (
     QueuePeek,
     QueueTouch,
 )
+from flo.wire.tuples import build
 
 _DETAILS_BYTES = 13
 _TOKEN_BYTES = 4
@@ -62,7 +63,7 @@ def _decode_enqueue(option: _Option, payload: Payload, value_bytes_max: int) -> 
     check_queue(namespace, queue)
     check_length("payload", message, value_bytes_max)
     if not options:
-        return QueueEnqueue(namespace, queue, message)
+        return build(QueueEnqueue, (namespace, queue, message, 0, 0, None))
     return QueueEnqueue(
         namespace,
         queue,
@@ -113,13 +114,10 @@ def _count(option: _Option, options: tlv.Options, most: int) -> int | None:
 def _decode_dequeue(option: _Option, payload: Payload, _value_bytes_max: int) -> QueueDequeue:
     namespace, queue, _, options, _ = payload
     check_queue(namespace, queue)
-    return QueueDequeue(
-        namespace,
-        queue,
-        _count(option, options, QUEUE_COUNT_MAX) or 1,
-        check_wait_ms(option(options, tlv.BLOCK_MS, 4) or 0),
-        option(options, tlv.VISIBILITY_MS, 4) or None,
-    )
+    count = _count(option, options, QUEUE_COUNT_MAX) or 1
+    wait_ms = check_wait_ms(option(options, tlv.BLOCK_MS, 4) or 0)
+    visibility_ms = option(options, tlv.VISIBILITY_MS, 4) or None
+    return build(QueueDequeue, (namespace, queue, count, wait_ms, visibility_ms))
 
 
 def _encode_dequeue(dequeue: QueueDequeue) -> Payload:
@@ -155,7 +153,8 @@ def _encode_dlq_list(listing: QueueDlqList) -> Payload:
 def _encode_plain_messages(result: QueueMessages) -> bytes:
     parts = [u32(len(result.messages))]
     for message in result.messages:
-        parts += (u64(message.sequence), b32(message.payload))
+        parts.append(u64(message.sequence) + u32(len(message.payload)))
+        parts.append(message.payload)
     return b"".join(parts)
 
 
@@ -164,11 +163,13 @@ def _encode_details(message: QueueMessage) -> bytes:
 
 
 def _encode_messages_to_us(result: QueueMessages) -> bytes:
-    return _encode_plain_messages(result) + b"".join(map(_encode_details, result.messages))
+    return _encode_plain_messages(result) + b"".join(
+        [_encode_details(each) for each in result.messages]
+    )
 
 
 def _encode_messages_in_full(result: QueueMessages) -> bytes:
-    tokens = b"".join(u32(message.token) for message in result.messages)
+    tokens = b"".join([u32(message.token) for message in result.messages])
     return _encode_messages_to_us(result) + tokens
 
 
@@ -220,7 +221,7 @@ def _encode_sequences(
 
 
 def _decode_ack(payload: Payload, _value_bytes_max: int) -> QueueAck:
-    return QueueAck(*_read_sequences(payload))
+    return build(QueueAck, _read_sequences(payload))
 
 
 def _decode_nack(option: _Option, payload: Payload, _value_bytes_max: int) -> QueueNack:

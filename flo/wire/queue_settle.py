@@ -33,6 +33,7 @@ from flo.wire.queue_messages import (
     QueueSettle,
     SettledMessage,
 )
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages import Body
@@ -45,12 +46,12 @@ def _decode_settle(payload: Payload, _value_bytes_max: int) -> QueueSettle:
     check_range("number of reports", count, least=0, most=QUEUE_SEQUENCES_MAX)
     items = tuple(_read_item(reader) for _ in range(count))
     reader.finish()
-    return QueueSettle(payload.namespace, payload.key, items)
+    return build(QueueSettle, (payload.namespace, payload.key, items))
 
 
 def _read_item(reader: Reader) -> SettledMessage:
     sequence, token, outcome = reader.u64(), reader.u32(), check_outcome(reader.u8())
-    return SettledMessage(sequence, token, outcome, reader.optional_u32())
+    return build(SettledMessage, (sequence, token, outcome, reader.optional_u32()))
 
 
 def _encode_settle(settle: QueueSettle) -> Payload:

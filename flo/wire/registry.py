@@ -7,6 +7,8 @@ Codes below 0xF000 belong to the protocol, the others are ours. A code is never 
 
 from __future__ import annotations
 
+from typing import Final
+
 from flo.wire import (
     access_ops,
     action_ops,
@@ -81,7 +83,7 @@ from flo.wire.messages import (
 from flo.wire.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
 
 # Operations with two names and a body in v2. Only ping and auth keep the v1 payload there.
-V2_TABLE_CODES = frozenset(
+V2_TABLE_CODES: Final = frozenset(
     (*range(0x100, 0x106), *range(0x10B, 0x10F), *range(0x110, 0x114), 0x115, 0x302, 0x323)
 )
 

@@ -52,20 +52,22 @@ from flo.wire.stream_messages import (
     StreamTrim,
     Trimmed,
 )
+from flo.wire.tuples import build
 
 
 def _append(payload: Payload, records: tuple[StreamItem, ...], integer: Integer) -> StreamAppend:
     namespace, stream, _, options, _ = payload
     partition_key = options.get(tlv.PARTITION_KEY)
     partition = integer(options, tlv.PARTITION, 4)
-    return StreamAppend(namespace, stream, records, partition, partition_key)
+    return build(StreamAppend, (namespace, stream, records, partition, partition_key))
 
 
 def _decode_append_v1(payload: Payload, value_bytes_max: int) -> StreamAppend:
     check_stream(payload.namespace, payload.key)
     check_length("value", payload.value, value_bytes_max)
     if not payload.options:
-        return StreamAppend(payload.namespace, payload.key, (StreamItem(payload.value),))
+        item = build(StreamItem, (payload.value, ()))
+        return build(StreamAppend, (payload.namespace, payload.key, (item,), None, None))
     if tlv.BATCH in payload.options:
         records = read_batch(payload.value)
     else:

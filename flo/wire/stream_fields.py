@@ -10,7 +10,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable
 from struct import Struct
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from flo.wire import tlv
 from flo.wire.errors import LocalProtocolError, refused
@@ -33,21 +33,22 @@ from flo.wire.stream_messages import (
     StreamItem,
     StreamRecord,
 )
+from flo.wire.tuples import build
 
 Integer: TypeAlias = Callable[[tlv.Options, int, int], int | None]
 
-ID = Struct("<QQ")
-_ID_IN_OPTION = Struct(">QQ")
+ID: Final = Struct("<QQ")
+_ID_IN_OPTION: Final = Struct(">QQ")
 # Without the presence byte of the name, which follows.
-_RECORD_HEAD = Struct("<QqBI")
-U8 = Struct("<B")
-U16 = Struct("<H")
-U32 = Struct("<I")
-U64 = Struct("<Q")
+_RECORD_HEAD: Final = Struct("<QqBI")
+U8: Final = Struct("<B")
+U16: Final = Struct("<H")
+U32: Final = Struct("<I")
+U64: Final = Struct("<Q")
 
 # v1 has four tiers; v2 clients refuse all but the first two.
-V1_TIER_MAX = 3
-V2_TIER_MAX = 1
+V1_TIER_MAX: Final = 3
+V2_TIER_MAX: Final = 1
 
 
 def pack(layout: Struct, *values: int) -> bytes:
@@ -72,7 +73,7 @@ def check_name(field: str, name: bytes) -> bytes:
     if not name:
         raise refused(Reason.MALFORMED, f"{field} is empty")
     check_length(field, name, GROUP_NAME_BYTES_MAX)
-    if b"\x00" in name:
+    if 0 in name:
         raise refused(Reason.MALFORMED, f"{field} contains a NUL byte")
     return check_text(field, name)
 
@@ -143,12 +144,12 @@ def put_retention(options: dict[int, bytes], retention: Retention) -> None:
 
 
 def read_id(reader: Reader) -> StreamId:
-    return StreamId(*reader.integers(ID))
+    return build(StreamId, reader.integers(ID))
 
 
 def read_ids(reader: Reader) -> tuple[StreamId, ...]:
     packed = reader.bytes_of(reader.u32() * ID.size)
-    return tuple(StreamId(*pair) for pair in ID.iter_unpack(packed))
+    return tuple([build(StreamId, pair) for pair in ID.iter_unpack(packed)])
 
 
 def write_ids(ids: tuple[StreamId, ...]) -> bytes:
@@ -174,7 +175,8 @@ def read_batch(value: bytes) -> tuple[StreamItem, ...]:
 
 def _read_item(reader: Reader) -> StreamItem:
     payload = reader.b32()
-    return StreamItem(payload, tuple((reader.b16(), reader.b16()) for _ in range(reader.u16())))
+    headers = tuple((reader.b16(), reader.b16()) for _ in range(reader.u16()))
+    return build(StreamItem, (payload, headers))
 
 
 def write_batch(items: tuple[StreamItem, ...]) -> bytes:
@@ -209,7 +211,7 @@ def write_records(records: tuple[StreamRecord, ...], tier_max: int) -> bytes:
             raise LocalProtocolError(f"tier {tier} of a record: at most {tier_max} can be said")
         head = pack(_RECORD_HEAD, sequence, timestamp_ms, tier, partition)
         name = b"\x01" + b32(stream) if stream else b"\x00"
-        parts += (head, name, b32(payload), u32(len(headers)))
+        parts += (head + name + u32(len(payload)), payload, u32(len(headers)))
         for header, text in headers:
             parts += (b32(header), b32(text))
     return b"".join(parts)
@@ -226,4 +228,4 @@ def read_deliveries(reader: Reader, records: tuple[StreamRecord, ...]) -> tuple[
 
 def write_deliveries(records: tuple[StreamRecord, ...]) -> bytes:
     """Encodes the fields that belong to the delivery of a record, not to the record."""
-    return b"".join(u32(record.token) + optional_u32(record.lane) for record in records)
+    return b"".join([u32(record.token) + optional_u32(record.lane) for record in records])

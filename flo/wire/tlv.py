@@ -11,82 +11,86 @@ import struct
 from collections.abc import Mapping
 from struct import Struct
 from types import MappingProxyType
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from flo.wire.errors import LocalProtocolError, refused, unreadable
-from flo.wire.fields import u8, u32, u64
+from flo.wire.fields import u8, u16_at, u32, u32_at, u64
 from flo.wire.messages import CallContext
 from flo.wire.status import Reason
+from flo.wire.tuples import build
 
 Options: TypeAlias = Mapping[int, bytes]
 
-NO_OPTIONS: Options = MappingProxyType({})
+NO_OPTIONS: Final[Options] = MappingProxyType({})
 
-TTL_SECONDS = 0x01
-EXPECTED_VERSION = 0x02
-ONLY_IF_ABSENT = 0x03
-ONLY_IF_PRESENT = 0x04
-LIMIT = 0x05
-KEYS_ONLY = 0x06
-ROUTING_KEY = 0x08
-TRANSACTION = 0x09
-PRIORITY = 0x10
-DELAY_MS = 0x11
-VISIBILITY_MS = 0x12
-DEDUP_KEY = 0x13
-COUNT = 0x15
-TO_DEAD_LETTER = 0x16
-BLOCK_MS = 0x17
-WAIT_FOR_CHANGE_MS = 0x18
-STREAM_START = 0x21
-STREAM_END = 0x22
-TAIL = 0x23
-PARTITION = 0x24
-PARTITION_KEY = 0x25
-TRIM_AGE_S = 0x26
-TRIM_BYTES = 0x27
-DRY_RUN = 0x28
-RETAIN_LEN = 0x29
-RETAIN_AGE_S = 0x2A
-RETAIN_BYTES = 0x2B
-FORCE = 0x2C
-ACK_TIMEOUT_MS = 0x30
-MAX_DELIVER = 0x31
-GROUP_MODE = 0x32
-REDELIVERY_DELAY_MS = 0x33
-EXTEND_ACK_MS = 0x38
-MAX_STANDBYS = 0x39
-SLOTS = 0x3A
+TTL_SECONDS: Final = 0x01
+EXPECTED_VERSION: Final = 0x02
+ONLY_IF_ABSENT: Final = 0x03
+ONLY_IF_PRESENT: Final = 0x04
+LIMIT: Final = 0x05
+KEYS_ONLY: Final = 0x06
+ROUTING_KEY: Final = 0x08
+TRANSACTION: Final = 0x09
+PRIORITY: Final = 0x10
+DELAY_MS: Final = 0x11
+VISIBILITY_MS: Final = 0x12
+DEDUP_KEY: Final = 0x13
+COUNT: Final = 0x15
+TO_DEAD_LETTER: Final = 0x16
+BLOCK_MS: Final = 0x17
+WAIT_FOR_CHANGE_MS: Final = 0x18
+STREAM_START: Final = 0x21
+STREAM_END: Final = 0x22
+TAIL: Final = 0x23
+PARTITION: Final = 0x24
+PARTITION_KEY: Final = 0x25
+TRIM_AGE_S: Final = 0x26
+TRIM_BYTES: Final = 0x27
+DRY_RUN: Final = 0x28
+RETAIN_LEN: Final = 0x29
+RETAIN_AGE_S: Final = 0x2A
+RETAIN_BYTES: Final = 0x2B
+FORCE: Final = 0x2C
+ACK_TIMEOUT_MS: Final = 0x30
+MAX_DELIVER: Final = 0x31
+GROUP_MODE: Final = 0x32
+REDELIVERY_DELAY_MS: Final = 0x33
+EXTEND_ACK_MS: Final = 0x38
+MAX_STANDBYS: Final = 0x39
+SLOTS: Final = 0x3A
 
-SESSION = 0xE0
-SEQUENCE = 0xE1
-FLOOR = 0xE2
-CONSISTENCY = 0xE3
-DEADLINE_MS = 0xE4
+SESSION: Final = 0xE0
+SEQUENCE: Final = 0xE1
+FLOOR: Final = 0xE2
+CONSISTENCY: Final = 0xE3
+DEADLINE_MS: Final = 0xE4
 # A time to live that is not a whole number of seconds. It overrides the rounded seconds beside it.
-TTL_MS = 0xE5
+TTL_MS: Final = 0xE5
 # Marks the value of an append as a batch of records, as it always is in v2.
-BATCH = 0xE6
+BATCH: Final = 0xE6
 # The client reads the most detailed answer, see `Codec.encode_detailed`.
-DETAILED = 0xE7
+DETAILED: Final = 0xE7
 # These are flags; see `CallContext`.
-PINGS = 0xE8
-RETURNS = 0xE9
-EXPIRES = 0xEA
+PINGS: Final = 0xE8
+RETURNS: Final = 0xE9
+EXPIRES: Final = 0xEA
 
-_OWN_FIRST = 0xE0
-_OWN_LAST = 0xEF
+_OWN_FIRST: Final = 0xE0
+_OWN_LAST: Final = 0xEF
 
 # The options at the end of our client's writes and reads, as one block each: four tags, and the
 # last of them.
-_WRITE_BLOCK = Struct("<HQHQHQHI")
-_READ_BLOCK = Struct("<HI")
-_DETAILED_READ_BLOCK = Struct("<HIH")
-_SESSION_HEAD = SESSION | 8 << 8
-_SEQUENCE_HEAD = SEQUENCE | 8 << 8
-_FLOOR_HEAD = FLOOR | 8 << 8
-_DEADLINE_HEAD = DEADLINE_MS | 4 << 8
-_FLAGS = tuple(
+_WRITE_BLOCK: Final = Struct("<HQHQHQHI")
+_READ_BLOCK: Final = Struct("<HI")
+_WRITE_BYTES: Final = 36
+_READ_BYTES: Final = 6
+_unpack_write: Final = _WRITE_BLOCK.unpack_from
+_from_bytes: Final = int.from_bytes
+_SESSION_HEAD: Final = SESSION | 8 << 8
+_SEQUENCE_HEAD: Final = SEQUENCE | 8 << 8
+_FLOOR_HEAD: Final = FLOOR | 8 << 8
+_DEADLINE_HEAD: Final = DEADLINE_MS | 4 << 8
+_FLAGS: Final = tuple(
     b"".join(
         bytes((tag, 0))
         for bit, tag in enumerate((DETAILED, PINGS, RETURNS, EXPIRES))
@@ -127,10 +131,14 @@ def encode_options(options: Options) -> bytes:
 
 def integer_option(options: Options, tag: int, width: int) -> int | None:
     """Reads an integer of the protocol's own tags: one of another width counts as absent."""
-    value = options.get(tag)
-    if value is None or len(value) != width:
+    if tag not in options:
         return None
-    return int.from_bytes(value, "little")
+    value = options[tag]
+    return _integer(value) if len(value) == width else None
+
+
+def _integer(value: bytes) -> int:
+    return u32_at(value, 0) if len(value) == 4 else _from_bytes(value, "little")
 
 
 def refuse_transaction(options: Options) -> None:
@@ -143,14 +151,14 @@ def refuse_transaction(options: Options) -> None:
 
 def exact_option(options: Options, tag: int, width: int) -> int | None:
     """Reads an integer of our tags, or any in v2: one of another width is refused."""
-    value = options.get(tag)
-    if value is None:
+    if tag not in options:
         return None
+    value = options[tag]
     if len(value) != width:
         raise refused(
             Reason.MALFORMED, f"option 0x{tag:02x} of {len(value)} bytes: {width} expected"
         )
-    return int.from_bytes(value, "little")
+    return _integer(value)
 
 
 def has_own_tag(options: Options) -> bool:
@@ -164,7 +172,7 @@ def read_context(options: Options) -> CallContext | None:
     consistency = exact_option(options, CONSISTENCY, 1) or 0
     if consistency > 1:
         raise refused(Reason.OUT_OF_RANGE, f"consistency of {consistency}: 0 or 1 allowed")
-    return CallContext(
+    fields = (
         exact_option(options, SESSION, 8),
         exact_option(options, SEQUENCE, 8),
         exact_option(options, FLOOR, 8),
@@ -175,6 +183,7 @@ def read_context(options: Options) -> CallContext | None:
         RETURNS in options,
         EXPIRES in options,
     )
+    return build(CallContext, fields)
 
 
 def read_own_block(data: bytes, at: int, end: int) -> CallContext | None:
@@ -185,18 +194,19 @@ def read_own_block(data: bytes, at: int, end: int) -> CallContext | None:
     lookups.
     """
     size = end - at
-    if size == _WRITE_BLOCK.size:
-        a, session, b, sequence, c, floor, d, deadline_ms = _WRITE_BLOCK.unpack_from(data, at)
+    detailed = size in (_READ_BYTES + 2, _WRITE_BYTES + 2) and u16_at(data, end - 2) == DETAILED
+    if detailed:
+        size -= 2
+    if size == _WRITE_BYTES:
+        block: tuple[int, int, int, int, int, int, int, int] = _unpack_write(data, at)
+        a, session, b, sequence, c, floor, d, ms = block
         if a == _SESSION_HEAD and b == _SEQUENCE_HEAD and c == _FLOOR_HEAD and d == _DEADLINE_HEAD:
-            return CallContext(session, sequence, floor, False, deadline_ms)
-    elif size == _READ_BLOCK.size:
-        d, deadline_ms = _READ_BLOCK.unpack_from(data, at)
-        if d == _DEADLINE_HEAD:
-            return CallContext(None, None, None, False, deadline_ms)
-    elif size == _DETAILED_READ_BLOCK.size:
-        d, deadline_ms, flag = _DETAILED_READ_BLOCK.unpack_from(data, at)
-        if d == _DEADLINE_HEAD and flag == DETAILED:
-            return CallContext(None, None, None, False, deadline_ms, True)
+            return build(
+                CallContext, (session, sequence, floor, False, ms, detailed, False, False, False)
+            )
+    elif size == _READ_BYTES and u16_at(data, at) == _DEADLINE_HEAD:
+        ms = u32_at(data, at + 2)
+        return build(CallContext, (None, None, None, False, ms, detailed, False, False, False))
     return None
 
 

@@ -15,7 +15,7 @@ from cluster.primitives.group.layouts import (
 from cluster.primitives.group.reads import expand
 from cluster.primitives.group.settle import set_retries, settle
 from cluster.primitives.stream import queries
-from cluster.primitives.stream.operations import deleted, on_stream, refuse_early, to_records
+from cluster.primitives.stream.operations import deleted, on_stream, refuse_early
 from cluster.state.fields import (
     ANY_BYTES,
     ANY_INT,
@@ -33,6 +33,7 @@ from flo.wire.limits import GROUP_NAME_BYTES_MAX, READ_LIMIT_MAX
 from flo.wire.outcomes import Outcome, Retries, Settled
 from flo.wire.queue_messages import Purged
 from flo.wire.stream_messages import Records, StreamId, StreamRecord
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -113,17 +114,19 @@ def _topics(args: Sequence[object]) -> Topics:
 def _delivered(result: Result) -> tuple[StreamRecord, ...]:
     """The records of a read or claim. Up to level 4 they have no token and no lane."""
     name, rows = cast(bytes, result[1]), cast("Sequence[Sequence[object]]", result[2])
-    plain = to_records(name, [row[:5] for row in rows])
-    return tuple(
-        record._replace(token=cast(int, row[5]), lane=cast("int | None", row[6]))
-        if len(row) > 5
-        else record
-        for record, row in zip(plain, rows, strict=True)
+    return tuple([_record(name, tuple(row)) for row in rows])
+
+
+def _record(name: bytes, row: tuple[object, ...]) -> StreamRecord:
+    ms, sequence, partition, headers, payload, token, lane = (
+        (*row, 0, None) if len(row) == 5 else row
     )
+    place = build(StreamId, (ms, sequence))
+    return build(StreamRecord, (place, payload, headers, partition, 0, name, token, lane))
 
 
 def _records(result: Result) -> WireResult:
-    return Records(_delivered(result))
+    return build(Records, (_delivered(result),))
 
 
 def _claimed(result: Result) -> WireResult:
@@ -168,7 +171,7 @@ def _settle_arguments(body: wire.GroupSettle) -> Arguments:
 
 
 def _settled(result: Result) -> WireResult:
-    return Settled(tuple(cast("Iterable[int]", result[1])))
+    return build(Settled, (tuple(cast("Iterable[int]", result[1])),))
 
 
 def _retries_arguments(body: wire.GroupSetRetries) -> Arguments:

@@ -33,6 +33,7 @@ from flo.wire.kv_messages import (
     KvJsonSet,
 )
 from flo.wire.limits import JSON_PATH_BYTES_MAX, NAMESPACES_MAX
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -120,13 +121,13 @@ def _topics(args: Sequence[object]) -> Topics:
 
 
 def _stored(result: Result) -> wire.Result:
-    return wire.Stored(cast(int, result[1]))
+    return build(wire.Stored, (cast(int, result[1]),))
 
 
 def _value(result: Result) -> wire.Result:
     _, version, value = cast("tuple[int, int, bytes]", result)
     if version < COUNTER:
-        return wire.Value(version, value)
+        return build(wire.Value, (version, value, False))
     return wire.Value(version - COUNTER, value, counter=True)
 
 

@@ -30,6 +30,7 @@ from flo.wire.limits import (
 from flo.wire.messages import Deleted, Done
 from flo.wire.outcomes import Outcome, Settled
 from flo.wire.queue_messages import DELIVERY_CONSUME, DELIVERY_LEASE
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -120,7 +121,7 @@ def _topics(args: Sequence[object]) -> Topics:
 
 
 def _enqueued(result: Result) -> WireResult:
-    return wire.Enqueued(cast(int, result[1]), len(result) > 2)
+    return build(wire.Enqueued, (cast(int, result[1]), len(result) > 2))
 
 
 def _enqueued_batch(result: Result) -> WireResult:
@@ -129,12 +130,17 @@ def _enqueued_batch(result: Result) -> WireResult:
 
 
 def _messages(result: Result) -> WireResult:
-    messages = cast("Iterable[tuple[Any, ...]]", result[1])
-    return wire.QueueMessages(tuple(wire.QueueMessage(*message) for message in messages))
+    rows = cast("Iterable[tuple[Any, ...]]", result[1])
+    return build(wire.QueueMessages, (tuple([_message(tuple(row)) for row in rows]),))
+
+
+def _message(row: tuple[Any, ...]) -> wire.QueueMessage:
+    """Only a delivery has the sixth field, its token."""
+    return build(wire.QueueMessage, row) if len(row) == 6 else wire.QueueMessage(*row)
 
 
 def _settled(result: Result) -> WireResult:
-    return Settled(tuple(cast("Iterable[int]", result[1])))
+    return build(Settled, (tuple(cast("Iterable[int]", result[1])),))
 
 
 def _purged(result: Result) -> WireResult:
@@ -155,7 +161,7 @@ def to_summary(listed: tuple[bytes, int, int, int, int, int]) -> wire.QueueSumma
 
 
 def _done(_result: Result) -> WireResult:
-    return Done()
+    return build(Done, ())
 
 
 _DELAY = Number(0, TTL_MS_MAX)

@@ -26,6 +26,7 @@ from flo.wire.group_messages import GroupBody
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, STREAM_PARTITIONS_MAX, TTL_MS_MAX
 from flo.wire.messages import Deleted, Done
 from flo.wire.routing import stream_home
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -71,10 +72,13 @@ def _refuse_append_early(body: wire.StreamAppend) -> Refusal | None:
 def to_records(name: bytes, rows: object) -> tuple[wire.StreamRecord, ...]:
     """Converts records into the protocol's form."""
     records = cast("Iterable[tuple[int, int, int, Headers, bytes]]", rows)
-    return tuple(
-        wire.StreamRecord(wire.StreamId(ms, sequence), payload, headers, partition, stream=name)
-        for ms, sequence, partition, headers, payload in records
-    )
+    found = []
+    for ms, sequence, partition, headers, payload in records:
+        place = build(wire.StreamId, (ms, sequence))
+        found.append(
+            build(wire.StreamRecord, (place, payload, headers, partition, 0, name, 0, None))
+        )
+    return tuple(found)
 
 
 def to_summary(listed: tuple[bytes, int, int, int, int, int]) -> wire.StreamSummary:
@@ -136,7 +140,7 @@ def _topics(args: Sequence[object]) -> Topics:
 
 def _appended(result: Result) -> WireResult:
     _, ms, sequence = cast("tuple[int, int, int]", result)
-    return wire.Appended(wire.StreamId(ms, sequence))
+    return build(wire.Appended, (build(wire.StreamId, (ms, sequence)),))
 
 
 def _records(result: Result) -> WireResult:
@@ -157,7 +161,7 @@ def _trimmed(result: Result) -> WireResult:
 
 def done(_result: Result) -> WireResult:
     """The answer of operations that return nothing."""
-    return Done()
+    return build(Done, ())
 
 
 def deleted(result: Result) -> WireResult:
