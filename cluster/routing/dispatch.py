@@ -13,9 +13,10 @@ from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.deadlines import Deadlines
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
 from cluster.routing.node_sessions import NodeSession, WaitSessions
+from cluster.routing.parked import Parked
 from cluster.routing.reach import Reach
 from cluster.state.commands import OPEN_SESSION, Command
-from flo.wire.status import Reason, Refusal
+from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
     from cluster.clock import Clock
@@ -55,7 +56,7 @@ class Dispatcher(CallOwner):
         request_turn: Callable[[int], None],
     ) -> None:
         self._node_id = topology.node_id
-        self._replicas = replicas = topology.groups
+        replicas = topology.groups
         self._reach = Reach(self._node_id, replicas, forwarding.is_connected)
         self._partitions = partitions
         self._forwarding = forwarding
@@ -67,7 +68,7 @@ class Dispatcher(CallOwner):
         self._request_turn = request_turn
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
-        self._parked: dict[int, list[Call]] = {number: [] for number in replicas}
+        self._parked = Parked()
         self._deadlines = Deadlines()
 
         def make(partition: int) -> NodeSession:
@@ -161,14 +162,27 @@ class Dispatcher(CallOwner):
     def leader_changed(self, partition: int, leader: NodeId) -> None:
         """Notes the leader that this node's replica knows now (0 for none), and retries parked
         calls."""
+        if leader:
+            for node in sorted(self._reach.silent - {leader}):
+                calls = self._forwarding.calls_at(node)
+                self._recall([call for call in calls if call.partition == partition])
         self._hints[partition] = leader
         if leader:
             self._unpark(partition)
 
+    def note_silent(self, nodes: set[NodeId]) -> None:
+        """Forwards nothing to these nodes for now. The calls that one has stay there while it leads
+        as far as this node knows: it may only be slow."""
+        if nodes != self._reach.silent:
+            self._reach.silent = nodes
+            for node in sorted(nodes):
+                calls = self._forwarding.calls_at(node)
+                self._recall([call for call in calls if not self._follows(call.partition, node)])
+            self.peer_changed()
+
     def peer_changed(self) -> None:
-        """Retries parked calls: after a peer connected or disconnected, there may be a route for
-        them."""
-        for partition in self._parked:
+        """Retries parked calls: a peer has come or gone, so there may be a route for them."""
+        for partition in sorted(self._parked.calls):
             self._unpark(partition)
 
     def tick(self) -> None:
@@ -177,10 +191,10 @@ class Dispatcher(CallOwner):
         for listener in self.on_tick:
             listener(now)
         self._deadlines.expire(now)
-        for partition in self._parked:
+        for partition in sorted(self._parked.calls):
             self._unpark(partition, _RETRIES_PER_TICK)
-            if self._parked[partition] and self._reach.is_cut_off(partition):
-                self._send_back(partition, now)
+            if self._reach.is_cut_off(partition):
+                self._parked.send_back(partition, now)
 
     def calls_under_way(self) -> list[Call]:
         """The unanswered calls that do not block."""
@@ -216,7 +230,7 @@ class Dispatcher(CallOwner):
             self._forward(call, leader)
         else:
             # All nodes may have outdated knowledge: wait for news or the next tick.
-            self._parked[call.partition].append(call)
+            self._parked.add(call)
 
     def renew_session(self, call: Call) -> None:
         session = cast(NodeSession, call.node_session)
@@ -226,20 +240,14 @@ class Dispatcher(CallOwner):
             self.try_now(call)
 
     def timeout_refusal(self, call: Call) -> Refusal:
-        partition = call.partition
         if call.is_write and (call.ambiguous or call.in_progress):
-            return refusals.no_answer_in_time(partition)
-        leader = self.leader_of(partition)
-        if leader and self._reach.sees(leader):
-            return refusals.leader_busy(partition, leader)
-        missing = self._reach.missing(partition)
-        return refusals.no_leader(partition, len(self._replicas[partition]), missing)
+            return refusals.no_answer_in_time(call.partition)
+        return self._reach.why_unanswered(call.partition, self.leader_of(call.partition))
 
     def forget(self, call: Call) -> None:
         self._admission.release(call.size, blocked=call.waits)
         if call.bucket is not None:
-            call.bucket.pop(call, None)
-            call.bucket = None
+            call.bucket.remove(call)
         if call.waits_here is not None:
             call.waits_here.cancel()
             call.waits_here = None
@@ -303,15 +311,14 @@ class Dispatcher(CallOwner):
             self._forward(call, self.leader_of(partition))
 
     def _forward(self, call: Call, leader: NodeId) -> None:
-        parked = self._parked[call.partition]
-        if leader in (0, self._node_id) or not self._forwarding.is_connected(leader):
-            parked.append(call)
+        if leader in (0, self._node_id) or not self._reach.answers(leader):
+            self._parked.add(call)
         elif self._forwarding.calls_to(leader) < self._peer_calls_max and (
             self._forwarding.forward(call, leader)
         ):
             call.in_progress = True
-        elif len(parked) < _PARKED_MAX:
-            parked.append(call)
+        elif self._parked.count(call.partition) < _PARKED_MAX:
+            self._parked.add(call)
         else:
             busy = refusals.leader_busy(call.partition, leader)
             call.finish(call.refusal(busy.reason, busy.message))
@@ -323,7 +330,7 @@ class Dispatcher(CallOwner):
             call.in_progress = call.code == TXN_COMMIT_ASKED
             local.transact(call.code, (call.session, call.sequence, call.floor), call.args, call)
         elif call.is_write and not local.group.accepts_proposals:
-            self._parked[call.partition].append(call)
+            self._parked.add(call)
             return
         elif call.wait_until:
             self._wait(local, call)
@@ -344,27 +351,31 @@ class Dispatcher(CallOwner):
         call.waits_here = self.wait_here(local, asked, call)
         call.waits_here.start()
 
-    def _send_back(self, partition: int, now: float) -> None:
-        """Refuses parked calls that may succeed at another node."""
-        for call in list(self._parked[partition]):
-            # A repeated dequeue would be another one, so its lost answer is waited for.
-            if now > call.alone_until and not (call.waits and call.ambiguous):
-                call.expire()
+    def _follows(self, partition: int, node: NodeId) -> bool:
+        """Whether a replica here will learn who leads after `node`, and knows nobody yet."""
+        local = self._partitions.get(partition)
+        if local is None or local.broken or not local.takes_part:
+            return False
+        return local.group.leader in (0, node)
+
+    def _recall(self, calls: list[Call]) -> None:
+        """Parks calls of a silent node as "may have run". Its late answers find no call."""
+        for call in calls:
+            if call.dispatcher is self:  # Others, as those of a backup, are for that very node.
+                self._forwarding.forget(call)
+                call.on_unknown()
 
     def _unpark(self, partition: int, most: int = _RETRIES) -> None:
         """Retries the oldest parked calls."""
-        if self._parked[partition]:
-            parked = [call for call in self._parked[partition] if not call.finished]
-            again, self._parked[partition] = parked[:most], parked[most:]
-            for call in again:
-                if not call.finished:
-                    call.redirects = 0
-                    self.try_now(call)
+        for call in self._parked.take(partition, most):
+            if not call.finished:
+                call.redirects = 0
+                self.try_now(call)
 
     def _open_session(self, session: NodeSession, token: int) -> None:
         def done(outcome: Outcome) -> None:
             if isinstance(outcome, Refusal) or outcome[0] != 0:
-                self._no_session(session, outcome)
+                session.refuse_waiting(outcome)
                 return
             calls = session.opened(cast(int, outcome[1]), self.clock.monotonic())
             if not calls and session is not self._sessions[session.partition]:
@@ -374,18 +385,3 @@ class Dispatcher(CallOwner):
                     self.try_now(call)
 
         self.open_session(session.partition, token, None, done)
-
-    def _no_session(self, session: NodeSession, outcome: Outcome) -> None:
-        for call in session.failed():
-            if call.finished:
-                continue
-            if _is_timeout(outcome):
-                # This call came later than the one that timed out, and has its own deadline.
-                session.assign(call)
-            else:
-                call.finish(refusals.no_session(outcome))
-
-
-def _is_timeout(outcome: Outcome) -> bool:
-    reasons = (Reason.LEADER_UNKNOWN, Reason.ANSWER_LOST)
-    return isinstance(outcome, Refusal) and outcome.reason in reasons

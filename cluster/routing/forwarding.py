@@ -128,6 +128,11 @@ class Forwarding:
             self._network.send(node, [FORWARD_STOP, call.partition, call_id])
             self._flush_soon()
 
+    def calls_at(self, node: NodeId) -> "list[Call]":
+        """The unanswered calls that were forwarded to `node`, oldest first."""
+        out = {**self._out.get(node, {}), **self._out_waits.get(node, {})}
+        return [out[call_id] for call_id in sorted(out)]
+
     def peer_lost(self, node: NodeId) -> None:
         """Ends all calls on a lost link. Those sent to `node` may or may not run; their senders
         learn the outcome by retrying with the same session and sequence number."""

@@ -14,12 +14,15 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
+from cluster.gate import refusals
 from cluster.state.sessions import HIDDEN_TOKEN, SESSION_IDLE_MS
 from flo.wire.limits import WAIT_MS_MAX
+from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
-    from cluster.routing.calls import Call
+    from cluster.routing.calls import Call, Outcome
 
+_TIMEOUTS = (Reason.LEADER_UNKNOWN, Reason.ANSWER_LOST)
 _SLACK_MS = 60_000
 _FRESH_S = (SESSION_IDLE_MS - WAIT_MS_MAX - _SLACK_MS) / 1000
 """A session without a known command for this long might expire during a blocking call: a call that
@@ -95,6 +98,17 @@ class NodeSession:
         again."""
         self._opening = False
         return self._take_queue()
+
+    def refuse_waiting(self, outcome: "Outcome") -> None:
+        """Ends the waiting calls with the outcome of the command that was to open the session."""
+        for call in self.failed():
+            if call.finished:
+                continue
+            if isinstance(outcome, Refusal) and outcome.reason in _TIMEOUTS:
+                # This call came later than the one that timed out, and has its own deadline.
+                self.assign(call)
+            else:
+                call.finish(refusals.no_session(outcome))
 
     def lost(self, session_id: int) -> None:
         """Resets a session that the partition no longer knows."""

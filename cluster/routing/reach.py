@@ -2,7 +2,9 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
+from cluster.gate import refusals
 from cluster.raft.types import NodeId
+from flo.wire.status import Refusal
 
 
 class Reach:
@@ -18,10 +20,16 @@ class Reach:
         self._replicas = replicas
         self._is_connected = is_connected
         self._guesses = 0
+        self.silent: set[NodeId] = set()
+        """Nodes whose pulses have stopped, while their links are not yet given up."""
+
+    def answers(self, node: NodeId) -> bool:
+        """Whether calls can be forwarded to this other node."""
+        return self._is_connected(node) and not (self.silent and node in self.silent)
 
     def sees(self, node: NodeId) -> bool:
-        """Whether this is the node itself, or connected."""
-        return node == self._node_id or self._is_connected(node)
+        """Whether this is the node itself, or one that answers."""
+        return node == self._node_id or self.answers(node)
 
     def missing(self, partition: int) -> list[NodeId]:
         """The nodes with a replica that cannot be reached."""
@@ -31,13 +39,20 @@ class Reach:
         """Whether a majority of the replicas cannot be reached."""
         return 2 * len(self.missing(partition)) >= len(self._replicas[partition])
 
+    def why_unanswered(self, partition: int, leader: NodeId) -> Refusal:
+        """The refusal of a call that no leader has taken in time."""
+        if leader and self.sees(leader):
+            return refusals.leader_busy(partition, leader)
+        replicas = len(self._replicas[partition])
+        return refusals.no_leader(partition, replicas, self.missing(partition))
+
     def elsewhere(self, partition: int, hint: NodeId) -> NodeId:
         """The node to try if the local replica cannot help: the leader, if this node can reach it,
         or any replica, which answers or knows the leader. Replicas take turns, as one may know
         nothing."""
-        if self._is_connected(hint):
+        if self.answers(hint):
             return hint
-        reachable = [node for node in self._replicas[partition] if self._is_connected(node)]
+        reachable = [node for node in self._replicas[partition] if self.answers(node)]
         if not reachable:
             return 0
         self._guesses += 1

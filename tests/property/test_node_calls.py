@@ -181,7 +181,7 @@ class EveryCallIsAnswered(RuleBasedStateMachine):
         self.what_did_not_run_did_not()
         dispatcher = self.calls.dispatcher
         assert self.calls.admission.calls == 0
-        assert not any(dispatcher._parked.values())
+        assert not dispatcher._parked.calls
         assert not any(dispatcher._deadlines.buckets.values())
         assert not any(self.calls.forwarding._out.values())
         for session in dispatcher._sessions.values():

@@ -326,7 +326,7 @@ def empty_tables(calls: Calls) -> None:
     dispatcher, forwarding = calls.dispatcher, calls.forwarding
     assert calls.admission.calls == 0
     calls.tick()
-    assert not any(dispatcher._parked.values())
+    assert not dispatcher._parked.calls
     assert not any(dispatcher._deadlines.buckets.values())
     assert not any(forwarding._out.values())
     for node_session in dispatcher._sessions.values():
