@@ -17,7 +17,7 @@ from flo._observe import CallRetried, Reporter
 from flo._router import Router
 from flo._sessions import Session, Sessions
 from flo._slots import Slots
-from flo._transport import Channel, Expired, Lost, Reply
+from flo._transport import Channel, Expired, Lost, Moved, Reply
 from flo._watch import CallWatch
 from flo.argument_types import Duration
 from flo.exceptions import (
@@ -45,6 +45,7 @@ from flo.wire.status import Ran, Reason, Refusal
 TIMEOUT_MS_MAX = 86_400_000
 # With less time left, another try cannot succeed.
 _TRY_MIN_S = 0.02
+_MOVE_MIN_S = 0.1
 _GIVE_BACK_MS = 10_000
 # A node times out at most this share of a call's time before the client (see `Call.context`), plus
 # a small margin.
@@ -84,9 +85,10 @@ class Caller:
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
         """The time that functions see; an embedded node sets its own clock here."""
         self._loop = self.home.loop
-        self._deadlines = Deadlines(self._loop)
+        self._deadlines: Deadlines[Call] = Deadlines(self._loop)
         self.sessions = Sessions(self._open_session)
         self._era = Era()
+        self._for_one_node: set[Call] = set()
 
     def partition_of(self, namespace: bytes, key: bytes) -> int:
         """The partition of a key."""
@@ -107,6 +109,15 @@ class Caller:
         self.interruptions += 1
         self._era.ended = Lost(UnexpectedEofError, "interrupted by the program")
         self._era = Era()
+
+    def move_from(self, silent: Channel) -> None:
+        """Makes the calls on a channel try again, except those that would fail instead."""
+        moved = Moved(UnexpectedEofError, f"{silent.endpoint} has fallen silent")
+        soon = self._loop.time() + _MOVE_MIN_S
+        for reply, call in self._deadlines.unanswered():
+            may_retry = call.attempts < self._retry.max_attempts and call.deadline > soon
+            if call.channel is silent and may_retry and call not in self._for_one_node:
+                reply.set_result(moved)
 
     def call(
         self,
@@ -173,7 +184,11 @@ class Caller:
         channel = await self._within(
             call, self._router.pool.open(endpoint), lambda: f"no connection to {endpoint}"
         )
-        reply = await self._attempt(call, channel)
+        self._for_one_node.add(call)
+        try:
+            reply = await self._attempt(call, channel)
+        finally:
+            self._for_one_node.remove(call)
         if isinstance(reply, _FAILED):
             raise self._error(call, reply)
         return reply
@@ -223,7 +238,7 @@ class Caller:
         call.channel = channel
         remaining_s = call.deadline - self._loop.time()
         reply = channel.send(call.request(remaining_s), call.context(remaining_s))
-        waiting = self._deadlines.add(reply, call.deadline)
+        waiting = self._deadlines.add(reply, call.deadline, call)
         try:
             return await reply
         except asyncio.CancelledError:
@@ -231,7 +246,7 @@ class Caller:
                 self._give_back(call.body, reply.result(), channel)
             raise
         finally:
-            waiting.discard(reply)
+            del waiting[reply]
 
     def _give_back(self, body: Body, reply: Reply, channel: Channel) -> None:
         """Returns what was delivered in the moment in which the caller was cancelled."""

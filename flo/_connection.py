@@ -8,7 +8,7 @@ from flo._endpoints import Endpoint
 from flo._keepalive import keep_alive
 from flo._reaching import create_connection, own_addresses, stays_on_machine
 from flo._tls import USE_TLS, handshake_problem, silent_end_advice
-from flo._transport import Channel, Expired, Lost, LostCallback, Reply
+from flo._transport import Channel, Expired, Lost, LostCallback, Moved, Reply
 from flo.exceptions import (
     FloError,
     IncompleteResponseError,
@@ -257,7 +257,7 @@ class Connection(asyncio.Protocol):
         for request_id, result in answers:
             reply = replies.pop(request_id)
             if request_id in self._waiting or request_id in self._taking:
-                self._end_taking(request_id, result, is_wanted=not reply.done())
+                self._end_taking(request_id, result, is_wanted=self._is_wanted(request_id, reply))
             # The future is already done if its caller was cancelled or timed out.
             if not reply.done():
                 reply.set_result(result)
@@ -303,6 +303,14 @@ class Connection(asyncio.Protocol):
             reply.cancelled() or isinstance(reply.result(), Expired | Lost)
         ):
             self.send(CancelWait(request_id), CallContext(deadline_ms=_CANCEL_MS))
+
+    def _is_wanted(self, request_id: int, reply: "asyncio.Future[Reply]") -> bool:
+        """Whether a caller gets what the request took: here, or by its session at another node. A
+        request that waits has no session."""
+        if not reply.done():
+            return True
+        is_moved = not reply.cancelled() and isinstance(reply.result(), Moved)
+        return is_moved and request_id not in self._waiting
 
     def _end_taking(self, request_id: int, result: Reply, *, is_wanted: bool) -> None:
         """Gives back what was taken for a caller that has gone."""

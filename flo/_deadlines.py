@@ -2,40 +2,50 @@
 
 import asyncio
 from math import ceil
+from typing import Generic, TypeVar
 
 from flo._transport import EXPIRED, Reply
 
 # Precision of deadlines.
 TICK_S = 0.02
 
+_T = TypeVar("_T")
 
-class Deadlines:
+
+class Deadlines(Generic[_T]):
     """Resolves futures with EXPIRED at their deadline.
 
     A timer per call would cost as much as encoding the request. Instead, calls of one tick share a
-    set, and a single timer waits for the first set.
+    dict, and a single timer waits for the first one.
 
-        waiting = deadlines.add(reply, deadline)
+        waiting = deadlines.add(reply, deadline, call)
         try: ... await reply
-        finally: waiting.discard(reply)
+        finally: del waiting[reply]
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._waiting: dict[int, set[asyncio.Future[Reply]]] = {}
+        self._waiting: dict[int, dict[asyncio.Future[Reply], _T]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_tick = 0
 
-    def add(self, reply: asyncio.Future[Reply], deadline: float) -> set[asyncio.Future[Reply]]:
-        """Returns the set from which the caller must remove the future once it is answered."""
+    def add(
+        self, reply: asyncio.Future[Reply], deadline: float, call: _T
+    ) -> dict[asyncio.Future[Reply], _T]:
+        """Returns the dict from which the caller must remove the future once it is answered."""
         tick = int(deadline / TICK_S)
         waiting = self._waiting.get(tick)
         if waiting is None:
-            waiting = self._waiting[tick] = set()
+            waiting = self._waiting[tick] = {}
             if self._timer is None or tick < self._timer_tick:
                 self._set_timer(tick)
-        waiting.add(reply)
+        waiting[reply] = call
         return waiting
+
+    def unanswered(self) -> list[tuple[asyncio.Future[Reply], _T]]:
+        """Each future that is not done, with its call."""
+        pairs = [pair for waiting in self._waiting.values() for pair in waiting.items()]
+        return [pair for pair in pairs if not pair[0].done()]
 
     def close(self) -> None:
         """Stops the timer: no more futures expire."""

@@ -5,6 +5,7 @@ import asyncio
 from dataclasses import dataclass
 
 from flo._caller import Caller, timeout_s
+from flo._detours import Detours
 from flo._endpoints import Endpoint
 from flo._health import ClientHealth
 from flo._observe import ClientObserver, Reporter
@@ -143,6 +144,8 @@ class Link:
         if not self._router.partition_count:
             raise ProtocolError("the node knows no partitions: is it a node of a founded cluster?")
         self.pool.start()
+        detours = Detours(self._router, self._tasks, self.caller.move_from)
+        self._tasks.spawn(detours.watch(), "flo detours")
         self._tasks.spawn(
             self._router.keep_fresh(self.caller.partition_table), "flo partition table"
         )

@@ -7,12 +7,12 @@ from contextlib import suppress
 from flo._endpoints import Endpoint
 from flo._health import NodeHealth
 from flo._observe import Connected, ConnectFailed, Disconnected, Reporter
-from flo._pool_node import REFUSED_PAUSE_S, PoolNode, health_of, refusal_among
+from flo._pool_node import PING, REFUSED_PAUSE_S, PoolNode, expect_answer, health_of, refusal_among
 from flo._tasks import TaskOwner
-from flo._transport import Channel, Connector, Lost, Reply
+from flo._transport import Channel, Connector
 from flo.exceptions import ConnectionFailedError, NotConnectedError
 from flo.retry import RetryPolicy
-from flo.wire.messages import CallContext, Ping, Pong
+from flo.wire.messages import Ping, Pong
 
 CONNECT_TIMEOUT_S = 2.0
 # A node that owes answers but sends nothing for this long is disconnected: it may be frozen, or the
@@ -28,7 +28,6 @@ DOUBT_AFTER_S = 1.0
 _LATER_S = 0.1
 # How long no further one is tried after that, as many clients may wait for the same busy node.
 _TRUST_S = 10.0
-_PING_MS = 1000
 # How long closing a client may take because it gives back messages that no caller has got.
 _FINISH_MAX_S = 1.0
 _SILENCE_CHECK_S = 0.5
@@ -73,6 +72,20 @@ class Pool:
     def connected(self) -> bool:
         """Whether any node is connected."""
         return bool(self._ready)
+
+    @property
+    def channels(self) -> list[Channel]:
+        return self._ready
+
+    @property
+    def has_others(self) -> bool:
+        """Whether more than one address is known."""
+        return len(self._nodes) > 1
+
+    def connect_all(self) -> None:
+        """Begins to connect to each known address, unless that has just failed."""
+        for endpoint in self._nodes:
+            self.channel_to(endpoint)
 
     def start(self) -> None:
         """Starts to check for silent nodes."""
@@ -277,7 +290,7 @@ class Pool:
             async with asyncio.timeout(timeout_s):
                 channel = await self._connector.connect(endpoint, self._lost)
                 if node.fell_silent:
-                    await self._expect_answer(channel)
+                    await expect_answer(channel)
         except TimeoutError:
             missing = "answer" if node.fell_silent else "connection"
             node.note_error(OSError(f"no {missing} within {timeout_s:g} s"), loop.time())
@@ -287,18 +300,6 @@ class Pool:
             self._take(node, channel, loop.time() - began_s)
             return True
         return False
-
-    async def _expect_answer(self, channel: Channel) -> None:
-        """Returns when the node has answered a ping. Otherwise closes the channel, and raises
-        OSError if the node has ended it."""
-        answer: Reply | None = None
-        try:
-            answer = await channel.send(Ping(), CallContext(deadline_ms=_PING_MS))
-        finally:
-            if answer is None or isinstance(answer, Lost):
-                channel.close("it does not answer")
-        if isinstance(answer, Lost):
-            raise OSError(answer.message)
 
     def _take(self, node: PoolNode, channel: Channel, round_trip_s: float) -> None:
         """Uses a new channel from now on."""
@@ -347,7 +348,7 @@ class Pool:
             if were_asked and channel.overdue_s(now) > DOUBT_AFTER_S and channel.answers_soon:
                 self._doubt(channel)
             if alarm or silence_s > SILENCE_MAX_S / 2:
-                channel.send(Ping(), CallContext(deadline_ms=_PING_MS))
+                channel.send(Ping(), PING)
 
     def _doubt(self, silent: Channel) -> None:
         node = self._nodes[silent.endpoint]
@@ -365,7 +366,7 @@ class Pool:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 second = await self._connector.connect(silent.endpoint, self._lost)
-                answer = await second.send(Ping(), CallContext(deadline_ms=_PING_MS))
+                answer = await second.send(Ping(), PING)
                 round_trip_s = loop.time() - began_s
                 await asyncio.sleep(_LATER_S)
             now = loop.time()

@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo._access import NotYetError, WrongKeyError
 from flo._endpoints import Endpoint
 from flo._health import NodeHealth
+from flo._transport import Channel, Lost, Reply
 from flo.exceptions import UnauthorizedError
+from flo.wire.messages import CallContext, Ping
 from flo.wire.status import Ran
 
 if TYPE_CHECKING:
     import asyncio
 
-    from flo._transport import Channel
-
+PING = CallContext(deadline_ms=1000)
 REFUSED_PAUSE_S = 2.0
 """How long a node is not asked again that has refused the key."""
 _OTHERS_S = 0.5
@@ -89,6 +90,19 @@ def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> Refused | N
     error = UnauthorizedError(f"{nodes[endpoint].error} (at {endpoint})", ran=Ran.NO)
     is_trying = any(node.connecting is not None for node in nodes.values())
     return Refused(error, max(0.0, refused_s + _OTHERS_S - now) if is_trying else 0.0)
+
+
+async def expect_answer(channel: Channel) -> None:
+    """Returns when the node has answered a ping. Otherwise closes the channel, and raises
+    OSError if the node has ended it."""
+    answer: Reply | None = None
+    try:
+        answer = await channel.send(Ping(), PING)
+    finally:
+        if answer is None or isinstance(answer, Lost):
+            channel.close("it does not answer")
+    if isinstance(answer, Lost):
+        raise OSError(answer.message)
 
 
 def health_of(endpoint: Endpoint, node: PoolNode, now: float) -> NodeHealth:

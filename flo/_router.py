@@ -34,6 +34,8 @@ class Router:
         self._chosen: list[Channel | None] = []
         self._wanted = asyncio.Event()
         self._used = False
+        self.silent: set[Channel] = set()
+        """Open channels that are chosen only if there is no other."""
 
     def attach(self, pool: Pool) -> None:
         """Sets the connections to choose from; call it first."""
@@ -62,7 +64,7 @@ class Router:
         """The channel for a request; None if no node is connected."""
         self._used = True
         if partition is None:
-            return self.pool.any_channel()
+            return self._any()
         channel = self._chosen[partition]
         if channel is None:
             channel = self._chosen[partition] = self._choose(partition)
@@ -71,7 +73,21 @@ class Router:
     def other_channel(self, partition: int | None, avoid: Channel | None) -> Channel | None:
         """The channel for a retry: not the one just tried, if there is a choice."""
         channel = self.channel(partition)
-        return self.pool.any_channel(avoid) if channel is avoid else channel
+        return self._any(avoid) if channel is avoid else channel
+
+    def leads(self, channel: Channel) -> bool:
+        """Whether the table names the channel's node as a leader."""
+        return channel.endpoint in self._leaders or channel.peer in self._leaders
+
+    def avoid(self, channel: Channel) -> None:
+        """Chooses other channels until `trust`."""
+        self.silent.add(channel)
+        self.changed()
+
+    def trust(self, channel: Channel) -> None:
+        if channel in self.silent:
+            self.silent.remove(channel)
+            self.changed()
 
     def changed(self) -> None:
         """Resets all choices after a connect or disconnect."""
@@ -125,7 +141,7 @@ class Router:
 
     def _refresh_interval_s(self) -> float:
         complete = all(leader and self.pool.channel_to(leader) for leader in set(self._leaders))
-        return REFRESH_INTERVAL_S if complete else REFRESH_INTERVAL_INCOMPLETE_S
+        return REFRESH_INTERVAL_S if complete and not self.silent else REFRESH_INTERVAL_INCOMPLETE_S
 
     def _only_node(self) -> Endpoint | None:
         """The address of a node alone that tells none: the one that it was reached at."""
@@ -135,7 +151,14 @@ class Router:
     def _choose(self, partition: int) -> Channel | None:
         leader = self._leaders[partition]
         channel = None if leader is None else self.pool.channel_to(leader)
-        return channel or self.pool.any_channel()
+        return self._any() if channel is None or channel in self.silent else channel
+
+    def _any(self, avoid: Channel | None = None) -> Channel | None:
+        channel = self.pool.any_channel(avoid)
+        if channel not in self.silent:
+            return channel
+        others = [each for each in self.pool.channels if each not in self.silent]
+        return min(others, key=lambda each: each is avoid, default=channel)
 
 
 def _endpoint(address: str | None) -> Endpoint | None:

@@ -20,6 +20,13 @@ class Lost(NamedTuple):
     message: str
 
 
+class Moved(Lost):
+    """The node is silent, so the call goes on at another one, and gets the same result there if it
+    has a session. The channel stays open."""
+
+    __slots__ = ()
+
+
 class Expired:
     """The caller's deadline passed before the answer arrived."""
 

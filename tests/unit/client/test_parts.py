@@ -170,13 +170,13 @@ class FakeLoop:
 class TestDeadlines:
     async def test_futures_expire_at_their_time_and_not_before(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines(cast(asyncio.AbstractEventLoop, loop))
+        deadlines = Deadlines[None](cast(asyncio.AbstractEventLoop, loop))
         replies: list[asyncio.Future[Reply]] = [
             asyncio.get_running_loop().create_future() for _ in range(3)
         ]
-        deadlines.add(replies[0], loop.now + 5.0)
-        deadlines.add(replies[1], loop.now + 1.0)
-        deadlines.add(replies[2], loop.now + 1.0).discard(replies[2])
+        deadlines.add(replies[0], loop.now + 5.0, None)
+        deadlines.add(replies[1], loop.now + 1.0, None)
+        deadlines.add(replies[2], loop.now + 1.0, None).pop(replies[2])
         loop.advance(0.99)
         assert not replies[1].done()
         loop.advance(0.01 + TICK_S)
@@ -188,9 +188,9 @@ class TestDeadlines:
 
     async def test_nothing_expires_after_close(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines(cast(asyncio.AbstractEventLoop, loop))
+        deadlines = Deadlines[None](cast(asyncio.AbstractEventLoop, loop))
         reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
-        deadlines.add(reply, loop.now + 1.0)
+        deadlines.add(reply, loop.now + 1.0, None)
         deadlines.close()
         loop.advance(10.0)
         assert not reply.done()

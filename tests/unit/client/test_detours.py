@@ -1,0 +1,118 @@
+"""Calls go on at another node when theirs falls silent, and only then."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from flo import FloClient, RetryPolicy, _detours, _pool
+from flo.exceptions import RequestTimeoutError
+from flo.types import DequeueOptions
+from flo.wire import messages as wire
+from flo.wire.connection import Request
+from flo.wire.queue_messages import QueueDequeue, QueueMessage, QueueMessages, QueueSettle
+from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Hold, Park
+
+MESSAGE = QueueMessages((QueueMessage(1, b"one", 0, 1, 0, 7),))
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A tenth of the real times, and a pool that gives no node up."""
+    for name in ("CHECK_S", "LATE_S", "PING_WAIT_S"):
+        monkeypatch.setattr(_detours, name, getattr(_detours, name) / 10)
+    monkeypatch.setattr(_pool, "_SILENCE_CHECK_S", 1000)
+
+
+def led_by_first(cluster: FakeCluster) -> list[FakeNode]:
+    cluster.lead(cluster.nodes[0].address)
+    return cluster.nodes
+
+
+async def until_it_gets_calls(client: FloClient, node: FakeNode) -> None:
+    while not node.of_type(wire.KvExists):
+        await client.kv.exists("key")
+
+
+async def test_a_write_goes_on_elsewhere_and_runs_once() -> None:
+    async with FakeCluster(2) as cluster:
+        frozen, other = led_by_first(cluster)
+        async with FloClient(frozen.address) as client:
+            await client.kv.incr("key")
+            frozen.script = lambda _: Hold()
+            await client.kv.incr("key")
+            await client.kv.incr("key")
+            assert len(frozen.of_type(wire.KvIncr)) == len(other.of_type(wire.KvIncr)) == 2
+            frozen.release()
+            await until_it_gets_calls(client, frozen)
+            assert len(cluster.store.executed) == 3
+            assert frozen.connections_total == 1
+
+
+async def test_a_slow_call_stays_at_a_node_that_answers_pings(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(_detours, "PING_WAIT_S", 5.0)
+    async with FakeCluster(2) as cluster:
+        slow, other = led_by_first(cluster)
+        async with FloClient(slow.address) as client:
+            slow.script = lambda request: Park() if isinstance(request.body, wire.KvPut) else None
+            putting = asyncio.create_task(client.kv.put("key", b"value"))
+            await slow.until(lambda _: len(slow.of_type(wire.Ping)) > 3)
+            slow.script = None
+            slow.wake()
+            await putting
+            assert not other.connections_total
+
+
+async def test_calls_stay_while_no_other_node_answers() -> None:
+    async with FakeCluster(2) as cluster:
+        first, other = led_by_first(cluster)
+        async with FloClient(first.address) as client:
+            first.script = other.script = lambda _: Hold()
+            getting = asyncio.create_task(client.kv.get("key"))
+            await other.until(lambda _: len(other.of_type(wire.PartitionTableRequest)) > 2)
+            assert not other.of_type(wire.KvGet)
+            first.release()
+            await getting
+
+
+async def test_a_call_that_may_not_try_again_waits_for_its_node() -> None:
+    async with FakeCluster(2) as cluster:
+        frozen, other = led_by_first(cluster)
+        async with FloClient(frozen.address, retry=RetryPolicy(max_attempts=1)) as client:
+            frozen.script = lambda _: Hold()
+            getting = asyncio.create_task(client.kv.get("key"))
+            while not other.of_type(wire.KvExists):
+                with suppress(RequestTimeoutError):
+                    await client.kv.exists("key", timeout_ms=30)
+            frozen.release()
+            assert await getting is None
+
+
+@pytest.mark.parametrize("block_ms", [None, 10_000], ids=["in a session", "blocked"])
+async def test_a_late_delivery_is_given_back_unless_the_caller_has_it(block_ms: int | None) -> None:
+    def deliver(request: Request) -> Action:
+        if isinstance(request.body, QueueSettle):
+            return Park()
+        return MESSAGE if isinstance(request.body, QueueDequeue) else None
+
+    async with FakeCluster(2, partition_count=1) as cluster:
+        frozen, other = led_by_first(cluster)
+        other.script = deliver
+        async with FloClient(frozen.address) as client:
+            await client.kv.put("key", b"opens the session")
+            frozen.script = lambda _: Hold()
+            options = DequeueOptions(block_ms=block_ms)
+            taking = asyncio.create_task(client.queue.dequeue("mail", 1, options))
+            await frozen.until(lambda _: bool(frozen.of_type(QueueDequeue)))
+            await client.kv.get("key")
+            assert len((await taking).messages) == 1
+            # The node had taken a message before it froze, so a cancel comes too late.
+            frozen.script = deliver
+            (connection,) = frozen.connections
+            connection.parked, connection.held = connection.held, []
+            frozen.wake()
+            await until_it_gets_calls(client, frozen)
+            assert len(frozen.of_type(QueueSettle)) == bool(block_ms)
+            frozen.drop_connections()
