@@ -4,7 +4,7 @@ import click
 
 from bench.commands.access import access
 from bench.commands.backup import backup
-from bench.commands.costs import client_cost, queue_length
+from bench.commands.costs import client_cost, idle, queue_length
 from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
@@ -63,6 +63,7 @@ for _command in (
     endurance,
     recovery,
     backup,
+    idle,
     client_cost,
     queue_length,
     scaling,

@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 import tempfile
+from collections.abc import Generator
+from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -119,6 +121,15 @@ class LocalCluster:
         """kill -9."""
         self.processes[node].kill()
         _reap(self.processes[node])
+
+    @contextmanager
+    def frozen(self, node: int) -> Generator[None]:
+        """The node stands still during the block, and its connections stay open."""
+        self.processes[node].send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.processes[node].send_signal(signal.SIGCONT)
 
     def stop(self, node: int) -> None:
         """Sends SIGTERM, so that the node transfers leadership; returns when it has ended."""

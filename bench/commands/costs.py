@@ -1,4 +1,4 @@
-"""`python -m bench client-cost` and `queue-length`."""
+"""`python -m bench idle`, `client-cost` and `queue-length`."""
 
 from pathlib import Path
 
@@ -15,7 +15,39 @@ from bench.commands.options import (
     repetitions_option,
     value_bytes_option,
 )
+from bench.idle import run_idle
 from bench.queue_length import QueueLengthPlan, run_queue_length
+
+
+@click.command("idle")
+@click.option(
+    "--seconds",
+    type=click.FloatRange(0, min_open=True),
+    default=20.0,
+    metavar="S",
+    help="That are measured.",
+)
+@click.option(
+    "--settle",
+    type=click.FloatRange(0),
+    default=5.0,
+    metavar="S",
+    help="Seconds before that, in which the nodes store their first entries.",
+)
+@cluster_options
+def idle(
+    *,
+    seconds: float,
+    settle: float,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Do nothing: how much CPU time do the nodes use?"""
+    with cluster_of(nodes, partitions, directory, setting) as cluster:
+        keep(json, uvloop.run(run_idle(cluster, settle_s=settle, seconds=seconds)))
 
 
 @click.command("client-cost")

@@ -23,25 +23,37 @@ from bench.report import endurance_table, recovery_tables, write_between_marks
 
 
 @click.command("failover")
-@click.option("--trials", type=click.IntRange(1), default=10, metavar="N", help="Kills in all.")
+@click.option("--trials", type=click.IntRange(1), default=10, metavar="N", help="Faults in all.")
+@click.option(
+    "--freeze",
+    is_flag=True,
+    help="Stop the node with SIGSTOP, so that its connections stay open, and continue it later.",
+)
+@click.option(
+    "--client",
+    is_flag=True,
+    help="Write with Flo's client, which sends to the failing node itself.",
+)
 @cluster_options
 def failover(
     *,
     trials: int,
+    freeze: bool,
+    client: bool,
     nodes: int,
     partitions: int,
     directory: Path | None,
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Kill nodes: how long do writes stand still?
+    """Kill or freeze nodes: how long do writes stand still?
 
     One node after the other is killed with kill -9 and started again. A trial's value is the gap
     between two acknowledgements of the slowest partition that the node led.
     """
     _needs_a_majority(nodes)
     with cluster_of(nodes, partitions, directory, setting) as cluster:
-        keep(json, uvloop.run(run_failover(cluster, trials)))
+        keep(json, uvloop.run(run_failover(cluster, trials, freeze=freeze, client=client)))
 
 
 @click.command("endurance")
