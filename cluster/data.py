@@ -28,7 +28,8 @@ from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, StartError
 from cluster.levels import ACCESS, NEWEST
-from cluster.partition.replica import Replica
+from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
+from cluster.partition.store_pace import Rest, StorePace
 from cluster.peers.secret import secret_fingerprint
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
@@ -80,7 +81,8 @@ class NodeData:
         self._partition_count = config.partition_count
         self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // config.partition_count)
         share = _UNSTORED_BYTES_MAX // config.partition_count
-        self._unstored_bytes_max = max(_UNSTORED_BYTES_LEAST, share)
+        self._unstored_bytes_max = min(max(_UNSTORED_BYTES_LEAST, share), UNSTORED_BYTES_MAX)
+        self._rest = Rest()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
             self.keyring.keep_in(self._path, lambda: self.directory.level < ACCESS)
@@ -335,7 +337,8 @@ class NodeData:
                 )
                 self._stores[number] = store
                 machine = new_machine(partition=number, partition_count=self._partition_count)
-                return Replica(store, machine, unstored_bytes_max=self._unstored_bytes_max)
+                pace = StorePace(self._unstored_bytes_max, SystemClock(), self._rest)
+                return Replica(store, machine, pace=pace)
         except CorruptState as error:
             raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error
 

@@ -15,9 +15,9 @@ from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
-    from contextlib import AbstractContextManager
     from types import TracebackType
 
+    from cluster.partition.store_pace import StorePace
     from cluster.primitives.context import Context
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
@@ -28,8 +28,10 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.partition")
 
-UNSTORED_BYTES_MAX = 4 << 20
-"""Limit of applied changes kept in memory; storing that many takes some tens of milliseconds."""
+UNSTORED_BYTES_MAX = 8 << 20
+"""Limit of applied changes kept in memory; a `StorePace` lowers it where storing them is slow."""
+_UNFINISHED_BYTES_MAX: Final = 256 << 10
+"""After so many bytes of entries, what they left in the context becomes rows, which count."""
 _STEP_BYTES: Final = 128 << 10
 _ROW_COST_BYTES: Final = 512
 
@@ -57,20 +59,16 @@ def _digest_steps(txn: ReadTransaction) -> Iterator[str]:
 
 
 class _Viewing:
-    """A block that reads the applied state. At its end, `reading` turns LMDB's errors about a
-    damaged file into `CorruptState`."""
+    """A block that reads the applied state."""
 
-    __slots__ = ("changes", "reading", "stamp_ms")
+    __slots__ = ("changes", "stamp_ms", "store")
 
-    def __init__(
-        self, reading: AbstractContextManager[ReadTransaction], changes: Overlay, stamp_ms: int
-    ) -> None:
-        self.reading = reading
+    def __init__(self, store: Store, changes: Overlay, stamp_ms: int) -> None:
+        self.store = store
         self.changes = changes
         self.stamp_ms = stamp_ms
 
     def __enter__(self) -> tuple[ReadTransaction, int]:
-        self.reading.__enter__()
         return self.changes, self.stamp_ms
 
     def __exit__(
@@ -79,7 +77,16 @@ class _Viewing:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self.reading.__exit__(kind, error, traceback)
+        if error is not None:
+            _report(self.store, error)
+
+
+def _report(store: Store, error: BaseException) -> None:
+    """Ends a read of `store` with an error of the replica's long read. The store notes damage, and
+    raises `CorruptState` in place of LMDB's errors about it."""
+    reading = store.read()
+    reading.__enter__()
+    reading.__exit__(type(error), error, error.__traceback__)
 
 
 class Replica:
@@ -90,8 +97,14 @@ class Replica:
     """
 
     def __init__(
-        self, store: Store, machine: StateMachine, *, unstored_bytes_max: int = UNSTORED_BYTES_MAX
+        self,
+        store: Store,
+        machine: StateMachine,
+        *,
+        unstored_bytes_max: int = UNSTORED_BYTES_MAX,
+        pace: StorePace | None = None,
     ) -> None:
+        self._pace = pace
         self._store = store
         self._unstored_bytes_max = unstored_bytes_max
         self._machine = machine
@@ -100,6 +113,7 @@ class Replica:
             machine.load(txn)
         self.stored_index = machine.applied_index
         """The last entry whose changes are in the store."""
+        self._flushed_index = self._finished_index = machine.applied_index
         self._reading = ExitStack()
         self._changes = Overlay(self._begin_read())
         self._frozen: Iterator[str] | None = None
@@ -190,13 +204,21 @@ class Replica:
         self._usable = False
         machine = self._machine
         results: list[list[Result]] = []
-        with self._store.read():
+        try:
             for entry in entries:
-                results.append(machine.apply(self._changes, entry.index, self._payload(entry)))
-                if entry.index == self._freeze_at or not has_time() or self._is_much_unstored():
+                index = entry.index
+                results.append(machine.apply(self._changes, index, self._payload(entry)))
+                if machine.unfinished_bytes >= _UNFINISHED_BYTES_MAX:
+                    self._finish()
+                if index in (last_index, self._freeze_at):
                     break
-            machine.finish(self._changes)
+                if not has_time() or self._is_much_unstored():
+                    break
+        except Exception as error:
+            _report(self._store, error)
+            raise
         if machine.applied_index == self._freeze_at:
+            self._finish()
             self._freezing.enter_context(self._store.read())
             self._frozen = _digest_steps(self._changes.copy())
         self._usable = True
@@ -230,7 +252,11 @@ class Replica:
         assert self._usable, "this replica stopped at an error: open it again"
         if self.stored_index == self._machine.applied_index:
             return
+        self._finish()
         self._usable = False
+        pace, nbytes = self._pace, self.unstored_bytes
+        if pace is not None:
+            pace.begin()
         # An open read transaction would keep LMDB from reusing free pages.
         self._reading.close()
         try:
@@ -242,6 +268,8 @@ class Replica:
             raise
         self.stored_index = self._machine.applied_index
         self._changes.begin_anew(self._begin_read())
+        if pace is not None:
+            pace.stored(nbytes)
         self._usable = True
 
     def close(self) -> None:
@@ -260,24 +288,50 @@ class Replica:
         self.thaw()
         self._reading.close()
 
-    def view(self) -> _Viewing:
-        """The applied state and its time in unix milliseconds. The block must not await."""
+    def view(self, *, whole: bool = True) -> _Viewing:
+        """The applied state and its time in unix milliseconds. The block must not await.
+
+        Unless it is `whole`, the rows of sessions and of the state machine's numbers may be older:
+        no query reads them, and they change with every entry.
+        """
         assert self._usable, "this replica stopped at an error: open it again"
-        return _Viewing(self._store.read(), self._changes, self._machine.stamp_ms)
+        self._finish(whole=whole)
+        return _Viewing(self._store, self._changes, self._machine.stamp_ms)
 
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""
+        self._finish()
         with self._store.read():
             return "".join(_digest_steps(self._changes))
+
+    def _finish(self, *, whole: bool = True) -> None:
+        """Makes rows of what applied entries have left in the context; `whole`: as in `view`."""
+        machine = self._machine
+        index = machine.applied_index
+        if index == (self._finished_index if whole else self._flushed_index):
+            return
+        was_usable, self._usable = self._usable, False
+        try:
+            if whole:
+                machine.finish(self._changes)
+                self._finished_index = index
+            else:
+                machine.context.flush(self._changes)
+        except Exception as error:
+            _report(self._store, error)
+            raise
+        self._flushed_index = index
+        self._usable = was_usable
 
     def _payload(self, entry: Entry) -> bytes:
         """The encoded commands of an entry. An entry that raises the level has none; it is applied
         here."""
-        kind = entry.data[0]
+        data = entry.data
+        kind = data[0]
         if kind == COMMANDS_KIND:
-            return entry.data[1:]
+            return data[1:]
         if kind == LEVEL_KIND:
-            self._machine.raise_level(self._changes, entry.data[1:])
+            self._machine.raise_level(self._changes, data[1:])
         elif kind != NOOP_KIND:
             raise UnknownCommand(
                 f"entry {entry.index} is of kind {kind}, which this version does not know: start"
@@ -286,7 +340,10 @@ class Replica:
         return b""
 
     def _is_much_unstored(self) -> bool:
-        return self.unstored_bytes >= min(self._unstored_bytes_max, UNSTORED_BYTES_MAX)
+        nbytes = self.unstored_bytes
+        if self._pace is not None and self._pace.is_due(nbytes):
+            return True
+        return nbytes >= min(self._unstored_bytes_max, UNSTORED_BYTES_MAX)
 
     def _begin_read(self) -> ReadTransaction:
         """Opens a read transaction that lasts until the next write to the store."""
