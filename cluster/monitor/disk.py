@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
+from cluster.storage.files import free_bytes
 from cluster.storage.lmdb_store import LmdbStore
 
 if TYPE_CHECKING:
@@ -25,15 +26,6 @@ _PEAK_OF = 3
 _SLOW_LOOKS = 3
 """Intervals in a row with slow syncs that make a finding: a backup or a busy moment does not."""
 _FIRST_SLOW_BUCKET = BOUNDS_S.index(SLOW_SYNC_S) + 1
-
-
-def free_bytes(folder: Path) -> int | None:
-    """What this process may still write there; None if the system does not tell."""
-    try:
-        told = os.statvfs(folder)
-    except OSError:
-        return None
-    return told.f_bavail * told.f_frsize
 
 
 def state_bytes(partition: "Partition") -> int:

@@ -7,10 +7,11 @@ from cluster.describe import build
 from cluster.findings.table import TABLE
 from cluster.gate.counts import DOORS
 from cluster.knowledge import ENGINE_DOWN
-from cluster.monitor.disk import free_bytes, state_bytes
+from cluster.monitor.disk import state_bytes
 from cluster.monitor.labels import text_of
 from cluster.monitor.table import METRICS, Series
 from cluster.primitives.runs.posts import read_count
+from cluster.storage.files import free_bytes
 from flo._version import full_version
 from flo.wire.run_terms import RunState
 

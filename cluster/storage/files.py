@@ -123,6 +123,15 @@ def sync_path(path: str | os.PathLike[str]) -> None:
         os.close(descriptor)
 
 
+def free_bytes(folder: str | os.PathLike[str]) -> int | None:
+    """What this process may still write there; None if the system does not tell."""
+    try:
+        told = os.statvfs(folder)
+    except OSError:
+        return None
+    return told.f_bavail * told.f_frsize
+
+
 class DirectoryInUse(Exception):
     """The directory is locked by another process, or by another object in this one."""
 

@@ -1,10 +1,10 @@
 """Limits the size of a node's log, installs received snapshots, and rebuilds damaged states.
 
-The log can drop entries that a durable snapshot covers. When it exceeds its limit, the partitions
-that need its oldest segments are compacted, after a new snapshot if the last one is too old; then
-these segments are released. The log stays just below its limit: so the few released segments are
-reused, one snapshot serves several rounds, and a replica that was away for a short time can catch
-up from the log.
+The log can drop entries that a durable snapshot covers. When it exceeds its limit (`log_bound`),
+the partitions that need its oldest segments are compacted, after a new snapshot if the last one is
+too old; then these segments are released. The log stays just below its limit: so the few released
+segments are reused, one snapshot serves several rounds, and a replica that was away for a short
+time can catch up from the log.
 
 All decisions are made on the event loop, between turns. Blocking jobs run in one thread, one at a
 time.
@@ -19,6 +19,7 @@ from cluster.state.errors import CorruptState
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
+from cluster.upkeep.log_bound import LogBound
 from cluster.upkeep.log_guard import LogGuard
 
 if TYPE_CHECKING:
@@ -113,6 +114,7 @@ class Compaction:
         request_turn: Callable[[int], None],
         on_failure: Callable[[BaseException], None],
         log_bytes_max: int,
+        free_bytes: Callable[[], int | None] = lambda: None,
     ) -> None:
         self._wal = wal
         self._partitions = partitions
@@ -122,7 +124,8 @@ class Compaction:
         self._call_soon_threadsafe = call_soon_threadsafe
         self._request_turn = request_turn
         self._on_failure = on_failure
-        self._log_bytes_max = log_bytes_max
+        self._log_bound = LogBound(wal, clock, log_bytes_max, free_bytes)
+        self._bound = log_bytes_max
         self._guard = LogGuard(wal, partitions, log_bytes_max)
         self._busy = False
         self._stopped = False
@@ -145,6 +148,9 @@ class Compaction:
         if self._host.can_rebuild:
             self._notice_damage()
         try:
+            if not self._busy and self._clock.monotonic() >= self._next_look:
+                self._bound = self._log_bound.look(self._host.state_bytes())
+                self._guard.follow(self._bound)
             self._guard.look(busy=self._busy)
             if not self._busy:
                 self._go_on()
@@ -208,8 +214,7 @@ class Compaction:
                     self._take(number, partition)
 
     def _bound_log(self) -> None:
-        wal = self._wal
-        bound = self._guard.bound = max(self._log_bytes_max, self._host.state_bytes() // 2)
+        wal, bound = self._wal, self._bound
         in_use = wal.bytes_in_use
         if in_use <= bound:
             return
@@ -221,7 +226,7 @@ class Compaction:
             # A follower that is receiving a snapshot needs the entries after it. But a slow or
             # stuck one must not make the log grow without limit.
             needed_from = partition.transfer.needed_from
-            if needed_from is not None and index > needed_from and in_use <= 2 * bound:
+            if needed_from is not None and index > needed_from and in_use <= 2 * self._guard.bound:
                 continue
             if index > partition.group.applied_index:
                 # The state needs these entries, even if a received snapshot covers them: a full

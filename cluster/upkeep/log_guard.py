@@ -32,10 +32,15 @@ class LogGuard:
 
     def __init__(self, wal: "Wal", partitions: "dict[int, Partition]", bound: int) -> None:
         self.bound = bound
-        """The limit in bytes, as last computed by compaction."""
+        """The limit in bytes; see `follow`."""
         self._wal = wal
         self._partitions = partitions
         self._refuses = False
+
+    def follow(self, bound: int) -> None:
+        """Adopts the limit of compaction, but a lower one only as the log shrinks: compaction needs
+        time to get there."""
+        self.bound = max(bound, min(self.bound, self._wal.bytes_in_use))
 
     def look(self, *, busy: bool) -> None:
         """`busy`: a snapshot is being taken or installed, or segments are being deleted.

@@ -46,7 +46,9 @@ class Keeper:
 
     can_rebuild = False
 
-    def __init__(self, partitions: int = 2, *, log_bytes_max: int = BOUND) -> None:
+    def __init__(
+        self, partitions: int = 2, *, log_bytes_max: int = BOUND, free_bytes: int | None = None
+    ) -> None:
         self.cluster = SmallCluster(owners=(1,) * partitions, nodes=(1,), limits=Limits())
         self.node: SmallNode = self.cluster.nodes[1]
         self.executor = StepExecutor()
@@ -66,6 +68,7 @@ class Keeper:
             request_turn=self.node.request_turn,
             on_failure=self.failures.append,
             log_bytes_max=log_bytes_max,
+            free_bytes=lambda: free_bytes,
         )
         self.rng = Random(1)
 

@@ -1,0 +1,78 @@
+"""Decides how large a node's log may be before it is compacted.
+
+Each time the log has been written over once, all states that changed are copied to snapshots. So a
+longer log means fewer copies, but it takes space, and more time at a start. It is therefore long
+only while it is written quickly: then the copies would compete with it for the disk.
+"""
+
+from math import exp
+from typing import TYPE_CHECKING, Final, Protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.clock import Clock
+
+SNAPSHOT_BYTES_PER_S: Final = 16 << 20
+"""What snapshots may write without a longer log."""
+STATES_MAX: Final = 4
+"""The longest log, as a multiple of the states."""
+LONG_BYTES_MAX: Final = 8 << 30
+"""Nor does speed make it longer than this, since a start reads all of it."""
+ROOM_SHARES: Final = 8
+"""A longer log takes one of so many shares of its disk's space. At the hard limits of `LogGuard`,
+half of that space is still free."""
+_MEAN_OVER_S: Final = 5.0
+
+
+class LogSizes(Protocol):
+    """The part of `Wal` that tells its size."""
+
+    @property
+    def segment_bytes(self) -> int: ...
+
+    @property
+    def bytes_in_use(self) -> int: ...
+
+    def last_sequence_before(self, *, keep_bytes: int) -> int: ...
+
+
+class LogBound:
+    """The limit of the log: `least`, or half the size of the states, or more while writes are fast.
+
+    `free_bytes` tells the free space of the disk, or None if that is unknown.
+    """
+
+    def __init__(
+        self, wal: LogSizes, clock: "Clock", least: int, free_bytes: "Callable[[], int | None]"
+    ) -> None:
+        self._wal = wal
+        self._clock = clock
+        self._least = least
+        self._free_bytes = free_bytes
+        # A start may find a log that was written quickly: it is no reason to refuse writes.
+        was_long = wal.bytes_in_use > least
+        self._bytes_per_s = float(STATES_MAX * SNAPSHOT_BYTES_PER_S) if was_long else 0.0
+        self._looked_at = clock.monotonic()
+        self._sequence = wal.last_sequence_before(keep_bytes=0)
+
+    def look(self, state_bytes: int) -> int:
+        """The limit in bytes, for states of this size."""
+        self._measure()
+        usual = max(self._least, state_bytes // 2)
+        wanted = int(state_bytes * min(self._bytes_per_s / SNAPSHOT_BYTES_PER_S, float(STATES_MAX)))
+        if wanted <= usual:
+            return usual
+        room = (self._free_bytes() or 0) + self._wal.bytes_in_use
+        return max(usual, min(wanted, LONG_BYTES_MAX, room // ROOM_SHARES))
+
+    def _measure(self) -> None:
+        """Updates a moving mean of the log's speed, by the segments that were filled."""
+        now = self._clock.monotonic()
+        seconds = now - self._looked_at
+        if seconds <= 0:
+            return
+        sequence = max(self._sequence, self._wal.last_sequence_before(keep_bytes=0))
+        bytes_per_s = (sequence - self._sequence) * self._wal.segment_bytes / seconds
+        self._bytes_per_s += (bytes_per_s - self._bytes_per_s) * (1 - exp(-seconds / _MEAN_OVER_S))
+        self._looked_at, self._sequence = now, sequence
