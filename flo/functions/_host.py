@@ -1,10 +1,13 @@
 """What the tasks of one worker share: its name, its threads, and its seats."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
-from inspect import isawaitable, iscoroutinefunction
+from functools import partial
+from inspect import CO_COROUTINE, isawaitable, iscoroutinefunction
+from types import FunctionType
+from typing import TypeGuard
 
 from flo._slots import Slots
 from flo.functions._gateway import Gateway
@@ -33,7 +36,7 @@ class Host:
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
-        return await (work() if iscoroutinefunction(work) else self.run_blocking(work))
+        return await (work() if _is_async(work) else self.run_blocking(work))
 
     async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
         return await reveal(self.gateway, names)
@@ -48,6 +51,14 @@ class Host:
 
     def close(self) -> None:
         self._threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[object]]]:
+    """`iscoroutinefunction`, in a fifth of its time for the partial of an `async def`."""
+    code = work.func if type(work) is partial else work
+    if type(code) is FunctionType and code.__code__.co_flags & CO_COROUTINE:
+        return True
+    return iscoroutinefunction(work)
 
 
 def _guarded(work: Callable[[], object]) -> object:

@@ -158,14 +158,24 @@ class Replay:
             self.journal.give_turn(entry)
         return entry
 
+    def may_begin(self) -> bool:
+        """Whether `begin` would return at once."""
+        tree = self.tree
+        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0):
+            return False
+        return self._seat.is_taken and not (self.host.stopping or self._is_paused or self.failure)
+
+    def may_see(self, entry: Entry) -> bool:
+        """Whether `until` would return at once."""
+        return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
+
     async def begin(self) -> None:
         """Returns when the branch may do something new: after all stored ends were shown, one of
         which may cancel it."""
         if self.tree.is_closed and (pause_s := self.late_pause_s()):
             await asyncio.sleep(pause_s)
         self.check_open()
-        is_behind = self.tree.size > 1 and self.task.step_count > 0
-        if is_behind or self._is_leaving or self.failure or not self._seat.is_taken:
+        if not self.may_begin():
             parked = _Parked(self.branch())
             self._beginning.append(parked)
             await self._park(parked)

@@ -116,6 +116,10 @@ def _checked(kinds: type | tuple[type, ...], name: str, convert: Convert = _same
     return check
 
 
+def _exactly(kind: type, otherwise: Convert) -> Convert:
+    return lambda value: value if type(value) is kind else otherwise(value)
+
+
 def _finite(number: float) -> float:
     if not math.isfinite(number):
         raise ValueError
@@ -125,7 +129,7 @@ def _finite(number: float) -> float:
 def _scalar(kind: type[Any]) -> Shape | None:
     name = "None" if kind is NoneType else kind.__name__
     if kind in (str, int, bool, NoneType):
-        return Shape(*[_checked(kind, name)] * 2)
+        return Shape(*[_exactly(kind, _checked(kind, name))] * 2)
     if kind is float:
         return Shape(*[_checked((int, float), "a finite float", _finite)] * 2)
     if kind is bytes:

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
 from time import perf_counter
 from typing import Any, NamedTuple, TypeVar
 from zlib import crc32
@@ -23,6 +24,7 @@ from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
 NO_DEFAULT: Any = object()
 
 _OPEN, _DONE, _FAILED = StepStatus.OPEN.value, StepStatus.DONE.value, StepStatus.FAILED.value
+_TRY = StepKind.TRY.value
 _PREFIXES = {kind: kind.name.lower().encode() + b":" for kind in StepKind}
 _PERMANENT = (NonRetryableError, StepError, ValidationError)
 _DOUBLINGS_MAX = 48
@@ -53,8 +55,14 @@ class Place(NamedTuple):
 
 
 def place_of(replay: Replay, kind: StepKind, name: str) -> Place:
+    prefixed, encoded, number = _spelled(kind, name)
+    return Place(replay.named_branch().next_id(prefixed), encoded, number)
+
+
+@lru_cache(maxsize=1024)
+def _spelled(kind: StepKind, name: str) -> tuple[bytes, bytes, int]:
     encoded = cut(name, NAME_BYTES_MAX)
-    return Place(replay.named_branch().next_id(_PREFIXES[kind] + encoded), encoded, int(kind))
+    return _PREFIXES[kind] + encoded, encoded, int(kind)
 
 
 def is_permanent(error: BaseException) -> bool:
@@ -92,15 +100,17 @@ async def step(
     stored = replay.journal.stored
     entry = stored.pop(place.id, None)
     tries = 0
-    while entry is None or entry.step.kind == StepKind.TRY:
+    while entry is None or entry.step.kind == _TRY:
         if entry is not None:
             await replay.until((entry,))
         tries += 1
         entry = stored.pop(place.part(tries).id, None) if stored else None
         if entry is None:
-            await replay.begin()
+            if not replay.may_begin():
+                await replay.begin()
             entry = await _try(replay, place, work, codec, rules, tries=tries)
-    await replay.until((entry,))
+    if not replay.may_see(entry):
+        await replay.until((entry,))
     if entry.step.status != _DONE:
         raise StepError(name, text_of(entry.step.output))
     try:
@@ -145,7 +155,7 @@ async def _try(
     _logger.warning("run %s: try %d of %r failed", format_id(run), tries, name, exc_info=failure)
     if tries >= rules.attempts or is_permanent(failure):
         return replay.finish(NewStep(*place, _FAILED, describe(failure), took_ms))
-    place = place.part(tries)._replace(kind=StepKind.TRY.value)
+    place = place.part(tries)._replace(kind=_TRY)
     first_ms, most_ms = rules.backoff_ms
     pause_ms = min(first_ms << min(tries - 1, _DOUBLINGS_MAX), most_ms)
     # Up to a quarter less, so that runs which failed together do not come back together.

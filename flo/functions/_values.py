@@ -5,7 +5,7 @@ import json
 from collections import abc
 from collections.abc import Callable
 from functools import lru_cache, partial
-from types import SimpleNamespace
+from types import FunctionType, SimpleNamespace
 from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from flo.exceptions import ValidationError, ValueTooLargeError
@@ -16,8 +16,17 @@ _T = TypeVar("_T")
 _write = json.JSONEncoder(
     ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
 ).encode
-_read = json.JSONDecoder().decode
+_decoder = json.JSONDecoder()
 _ERRORS = (MismatchError, ValueError, TypeError, RecursionError)
+
+
+def _read(text: str) -> object:
+    """Like `json.loads`, whose two searches for spaces cost more than a short document."""
+    try:
+        value, end = _decoder.raw_decode(text)
+    except ValueError:
+        return _decoder.decode(text)
+    return value if end == len(text) else _decoder.decode(text)
 
 
 class Codec(Generic[_T]):
@@ -41,9 +50,10 @@ class Codec(Generic[_T]):
 
     def decode(self, data: bytes, what: str) -> _T:
         try:
-            return cast(_T, self._load(_read(data.decode()) if data else None))
+            value: _T = self._load(_read(data.decode()) if data else None)
         except _ERRORS as error:
             raise _invalid(what, error) from None
+        return value
 
 
 class _Bytes(Codec[bytes]):
@@ -86,7 +96,7 @@ def codec_of(annotation: object) -> Codec[Any]:
 
 def annotated(code: Callable[..., object], name: str) -> Codec[Any]:
     """The codec for a parameter of `code`, or for "return"."""
-    return _annotated(_unwrapped(code), name)
+    return _annotated(code if type(code) is FunctionType else _unwrapped(code), name)
 
 
 def _unwrapped(code: Callable[..., object]) -> Callable[..., object]:

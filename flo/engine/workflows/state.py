@@ -7,6 +7,7 @@ from typing import Any
 import msgpack  # type: ignore[import-untyped]
 
 from flo.engine.workflows.program import START
+from flo.wire.shapes import pack
 from flo.wire.workflow_terms import MEMO_FORMAT, Standing
 
 
@@ -94,11 +95,11 @@ def encode_memo(state: State, version: str, signal: str) -> bytes:
         fan and (fan.first, fan.order, fan.begun, fan.calls, fan.again),
     )
     is_waiting = Phase.SIGNAL <= state.phase <= Phase.PAUSE
-    packed = msgpack.packb(own)
+    packed = pack(own)
     standing = Standing(
         MEMO_FORMAT, version, state.step, is_waiting, signal, state.attributes, packed
     )
-    return bytes(msgpack.packb(standing))
+    return pack(standing)
 
 
 def decode_memo(memo: bytes) -> State:
