@@ -23,6 +23,7 @@ from flo.wire.run_terms import REPORT_BYTES_MAX
 from flo.wire.shapes import items_of, pack, unpack
 from flo.wire.status import Reason
 from flo.wire.stream_messages import StreamAppend
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.run_messages import Post
@@ -63,12 +64,14 @@ class _InNamespace(Packed):
 
     def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
         check_length("request", payload.value, REPORT_BYTES_MAX)
-        fields = (payload.namespace, *items_of(unpack(payload.value), "the request"))
+        head: tuple[object, ...] = (payload.namespace,)
+        fields = head + items_of(unpack(payload.value), "the request")
         body: Any = self.request.read(fields, "the request")
         for at in self._nested:
             if body[at]:
-                posts = tuple([_decode_post(each, value_bytes_max) for each in body[at]])
-                body = body._replace(**{self.request.names[at]: posts})
+                decoded = list(body)
+                decoded[at] = tuple([_decode_post(each, value_bytes_max) for each in body[at]])
+                body = build(self.request.kind, tuple(decoded))
         return body
 
     def encode_request(self, body: tuple[Any, ...]) -> Payload:

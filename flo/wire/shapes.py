@@ -6,26 +6,27 @@ for the fields of commands.
 
 from __future__ import annotations
 
-from functools import cache, partial
+from functools import cache
 from typing import TYPE_CHECKING, Any, cast
 
 from flo.wire.errors import LocalProtocolError, ProtocolError, refused
 from flo.wire.limits import check_length, check_range
 from flo.wire.status import Reason
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 
 @cache
-def _msgpack() -> tuple[Callable[[object], bytes], Callable[[bytes], object]]:
+def _msgpack() -> tuple[Callable[[object], bytes], Callable[..., object]]:
     """Imports msgpack late: clients of keys, queues and streams need no other package than Flo."""
     import msgpack  # type: ignore[import-untyped]  # it ships no type information
 
     # A new packer allocates 256 KiB. Threads can share that of the C extension: it holds the GIL.
     can_share = msgpack.Packer.__module__ != "msgpack.fallback"
     packs = msgpack.Packer().pack if can_share else msgpack.packb
-    return packs, partial(msgpack.unpackb, use_list=False)
+    return packs, msgpack.unpackb
 
 
 def pack(value: object) -> bytes:
@@ -39,7 +40,7 @@ def pack(value: object) -> bytes:
 def unpack(packed: bytes) -> object:
     """Arrays become tuples. Raises `ProtocolError`."""
     try:
-        return _msgpack()[1](packed)
+        return _msgpack()[1](packed, use_list=False)
     except (TypeError, ValueError) as error:
         raise refused(Reason.MALFORMED, f"{len(packed)} bytes that are no msgpack") from error
 
@@ -161,7 +162,7 @@ class Record(Shape):
             if len(items) != len(shapes):
                 raise _wrong(field, f"a list of {len(shapes)} fields")
         fields = [shapes[at].read(items[at], names[at]) for at in range(len(items))]
-        return tuple.__new__(self.kind, fields)
+        return build(self.kind, tuple(fields))
 
 
 class Answer(Shape):
@@ -177,11 +178,14 @@ class Answer(Shape):
         self.nested = [(names.index(name), name, shape) for name, shape in nested.items()]
 
     def read(self, value: object, field: str) -> object:
-        fields = list(items_of(value, field)[: self.length])
+        items = items_of(value, field)
+        if len(items) == self.length and not self.nested:
+            return build(self.kind, items)
+        fields = list(items[: self.length])
         if len(fields) < self.length:
             if len(fields) < self.least:
                 raise _wrong(field, f"a list of {self.length} fields")
             fields += self.defaults[len(fields) - self.least :]
         for at, name, shape in self.nested:
             fields[at] = shape.read(fields[at], name)
-        return tuple.__new__(self.kind, fields)
+        return build(self.kind, tuple(fields))

@@ -10,6 +10,7 @@ The ready runs of all functions of the engine stand in two lines without a funct
 
 from __future__ import annotations
 
+from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
@@ -62,7 +63,7 @@ class Function:
             labels, version = (), 0
         elif labels and level >= ENGINE:
             labels = tuple([each for each in labels if not each.startswith(MARK)])
-        demand = blake2b(pack((labels, version)), digest_size=8).digest()
+        demand = _demand_of(labels, version)
         known = self.demands.get(demand)
         if known is None and len(self.demands) >= LABEL_SETS_MAX:
             return b""
@@ -98,6 +99,11 @@ class Function:
 
     def listed_key(self, number: bytes) -> bytes:
         return self.number + number.translate(_INVERTED)
+
+
+@lru_cache(maxsize=256)
+def _demand_of(labels: tuple[bytes, ...], version: int) -> bytes:
+    return blake2b(pack((labels, version)), digest_size=8).digest()
 
 
 def _mixed(demand: bytes, worker: bytes) -> bytes:

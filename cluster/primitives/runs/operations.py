@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed
 from cluster.levels import ENGINE, RUNS
@@ -49,6 +49,8 @@ if TYPE_CHECKING:
     from flo.wire.messages import Result as WireResult
     from flo.wire.shapes import Answer, Record
     from flo.wire.status import Refusal
+
+_FAIL: Final = int(Next.FAIL)
 
 
 def run_due(context: Context, run_id: bytes) -> None:
@@ -157,12 +159,15 @@ def _refuse_report(body: wire.RunReport) -> Refusal | None:
 
 
 def _report_arguments(body: wire.RunReport) -> Arguments:
+    fields: Fields = body
+    if not (body.steps or body.notes or body.posts):
+        return fields[:]
     kept = (_plain(body.steps), body.abandoned, body.memo, _plain(body.notes))
-    return *body[:9], *kept, delivery.to_posts(body.posts)
+    return *fields[:9], *kept, delivery.to_posts(body.posts)
 
 
 def _level_of_report(command: Fields) -> int:
-    if command[9] > Next.FAIL or any(step[2] == EVENT for step in command[13]):
+    if command[9] > _FAIL or any(step[2] == EVENT for step in command[13]):
         return _level_of_engine_posts(command)
     return delivery.level_of_posts(command)
 
@@ -190,7 +195,7 @@ _ORDER_COST = 128 << 10
 RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
     _operation(ops.START, shapes.START, shapes.STARTED, _start)._replace(
-        announces=forecasts.of_start, needs=delivery.level_of_start
+        arguments=tuple, announces=forecasts.of_start, needs=delivery.level_of_start
     ),
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
         empty=wire.Tasks(()),
