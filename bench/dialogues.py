@@ -9,11 +9,15 @@ import time
 from collections.abc import AsyncGenerator, Callable, Generator, Iterator
 from contextlib import asynccontextmanager
 from functools import partial
+from struct import Struct
 from typing import NamedTuple, TypeAlias, cast
 
 from bench.frames import NAMESPACE, fresh_names
+from bench.takes import RanDryError as RanDryError
+from bench.takes import Taker, Taking
 from bench.window import Sample, Window, measure
 from flo.wire.connection import ClientConnection
+from flo.wire.frames import HEADER_BYTES
 from flo.wire.messages import Body, Result
 from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
@@ -25,17 +29,16 @@ _STOCK_BATCH, _STOCK_BATCH_BYTES, _STOCK_OUTSTANDING = 1_000, 256 << 10, 4
 _STOCK_BYTES = 8 << 20
 """Limit on unanswered bytes, as large requests would be refused otherwise."""
 _STOCK_TRIES, _STOCK_PAUSE_S = 60, 0.5
-
-
-class RanDryError(Exception):
-    """All prepared data has been taken: give more `--keys`."""
+_answer_header = Struct("<4xIQ5xB").unpack_from
+"""Length, request id and status."""
 
 
 class Operation(NamedTuple):
     """One kind of operation."""
 
-    begin: Callable[[bytes, bytes], Iterator[Dialogue]]
-    """Yields operations, given the name of a queue, stream or routing key, and a payload."""
+    begin: Callable[[bytes, bytes], Iterator[Dialogue]] | Taking
+    """Yields operations, given the name of a queue, stream or routing key, and a payload; or says
+    what they take and acknowledge."""
     fill: Callable[[bytes, bytes, int], Body] | None = None
     """The request that adds this many payloads before the measurement."""
     size: int = 1
@@ -85,6 +88,46 @@ class Talk(asyncio.Protocol):
             number, frame = self._codec.request(body)
             self._waiting[number] = slot, place
             frames.append(frame)
+
+
+class TakersTalk(Talk):
+    """One connection with many concurrent `Taker`s instead."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._takers: dict[int, Taker] = {}
+        self._rest = b""
+
+    def add(self, taker: Taker) -> None:
+        self._takers[taker.number] = taker
+        self._transport.write(taker.begin(time.perf_counter()))
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            self._transport.write(b"".join(self._go_on(self._rest + data)))
+        except RanDryError as error:
+            self.connection_lost(error)
+            self._transport.abort()
+
+    def _go_on(self, data: bytes) -> list[bytes]:
+        frames: list[bytes] = []
+        now, at, size = time.perf_counter(), 0, len(data)
+        while (start := at + HEADER_BYTES) <= size:
+            length, request_id, status = _answer_header(data, at)
+            if start + length > size:
+                break
+            taker = self._takers.get(request_id >> 1)
+            if taker is None:
+                break  # The node refuses the connection, and closes it.
+            if status:
+                frames.append(taker.refused(now))
+            elif request_id & 1:
+                frames.append(taker.answered(now))
+            else:
+                frames.append(taker.taken(data, start, now))
+            at = start + length
+        self._rest = data[at:]
+        return frames
 
 
 class Slot:
@@ -159,16 +202,19 @@ async def run_dialogues(
     if operation.fill is not None:
         await _fill(stage, operation, names, stock)
     sample = Sample()
-    async with connected(stage) as talks:
+    begin = operation.begin
+    async with connected(stage, TakersTalk if isinstance(begin, Taking) else Talk) as talks:
         everywhere = list(talks.values())
         for number in range(outstanding):
             name = names[number % len(names)]
-            dialogues = operation.begin(name, stage.payload)
             talk = talks[_leader(stage, name)]
             if stage.spread:
                 # Shift by one in each round, so that every name is used at every node.
                 talk = everywhere[(number + number // len(names)) % len(everywhere)]
-            talk.begin(Slot(dialogues, sample))
+            if isinstance(begin, Taking):
+                cast(TakersTalk, talk).add(Taker(number + 1, begin, name, operation.size, sample))
+            else:
+                talk.begin(Slot(begin(name, stage.payload), sample))
         return await measure(sample, window, cpu_seconds, partial(watch, talks))
 
 
@@ -219,13 +265,13 @@ def _leader(stage: Stage, name: bytes) -> int:
 
 
 @asynccontextmanager
-async def connected(stage: Stage) -> AsyncGenerator[dict[int, Talk]]:
+async def connected(stage: Stage, kind: type[Talk] = Talk) -> AsyncGenerator[dict[int, Talk]]:
     """A connection to each node that operations talk to, or that leads."""
     loop = asyncio.get_running_loop()
     talks: dict[int, Talk] = {}
     try:
         for node in sorted(stage.addresses if stage.spread else set(stage.leaders.values())):
-            _, talks[node] = await loop.create_connection(Talk, *stage.addresses[node])
+            _, talks[node] = await loop.create_connection(kind, *stage.addresses[node])
         yield talks
     finally:
         for talk in talks.values():

@@ -10,6 +10,7 @@ from typing import cast
 
 from bench.dialogues import Dialogue, Operation, RanDryError
 from bench.frames import NAMESPACE
+from bench.takes import Taking, message_ids, record_ids
 from flo.wire.group_messages import GroupAck, GroupRead
 from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit
 from flo.wire.messages import Body, KvPut, Result
@@ -38,21 +39,12 @@ def _again(
     return begin
 
 
-def _dequeue(size: int, name: bytes, _payload: bytes) -> Dialogue:
-    (answer,) = yield (QueueDequeue(NAMESPACE, name, size, 0, _LEASE_MS),)
-    yield (QueueAck(NAMESPACE, name, sequences_of(answer)),)
+def _dequeue(name: bytes, count: int) -> Body:
+    return QueueDequeue(NAMESPACE, name, count, 0, _LEASE_MS)
 
 
-def _consume(size: int, name: bytes, _payload: bytes) -> Iterator[Dialogue]:
-    held: list[int] = []
-    while True:
-        yield _acknowledge_and_take(size, name, held)
-
-
-def _acknowledge_and_take(size: int, name: bytes, held: list[int]) -> Dialogue:
-    take = QueueDequeue(NAMESPACE, name, size, 0, _LEASE_MS)
-    answers = yield ((take, QueueAck(NAMESPACE, name, tuple(held))) if held else (take,))
-    held[:] = sequences_of(answers[0])
+def _ack(name: bytes, count: int) -> Body:
+    return QueueAck(NAMESPACE, name, (0,) * count)
 
 
 def sequences_of(answer: Result) -> tuple[int, ...]:
@@ -63,22 +55,12 @@ def sequences_of(answer: Result) -> tuple[int, ...]:
     return tuple(message.sequence for message in taken)
 
 
-def _group(size: int, name: bytes, _payload: bytes) -> Dialogue:
-    (answer,) = yield (GroupRead(NAMESPACE, name, _GROUP, _CONSUMER, size),)
-    yield (GroupAck(NAMESPACE, name, _GROUP, _CONSUMER, ids_of(answer)),)
+def _group_read(name: bytes, count: int) -> Body:
+    return GroupRead(NAMESPACE, name, _GROUP, _CONSUMER, count)
 
 
-def _follow(size: int, name: bytes, _payload: bytes) -> Iterator[Dialogue]:
-    held: list[StreamId] = []
-    while True:
-        yield _acknowledge_and_read(size, name, held)
-
-
-def _acknowledge_and_read(size: int, name: bytes, held: list[StreamId]) -> Dialogue:
-    read = GroupRead(NAMESPACE, name, _GROUP, _CONSUMER, size)
-    ack = GroupAck(NAMESPACE, name, _GROUP, _CONSUMER, tuple(held))
-    answers = yield ((read, ack) if held else (read,))
-    held[:] = ids_of(answers[0])
+def _group_ack(name: bytes, count: int) -> Body:
+    return GroupAck(NAMESPACE, name, _GROUP, _CONSUMER, (StreamId(0, 0),) * count)
 
 
 def ids_of(answer: Result) -> tuple[StreamId, ...]:
@@ -105,13 +87,16 @@ def _records(name: bytes, payload: bytes, count: int) -> Body:
     return StreamAppend(NAMESPACE, name, (StreamItem(payload),) * count)
 
 
+_OF_QUEUE = Taking(_dequeue, _ack, message_ids)
+_OF_GROUP = Taking(_group_read, _group_ack, record_ids)
+
 OPERATIONS = {
-    "dequeue": Operation(_again(partial(_dequeue, 1)), _messages),
-    "dequeue10": Operation(_again(partial(_dequeue, 10)), _messages, 10),
-    "consume": Operation(partial(_consume, 1), _messages),
-    "group": Operation(_again(partial(_group, 1)), _records),
-    "group10": Operation(_again(partial(_group, 10)), _records, 10),
-    "follow": Operation(partial(_follow, 1), _records),
+    "dequeue": Operation(_OF_QUEUE, _messages),
+    "dequeue10": Operation(_OF_QUEUE, _messages, 10),
+    "consume": Operation(_OF_QUEUE._replace(is_together=True), _messages),
+    "group": Operation(_OF_GROUP, _records),
+    "group10": Operation(_OF_GROUP, _records, 10),
+    "follow": Operation(_OF_GROUP._replace(is_together=True), _records),
     "txn3": Operation(_again(partial(_transaction, Random(1)))),
 }
 """By name. Those of queues and groups take data that was added before, and acknowledge it."""
