@@ -46,6 +46,8 @@ class Applying:
         self._replica = replica
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
+        self._until = 0.0
+        self._has_time = lambda: clock.monotonic() < self._until
         log.note_applied(replica.applied_index)
 
     def run(self) -> "list[tuple[Entry, list[Result]]]":
@@ -55,13 +57,12 @@ class Applying:
         entries = self._group.take_committed(self._bytes_max)
         if not entries:
             return []
-        until = self._clock.monotonic() + _APPLY_S
+        if len(entries) > 1:
+            self._until = self._clock.monotonic() + _APPLY_S
         try:
             if self.disk_full:
                 self._replica.store()
-            results = self._replica.apply(
-                entries, self._log.durable_index, lambda: self._clock.monotonic() < until
-            )
+            results = self._replica.apply(entries, self._log.durable_index, self._has_time)
         except StoreFull as error:
             # Nothing was applied; a later tick tries again.
             self._note_full(error)

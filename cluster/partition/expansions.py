@@ -29,7 +29,7 @@ def expand_all(
     """The answers to the commands of an entry, made from their stored results."""
     if expansions is None:
         return results
-    with replica.view() as (txn, _):
+    with replica.view(whole=False) as (txn, _):
         return [
             expand(txn, result) if expand and result[0] == 0 else result
             for expand, result in zip(expansions, results, strict=True)

@@ -145,7 +145,6 @@ class Context(BaseContext):
             self.touch(MOVED, 1)
 
     def flush(self, txn: WriteTransaction) -> None:
-        super().flush(txn)
         self.graves.flush(txn)
         self.queues.flush(txn)
         self.streams.flush(txn)

@@ -100,8 +100,8 @@ class BaseContext:
         self.sessions.end()
 
     def flush(self, txn: WriteTransaction) -> None:
-        """Writes rows that change with most entries, once for all entries since the last call."""
-        self.sessions.finish(txn)
+        """Writes what handlers have changed in memory only, once for all entries since the last
+        call. It is called before anything but a command reads the state."""
 
     # --- what handlers call ---
 

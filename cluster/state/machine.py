@@ -7,7 +7,7 @@ failed command returns a result. Errors that make it impossible to continue are 
 from __future__ import annotations
 
 from struct import Struct
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.levels import FIRST, NEWEST, decode_level, founds, too_new
 from cluster.state.checksum import seal, unseal
@@ -80,7 +80,10 @@ class StateMachine:
 
     def __init__(self, rules: Rules, context: BaseContext, *, newest_level: int = NEWEST) -> None:
         self.applied_index = 0
-        self._rules = rules
+        self._handlers, self._field_counts = rules.handlers, rules.field_counts
+        self._timers, self._before_timers = rules.timers, rules.before_timers
+        self._rows_of = rules.rows_of
+        self._applied_bytes = 0
         self._newest_level = newest_level
         self._context = context
 
@@ -119,6 +122,12 @@ class StateMachine:
         """The latest changes of keys."""
         return self._context.recent
 
+    @property
+    def unfinished_bytes(self) -> int:
+        """Size of the entries since the last `finish`, and of their large results: a measure of
+        what only the memory of the context has."""
+        return self._applied_bytes + self._context.sessions.kept_bytes
+
     def listen(self, *, listening: bool) -> None:
         """Sets whether calls are blocked on topics; see `Context.listening`."""
         self._context.listening = listening
@@ -136,6 +145,7 @@ class StateMachine:
         self._context.stamp_ms = stamp_ms
         self._context.revision = revision
         self._context.last_id = last_id
+        self._applied_bytes = 0
         self._context.load(txn, last_session, buried)
 
     def apply(self, txn: WriteTransaction, index: int, payload: bytes) -> list[Result]:
@@ -147,6 +157,7 @@ class StateMachine:
         assert index == self.applied_index + 1, f"entry {index} after {self.applied_index}"
         results = self._apply_commands(txn, index, payload) if payload else []
         self.applied_index = index
+        self._applied_bytes += len(payload)
         return results
 
     def raise_level(self, txn: WriteTransaction, entry: bytes) -> None:
@@ -170,6 +181,8 @@ class StateMachine:
         """Writes rows that change with most entries, once for all entries since the last call."""
         context = self._context
         context.flush(txn)
+        context.sessions.finish(txn)
+        self._applied_bytes = 0
         body = _STATE.pack(
             self.applied_index,
             context.stamp_ms,
@@ -181,30 +194,25 @@ class StateMachine:
         txn.put(Table.META, _STATE_KEY, seal(_STATE_KEY, body))
 
     def _apply_commands(self, txn: WriteTransaction, index: int, payload: bytes) -> list[Result]:
-        rules, context = self._rules, self._context
-        stamp_ms, commands = decode_entry(payload, rules.field_counts)
-        handlers, sessions = rules.handlers, context.sessions
+        context = self._context
+        stamp_ms, commands = decode_entry(payload, self._field_counts)
+        handlers, sessions = self._handlers, context.sessions
         # Leaders' clocks differ, so all replicas keep the time from going back in the same way.
         context.begin_entry(txn, index, max(context.stamp_ms, stamp_ms))
         results: list[Result] = []
         are_timers_due = True
         for command in commands:
-            if are_timers_due and command[0] != rules.before_timers:
+            code, session_id, sequence = command[0], command[1], command[2]
+            if are_timers_due and code != self._before_timers:
                 are_timers_due = False
-                context.timers.run(context, rules.timers)
-            handler, session_id, sequence = handlers[command[0]], command[1], command[2]
-            if not session_id:
-                result = handler(context, command)
-            else:
-                answer = sessions.admit(session_id, sequence, command[3])
-                if answer is not None:
-                    result = answer
-                else:
-                    result = handler(context, command)
-                    if result[0] != EMPTY:
-                        sessions.keep(session_id, sequence, result)
+                context.timers.run(context, self._timers)
+            result = sessions.admit(session_id, sequence, command[3]) if session_id else None
+            if result is None:
+                result = handlers[code](context, command)
+                if session_id and cast(int, result[0]) != EMPTY:
+                    sessions.keep(session_id, sequence, result)
             results.append(result)
         if are_timers_due:
-            context.timers.run(context, rules.timers)
-        context.end_entry(commands, rules.rows_of)
+            context.timers.run(context, self._timers)
+        context.end_entry(commands, self._rows_of)
         return results

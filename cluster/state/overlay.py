@@ -7,7 +7,6 @@ so that rows which change often are rarely written to the store.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
@@ -24,8 +23,74 @@ _UNSCANNED_MAX: Final = 16_384
 """After so many changes without a scan, sorting anew is cheaper than keeping the order."""
 
 _TABLES: Final = list(Table)
+_bisect_left: Final = bisect_left
+_insort: Final = insort
 
-_Changes = dict[bytes, bytes | None]
+
+class _Changes:
+    """The changes of one table."""
+
+    __slots__ = ("gap_end", "gap_start", "keys", "new", "old", "skips", "skips_back", "unscanned")
+
+    def __init__(self) -> None:
+        self.old: dict[bytes, bytes | None] = {}
+        """Rows that may exist below; None for a deleted one. No key ever leaves."""
+        self.new: dict[bytes, bytes] = {}
+        """Inserted rows, whose keys do not exist below unless deleted here first. If they are
+        deleted again, no trace is left."""
+        self.keys: list[bytes] | None = None
+        """Sorted keys of all rows here; created by the first scan."""
+        self.unscanned = 0
+        """Changes of this list since the last scan."""
+        self.skips: dict[bytes, bytes | None] = {}
+        """Runs of changed keys below: from each key to the next unchanged one, or None at the end.
+        They let scans skip deleted rows, which a queue has at its front."""
+        self.skips_back: dict[bytes, bytes | None] = {}
+        self.gap_start: bytes | None = None
+        self.gap_end: tuple[bytes, bytes] | None = None
+        """From `gap_start` on, there is no unchanged row below before this one; None: none at all.
+        So a scan of rows that come and go in memory does not ask the store each time."""
+
+    def sorted_keys(self) -> list[bytes]:
+        self.unscanned = 0
+        keys = self.keys
+        if keys is None:
+            keys = self.keys = self.list_keys()
+        return keys
+
+    def list_keys(self) -> list[bytes]:
+        keys = [key for key, value in self.old.items() if value is not None]
+        keys.extend(self.new)
+        keys.sort()
+        return keys
+
+    def value_of(self, key: bytes) -> bytes:
+        value = self.new.get(key) if self.new else None
+        if value is None:
+            value = self.old[key]
+        assert value is not None, "the keys in order are of rows that are there"
+        return value
+
+    def add_key(self, key: bytes) -> None:
+        keys = self._keys_to_update()
+        if keys is None:
+            return
+        if keys and key < keys[-1]:
+            _insort(keys, key)
+        else:
+            keys.append(key)
+
+    def remove_key(self, key: bytes) -> None:
+        keys = self._keys_to_update()
+        if keys is not None:
+            keys.pop(0 if keys[0] == key else _bisect_left(keys, key))
+
+    def _keys_to_update(self) -> list[bytes] | None:
+        if self.keys is not None:
+            self.unscanned += 1
+            if self.unscanned > _UNSCANNED_MAX:
+                self.keys = None
+        return self.keys
 
 
 class Overlay(WriteTransaction):
@@ -34,7 +99,7 @@ class Overlay(WriteTransaction):
     `below` must not change meanwhile, since the changes are only valid for that state.
     """
 
-    __slots__ = ("_below", "_changes", "_keys", "_new", "_skips", "_unscanned", "nbytes")
+    __slots__ = ("_below", "_tables", "nbytes")
 
     def __init__(self, below: ReadTransaction) -> None:
         self.begin_anew(below)
@@ -44,161 +109,163 @@ class Overlay(WriteTransaction):
         self._below = below
         self.nbytes = 0
         """Approximate memory taken by the changes."""
-        self._changes: list[_Changes] = [{} for _ in _TABLES]
-        self._new: list[dict[bytes, bytes]] = [{} for _ in _TABLES]
-        """Inserted rows, whose keys do not exist in `below` unless deleted here first. If they are
-        deleted again, no trace is left."""
-        self._keys: list[list[bytes] | None] = [None] * len(_TABLES)
-        """Sorted keys of all rows here; created by the first scan of a table."""
-        self._unscanned = 0
-        """Changes of these lists since the last scan."""
-        self._skips: dict[tuple[Table, int], dict[bytes, bytes | None]] = {}
-        """Runs of changed keys in `below`, by table and direction: from each key to the next
-        unchanged one, or None at the end. They let scans skip deleted rows, which a queue has at
-        its front."""
+        self._tables: list[_Changes | None] = [None] * len(_TABLES)
 
     def copy(self) -> ReadTransaction:
         """The same content, which later changes of this one do not reach."""
         copy = Overlay(self._below)
-        # A thousand partitions copy at once, and most tables have no changes.
-        no_changes, no_new = copy._changes[0], copy._new[0]
-        copy._changes = [each.copy() if each else no_changes for each in self._changes]
-        copy._new = [each.copy() if each else no_new for each in self._new]
+        for number, changes in enumerate(self._tables):
+            if changes is not None:
+                copied = copy._change(number)
+                copied.old, copied.new = changes.old.copy(), changes.new.copy()
         return copy
 
     def get(self, table: Table, key: bytes) -> bytes | None:
-        new = self._new[table]
-        if new and key in new:
-            return new[key]
-        changes = self._changes[table]
-        return changes[key] if key in changes else self._below.get(table, key)
+        changes = self._changes_of(table)
+        if changes is not None:
+            value = changes.new.get(key) if changes.new else None
+            if value is not None:
+                return value
+            if key in changes.old:
+                return changes.old[key]
+        return self._below.get(table, key)
 
     def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        if not self._changes[table] and not self._new[table]:
+        changes = self._changes_of(table)
+        if changes is None:
             return self._below.scan(table, start)
-        keys = self._sorted_keys(table)
-        at = bisect_left(keys, start)
-        if at == len(keys):
-            return self._unchanged(table, start, 1)
-        return self._merged(table, start, keys, at, 1)
+        keys = changes.sorted_keys()
+        at = 0 if not keys or start <= keys[0] else _bisect_left(keys, start)
+        return self._forwards(table, changes, start, keys, at)
 
     def scan_back(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        keys = self._sorted_keys(table)
-        return self._merged(table, start, keys, bisect_right(keys, start) - 1, -1)
+        changes = self._changes_of(table)
+        if changes is None:
+            return self._below.scan_back(table, start)
+        return self._backwards(table, changes, start, changes.sorted_keys())
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
-        changes: dict[bytes, bytes | None] | dict[bytes, bytes] = self._new[table]
-        if key not in changes:
-            changes = self._changes[table]
-        old = changes.get(key)
-        if old is not None:
-            self.nbytes += len(value) - len(old)
+        changes = self._change(table)
+        before = changes.new.get(key) if changes.new else None
+        if before is not None:
+            changes.new[key] = value
         else:
-            self.nbytes += len(value)
-            if key not in changes:
+            old = changes.old
+            before, count = old.get(key), len(old)
+            old[key] = value
+            if len(old) > count:
                 self.nbytes += len(key) + _ROW_BYTES
-            keys = self._keys_to_update(table)
-            if keys is not None:
-                insort(keys, key)
-        changes[key] = value
+        if before is None:
+            self.nbytes += len(value)
+            changes.add_key(key)
+        else:
+            self.nbytes += len(value) - len(before)
 
     def insert(self, table: Table, key: bytes, value: bytes) -> None:
         assert 0 < len(key) <= KEY_BYTES_MAX, f"{table.name} key of {len(key)} bytes"
-        self._new[table][key] = value
+        changes = self._change(table)
+        changes.new[key] = value
         self.nbytes += len(key) + len(value) + _ROW_BYTES
-        keys = self._keys_to_update(table)
-        if keys is not None:
-            insort(keys, key)
+        changes.add_key(key)
 
     def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in rows:
             self.put(table, key, value)
 
     def delete(self, table: Table, key: bytes) -> bool:
-        new = self._new[table]
-        if key in new:
-            self.nbytes -= len(key) + len(new.pop(key)) + _ROW_BYTES
-            self._forget_place(table, key)
+        changes = self._change(table)
+        value = changes.new.get(key)
+        if value is not None:
+            del changes.new[key]
+            self.nbytes -= len(key) + len(value) + _ROW_BYTES
+            changes.remove_key(key)
             return True
-        changes = self._changes[table]
-        if key in changes:
-            old = changes[key]
-            if old is None:
+        old = changes.old
+        if key in old:
+            value = old[key]
+            if value is None:
                 return False
-            self.nbytes -= len(old)
-            self._forget_place(table, key)
+            self.nbytes -= len(value)
+            changes.remove_key(key)
         else:
             if self._below.get(table, key) is None:
                 return False
             self.nbytes += len(key) + _ROW_BYTES
-        changes[key] = None
+        old[key] = None
         return True
 
     def write_to(self, txn: WriteTransaction) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
-        for table in _TABLES:
-            if not self._new[table] and not self._changes[table]:
+        for number, changes in enumerate(self._tables):
+            if changes is None:
                 continue
-            rows = list(self._new[table].items())
-            for key, value in self._changes[table].items():
+            table = _TABLES[number]
+            for key, value in changes.old.items():
                 if value is None:
                     txn.delete(table, key)
-                else:
-                    rows.append((key, value))
-            if rows:
-                rows.sort(key=itemgetter(0))
-                txn.put_all(table, rows)
+            keys = changes.keys or changes.list_keys()
+            if keys:
+                values = [changes.value_of(key) for key in keys]
+                txn.put_all(table, zip(keys, values, strict=True))
 
     def move_to(self, below: ReadTransaction) -> None:
         """Reads from another transaction, which must show the same state."""
         self._below = below
 
-    def _sorted_keys(self, table: Table) -> list[bytes]:
-        self._unscanned = 0
-        keys = self._keys[table]
-        if keys is None:
-            keys = [key for key, value in self._changes[table].items() if value is not None]
-            keys += self._new[table]
-            keys.sort()
-            self._keys[table] = keys
-        return keys
+    def _changes_of(self, table: int) -> _Changes | None:
+        """Compiled code indexes a list faster with an `int` than with a `Table`."""
+        return self._tables[table]
 
-    def _keys_to_update(self, table: Table) -> list[bytes] | None:
-        keys = self._keys[table]
-        if keys is not None:
-            self._unscanned += 1
-            if self._unscanned > _UNSCANNED_MAX:
-                keys = self._keys[table] = None
-        return keys
+    def _change(self, table: int) -> _Changes:
+        changes = self._tables[table]
+        if changes is None:
+            changes = self._tables[table] = _Changes()
+        return changes
 
-    def _forget_place(self, table: Table, key: bytes) -> None:
-        keys = self._keys_to_update(table)
-        if keys is not None:
-            del keys[bisect_left(keys, key)]
-
-    def _merged(
-        self, table: Table, start: bytes, keys: list[bytes], at: int, step: int
+    def _forwards(
+        self, table: Table, changes: _Changes, start: bytes, keys: list[bytes], at: int
     ) -> Iterator[tuple[bytes, bytes]]:
-        changes, new = self._changes[table], self._new[table]
-        unchanged = self._unchanged(table, start, step)
-        row = next(unchanged, None)
-        while 0 <= at < len(keys):
-            key = keys[at]
-            while row is not None and (row[0] < key if step > 0 else row[0] > key):
-                yield row
-                row = next(unchanged, None)
-            value = new[key] if key in new else changes[key]
-            assert value is not None, "the keys in order are of rows that are there"
-            yield key, value
-            at += step
-        while row is not None:
-            yield row
+        row = changes.gap_end
+        unchanged: Iterator[tuple[bytes, bytes]] | None = None
+        if (
+            changes.gap_start is None
+            or start < changes.gap_start
+            or (row is not None and (row[0] < start or row[0] in changes.old))
+        ):
+            unchanged = self._unchanged(table, changes, start, 1)
             row = next(unchanged, None)
+            changes.gap_start, changes.gap_end = start, row
+        while row is not None:
+            while at < len(keys) and keys[at] < row[0]:
+                yield keys[at], changes.value_of(keys[at])
+                at += 1
+            yield row
+            if unchanged is None:
+                unchanged = self._unchanged(table, changes, row[0] + b"\x00", 1)
+            row = next(unchanged, None)
+        while at < len(keys):
+            yield keys[at], changes.value_of(keys[at])
+            at += 1
 
-    def _unchanged(self, table: Table, start: bytes, step: int) -> Iterator[tuple[bytes, bytes]]:
+    def _backwards(
+        self, table: Table, changes: _Changes, start: bytes, keys: list[bytes]
+    ) -> Iterator[tuple[bytes, bytes]]:
+        at = bisect_right(keys, start) - 1
+        for row in self._unchanged(table, changes, start, -1):
+            while at >= 0 and keys[at] > row[0]:
+                yield keys[at], changes.value_of(keys[at])
+                at -= 1
+            yield row
+        while at >= 0:
+            yield keys[at], changes.value_of(keys[at])
+            at -= 1
+
+    def _unchanged(
+        self, table: Table, changes: _Changes, start: bytes, step: int
+    ) -> Iterator[tuple[bytes, bytes]]:
         """Unchanged rows of `below`, beginning with `start`; backwards if `step` is -1."""
-        changes, skips = self._changes[table], self._skips.setdefault((table, step), {})
+        old, skips = changes.old, changes.skips if step > 0 else changes.skips_back
         run: list[bytes] = []  # the changed keys since the last unchanged one
         at: bytes | None = start
         while at is not None:
@@ -206,7 +273,7 @@ class Overlay(WriteTransaction):
             below = self._below
             for row in below.scan(table, begin) if step > 0 else below.scan_back(table, begin):
                 key = row[0]
-                if key not in changes:
+                if key not in old:
                     while run:
                         skips[run.pop()] = key
                     yield row

@@ -5,7 +5,6 @@ Arrays are decoded to tuples, as in commands and results; map keys may be number
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 import msgpack  # type: ignore[import-untyped]  # it ships no type information
@@ -18,8 +17,9 @@ _CAN_SHARE = msgpack.Packer.__module__ != "msgpack.fallback"
 pack: Final = cast(
     "Callable[[object], bytes]", msgpack.Packer().pack if _CAN_SHARE else msgpack.packb
 )
-unpack: Final = cast(
-    "Callable[[bytes], object]",
-    partial(msgpack.unpackb, use_list=False, strict_map_key=False),
-)
-"""Raises ValueError for invalid msgpack. Lengths are limited by the size of the input."""
+_unpackb: Final = cast("Callable[..., object]", msgpack.unpackb)
+
+
+def unpack(packed: bytes) -> object:
+    """Raises ValueError for invalid msgpack. Lengths are limited by the size of the input."""
+    return _unpackb(packed, use_list=False, strict_map_key=False)

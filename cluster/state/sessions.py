@@ -4,17 +4,17 @@ A log entry opens a session. Each of its commands carries a sequence number and 
 sequence number that the client still waits for. A result is kept until the floor passes it. As part
 of the state, it survives leader changes, snapshots and restarts.
 
-Results are kept in memory, and the store has rows to rebuild them. SESSIONS has a row per session,
-written after entries were applied. RESULTS has a row per session and log *entry*, so that it does
-not depend on how entries are grouped into transactions. A row is deleted when all its sequence
-numbers are below the floor; if they are so before the entry ends, it is never written.
+Results are kept in memory, and the store has rows to rebuild them, which `finish` writes. SESSIONS
+has a row per session. RESULTS has a row per session and log *entry*, so that it does not depend on
+how entries are grouped into transactions. A row is deleted when all its sequence numbers are below
+the floor; most are so before the next `finish`, and are never encoded.
 """
 
 from __future__ import annotations
 
+from bisect import insort
 from hashlib import blake2b
 from heapq import heapify, heappop, heappush, heapreplace
-from itertools import islice
 from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
@@ -49,48 +49,80 @@ _SESSION_KEY: Final = Struct(">Q")
 _SESSION_ROW: Final = Struct("<QQQ")  # token, floor, last_stamp_ms
 _RESULTS_KEY: Final = Struct(">QQ")  # session, entry index
 
-_UNKNOWN: Result = (SESSION_UNKNOWN,)
-_BELOW_FLOOR: Result = (BELOW_FLOOR,)
-_TOO_MANY_RESULTS: Result = (int(Reason.TOO_MANY_PROPOSALS),)
-_TOO_MANY_SESSIONS: Result = (int(Reason.TOO_MANY_WAITERS),)
+_UNKNOWN: Final[Result] = (SESSION_UNKNOWN,)
+_BELOW_FLOOR: Final[Result] = (BELOW_FLOOR,)
+_TOO_MANY_RESULTS: Final[Result] = (int(Reason.TOO_MANY_PROPOSALS),)
+_TOO_MANY_SESSIONS: Final[Result] = (int(Reason.TOO_MANY_WAITERS),)
+
+
+class _Row:
+    """The sequence numbers of one session that ran in the entry `index`; `last` is the highest."""
+
+    __slots__ = ("index", "last", "sequences")
+
+    def __init__(self, index: int, sequences: list[int], last: int) -> None:
+        self.index = index
+        self.sequences = sequences
+        self.last = last
+
+
+def _last_of(row: _Row) -> int:
+    return row.last
+
+
+def _index_of(row: _Row) -> int:
+    return row.index
 
 
 class _Session:
-    """One session. `results` are the stored results by sequence number, `rows` the same grouped by
-    entry; `ends` is a heap of the last sequence number of each row, with its entry. `ran` has the
-    results of the current entry."""
+    """One session. `results` are the stored results by sequence number. `rows` groups them by
+    entry, in the order in which the floor passes them; `ran` is the row of the current entry."""
 
-    __slots__ = ("ends", "floor", "last_stamp_ms", "nbytes", "ran", "results", "rows", "token")
+    __slots__ = (
+        "floor",
+        "id",
+        "is_changed",
+        "last_stamp_ms",
+        "nbytes",
+        "ran",
+        "results",
+        "rows",
+        "token",
+    )
 
-    def __init__(self, token: int, floor: int, last_stamp_ms: int) -> None:
+    def __init__(self, session_id: int, token: int, floor: int, last_stamp_ms: int) -> None:
+        self.id = session_id
         self.token = token
         self.floor = floor
         self.last_stamp_ms = last_stamp_ms
         self.results: dict[int, Result] = {}
-        self.rows: dict[int, dict[int, Result]] = {}
-        self.ends: list[tuple[int, int]] = []
-        self.ran: dict[int, Result] = {}
+        self.rows: list[_Row] = []
+        self.ran: _Row | None = None
         self.nbytes = 0
+        self.is_changed = False
 
-    def add_row(self, index: int, row: dict[int, Result]) -> None:
-        """Adds the results of an entry, which must be in `results` already."""
-        self.rows[index] = row
-        heappush(self.ends, (max(row), index))
+    def add_row(self, row: _Row) -> None:
+        """Adds the row of an entry, whose results must be in `results` already."""
+        rows = self.rows
+        if rows and row.last < rows[-1].last:
+            insort(rows, row, key=_last_of)
+        else:
+            rows.append(row)
 
-    def forget(self, row: dict[int, Result]) -> None:
+    def forget(self, row: _Row) -> None:
         """Drops the results of a row."""
         results = self.results
-        for sequence in row:
+        for sequence in row.sequences:
+            if self.nbytes:
+                self.nbytes -= _bytes_in(results[sequence])
             del results[sequence]
-        if self.nbytes:
-            self.nbytes -= sum(map(_bytes_in, row.values()))
 
 
 class Sessions:
     """All sessions of a partition.
 
     For each entry call `begin`, then for each command `admit` and, if that returned None, `keep`;
-    then `end`. Call `finish` after entries were applied. The limits are part of the state machine:
+    then `end`. Call `finish` before the rows are needed. The limits are part of the state machine:
     replicas with different limits would diverge.
     """
 
@@ -98,7 +130,6 @@ class Sessions:
         self.last_session = 0
         self._sessions_max = sessions_max
         self._results_max = results_max
-        self._index = 0
         self._stamp_ms = 0
         self._clear()
 
@@ -109,7 +140,12 @@ class Sessions:
         # updated only when it reaches the top, which keeps `admit` cheap.
         self._idle: list[tuple[int, int]] = []
         self._changed: dict[int, _Session] = {}
-        self._ran: dict[int, _Session] = {}  # sessions with results in this entry
+        self._ran: list[_Session] = []  # sessions with results in this entry
+        self._latest: _Session | None = None  # the next command is likely to be of the same
+        self._index = 0
+        self._written_index = 0  # rows of later entries are in memory only
+        self.kept_bytes = 0
+        """Of the messages and replies in results since the last `finish`."""
 
     def load(self, txn: ReadTransaction, last_session: int) -> None:
         """Reloads everything from the store. Raises `CorruptState`."""
@@ -117,7 +153,7 @@ class Sessions:
         self.last_session = last_session
         for key, row in txn.scan(Table.SESSIONS, b""):
             session_id = _SESSION_KEY.unpack(key)[0]
-            session = _Session(*_SESSION_ROW.unpack(unseal(Table.SESSIONS, key, row)))
+            session = _Session(session_id, *_SESSION_ROW.unpack(unseal(Table.SESSIONS, key, row)))
             self._sessions[session_id] = session
             self._tokens[session.token] = session_id  # of two, the later one, as in `open`
             self._idle.append((session.last_stamp_ms, session_id))
@@ -130,12 +166,13 @@ class Sessions:
         session = self._sessions.get(session_id)
         if session is None:
             raise corrupt(Table.RESULTS, key, "results without a session")
-        row = cast("dict[int, Result]", unpack(body))
-        if not row or max(row) < session.floor:
+        results = cast("dict[int, Result]", unpack(body))
+        if not results or max(results) < session.floor:
             raise corrupt(Table.RESULTS, key, "results that should have been removed")
-        session.results.update(row)
-        session.nbytes += sum(map(_bytes_in, row.values()))
-        session.add_row(index, row)
+        session.results.update(results)
+        session.nbytes += sum(map(_bytes_in, results.values()))
+        session.add_row(_Row(index, list(results), max(results)))
+        self._written_index = max(self._written_index, index)
 
     def begin(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         """Called at the start of a log entry."""
@@ -145,34 +182,42 @@ class Sessions:
 
     def admit(self, session_id: int, sequence: int, floor: int) -> Result | None:
         """The answer to a command that must not run (again); None if it must run now."""
-        session = self._sessions.get(session_id)
+        session = self._find(session_id)
         stamp_ms = self._stamp_ms
         if session is None or stamp_ms - session.last_stamp_ms >= SESSION_IDLE_MS:
             return _UNKNOWN
         if stamp_ms != session.last_stamp_ms:
             session.last_stamp_ms = stamp_ms
-            self._changed[session_id] = session
+            self._note_change(session)
         if floor > session.floor:
-            self._raise_floor(session_id, session, floor)
+            self._raise_floor(session, floor)
         if sequence < session.floor:
             return _BELOW_FLOOR
         results = session.results
         if sequence in results:
             return results[sequence]
-        if len(results) >= self._results_max or session.nbytes >= RESULTS_BYTES_MAX:
+        if len(results) >= self._results_max:
+            return _TOO_MANY_RESULTS
+        if session.nbytes and session.nbytes >= RESULTS_BYTES_MAX:
             return _TOO_MANY_RESULTS
         return None
 
     def keep(self, session_id: int, sequence: int, result: Result) -> None:
         """Stores the result of a command that `admit` allowed."""
-        session = self._sessions[session_id]
+        session = self._find(session_id)
+        assert session is not None, "the command was admitted"
         session.results[sequence] = result
-        ran = session.ran
-        if not ran:
-            self._ran[session_id] = session
-        ran[sequence] = result
+        row = session.ran
+        if row is None:
+            session.ran = _Row(self._index, [sequence], sequence)
+            self._ran.append(session)
+        else:
+            row.sequences.append(sequence)
+            row.last = max(row.last, sequence)
         if len(result) > 2:
-            session.nbytes += _bytes_in(result)
+            nbytes = _bytes_in(result)
+            session.nbytes += nbytes
+            self.kept_bytes += nbytes
 
     def open(self, token: int, *, may_hide: bool = False) -> Result:
         """Returns the session of a token, or opens a new one."""
@@ -184,12 +229,12 @@ class Sessions:
             self.last_session = session_id = (self.last_session or _base(token)) + 1
             if may_hide and token >= HIDDEN_TOKEN:
                 session_id = self._hidden_id(token)
-            session = _Session(token, 0, self._stamp_ms)
+            session = _Session(session_id, token, 0, self._stamp_ms)
             self._sessions[session_id] = session
             self._tokens[token] = session_id
             heappush(self._idle, (self._stamp_ms, session_id))
         session.last_stamp_ms = self._stamp_ms
-        self._changed[session_id] = session
+        self._note_change(session)
         return 0, session_id
 
     def _hidden_id(self, token: int) -> int:
@@ -202,35 +247,63 @@ class Sessions:
                 return session_id
 
     def end(self) -> None:
-        """Called after an entry's commands: writes their results and removes expired sessions."""
-        for session_id, session in self._ran.items():
-            ran, session.ran = session.ran, {}
-            if max(ran) < session.floor:
-                session.forget(ran)
+        """Called after an entry's commands: closes their rows and removes expired sessions."""
+        while self._ran:
+            session = self._ran.pop()
+            row, session.ran = session.ran, None
+            assert row is not None, "the session has results in this entry"
+            if row.last < session.floor:
+                session.forget(row)
             else:
-                key = _RESULTS_KEY.pack(session_id, self._index)
-                self._txn.insert(Table.RESULTS, key, seal(key, pack(ran)))
-                session.add_row(self._index, ran)
-        self._ran.clear()
+                session.add_row(row)
+                self._note_change(session)
         if self._idle and self._idle[0][0] <= self._stamp_ms - SESSION_IDLE_MS:
             self._purge()
 
     def finish(self, txn: WriteTransaction) -> None:
-        """Writes the sessions that changed since the last time."""
-        for session_id, session in self._changed.items():
-            key = _SESSION_KEY.pack(session_id)
-            row = _SESSION_ROW.pack(session.token, session.floor, session.last_stamp_ms)
-            txn.put(Table.SESSIONS, key, seal(key, row))
+        """Writes the sessions that changed since the last time, and their new results."""
+        for session in self._changed.values():
+            session.is_changed = False
+            key = _SESSION_KEY.pack(session.id)
+            body = _SESSION_ROW.pack(session.token, session.floor, session.last_stamp_ms)
+            txn.put(Table.SESSIONS, key, seal(key, body))
+            for row in session.rows:
+                if row.index > self._written_index:
+                    key = _RESULTS_KEY.pack(session.id, row.index)
+                    results = {each: session.results[each] for each in row.sequences}
+                    txn.insert(Table.RESULTS, key, seal(key, pack(results)))
         self._changed.clear()
+        self._written_index = max(self._written_index, self._index)
+        self.kept_bytes = 0
 
-    def _raise_floor(self, session_id: int, session: _Session, floor: int) -> None:
+    def _find(self, session_id: int) -> _Session | None:
+        session = self._latest
+        if session is None or session.id != session_id:
+            session = self._latest = self._sessions.get(session_id)
+        return session
+
+    def _note_change(self, session: _Session) -> None:
+        if not session.is_changed:
+            session.is_changed = True
+            self._changed[session.id] = session
+
+    def _raise_floor(self, session: _Session, floor: int) -> None:
         session.floor = floor
-        self._changed[session_id] = session
-        ends = session.ends
-        while ends and ends[0][0] < floor:
-            index = heappop(ends)[1]
-            session.forget(session.rows.pop(index))
-            self._txn.delete(Table.RESULTS, _RESULTS_KEY.pack(session_id, index))
+        self._note_change(session)
+        rows = session.rows
+        passed = 0
+        while passed < len(rows) and rows[passed].last < floor:
+            session.forget(rows[passed])
+            self._delete(session, rows[passed])
+            passed += 1
+        if passed == 1:
+            rows.pop(0)  # The usual case, which needs no slice.
+        elif passed:
+            del rows[:passed]
+
+    def _delete(self, session: _Session, row: _Row) -> None:
+        if row.index <= self._written_index:
+            self._txn.delete(Table.RESULTS, _RESULTS_KEY.pack(session.id, row.index))
 
     def _purge(self) -> None:
         """Removes expired sessions in order of last use and id, within `PURGE_ROWS_MAX` rows."""
@@ -241,22 +314,25 @@ class Sessions:
             if stamp_ms != session.last_stamp_ms:
                 heapreplace(self._idle, (session.last_stamp_ms, session_id))
                 continue
-            for index in list(islice(session.rows, budget - 1)):
-                del session.rows[index]
-                self._txn.delete(Table.RESULTS, _RESULTS_KEY.pack(session_id, index))
+            # The floor of an expired session stays, so its rows may take another order.
+            rows = sorted(session.rows, key=_index_of)
+            session.rows = rows[budget - 1 :]
+            for row in rows[: budget - 1]:
+                self._delete(session, row)
                 budget -= 1
             if session.rows:
                 return  # the next entry continues with this session
-            self._remove(session_id, session)
+            self._remove(session)
             budget -= 1
 
-    def _remove(self, session_id: int, session: _Session) -> None:
+    def _remove(self, session: _Session) -> None:
         heappop(self._idle)
-        del self._sessions[session_id]
-        self._changed.pop(session_id, None)
-        if self._tokens.get(session.token) == session_id:
+        del self._sessions[session.id]
+        self._changed.pop(session.id, None)
+        self._latest = None
+        if self._tokens.get(session.token) == session.id:
             del self._tokens[session.token]
-        self._txn.delete(Table.SESSIONS, _SESSION_KEY.pack(session_id))
+        self._txn.delete(Table.SESSIONS, _SESSION_KEY.pack(session.id))
 
 
 def _bytes_in(result: Result) -> int:

@@ -31,6 +31,7 @@ SOON_MS: Final = 20
 
 NEVER_MS: Final = 2**64 - 1
 _TIME_BYTES: Final = 8
+_KINDS: Final = [bytes((kind,)) for kind in range(256)]
 
 
 class Timers:
@@ -62,20 +63,20 @@ class Timers:
 
         Adding the same time, kind and `what` twice makes one timer. `what` has at most 400 bytes.
         """
-        key = at_ms.to_bytes(_TIME_BYTES, "big") + bytes((kind,)) + what
+        key = _key_of(at_ms, kind, what)
         txn.put(Table.TIMERS, key, seal(key, b""))
         self._earliest_ms = min(self._earliest_ms, at_ms)
 
     def insert(self, txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
         """Like `add`, for a timer that must not exist yet."""
-        key = at_ms.to_bytes(_TIME_BYTES, "big") + bytes((kind,)) + what
+        key = _key_of(at_ms, kind, what)
         txn.insert(Table.TIMERS, key, seal(key, b""))
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
 
     def remove(self, txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
         """Deletes a timer. Raises `CorruptState` when it does not exist."""
-        key = at_ms.to_bytes(_TIME_BYTES, "big") + bytes((kind,)) + what
+        key = _key_of(at_ms, kind, what)
         if txn.delete(Table.TIMERS, key):
             return
         if key not in self._to_run:
@@ -113,7 +114,11 @@ class Timers:
 
 def discard_timer(txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
     """Deletes a timer that may have run already, of an object that was deleted."""
-    txn.delete(Table.TIMERS, at_ms.to_bytes(_TIME_BYTES, "big") + bytes((kind,)) + what)
+    txn.delete(Table.TIMERS, _key_of(at_ms, kind, what))
+
+
+def _key_of(at_ms: int, kind: int, what: bytes) -> bytes:
+    return at_ms.to_bytes(_TIME_BYTES, "big") + _KINDS[kind] + what
 
 
 def _time_of(key: bytes) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, cast
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -217,3 +218,25 @@ def test_scans_that_begin_among_deleted_rows_do_not_walk_them_again() -> None:
         overlay.delete(Table.KV, name)
     assert all(next(overlay.scan(Table.KV, name))[0] == names[-1] for name in names)
     assert len(walked) <= 3 * len(names)
+
+
+@pytest.mark.parametrize("stored", [[], [(b"z", b"")]])
+def test_rows_that_come_and_go_in_memory_cost_one_scan_below(
+    stored: list[tuple[bytes, bytes]],
+) -> None:
+    starts = []
+
+    class Below:
+        def get(self, table, key):
+            return None
+
+        def scan(self, table, start):
+            starts.append(start)
+            return iter(stored)
+
+    overlay = Overlay(Below())
+    for name in (b"a", b"b", b"c"):
+        overlay.insert(Table.KV, name, b"")
+        assert next(overlay.scan(Table.KV, b"")) == (name, b"")
+        assert overlay.delete(Table.KV, name)
+    assert starts == [b""]

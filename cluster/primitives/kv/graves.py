@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.primitives.kv.kept import RING
 from cluster.primitives.kv.past import earlier_of, empty_head, forget
@@ -25,7 +25,7 @@ ROWS_PER_GRAVE = RING + 2
 """Limits on history rows that one log entry deletes: a base, and so many for each grave that it
 adds. This is the most that a grave can have, so the backlog does not grow."""
 
-_NEVER_MS = 2**64
+_NEVER_MS: Final = 2**64
 _GRAVE_KEY = Struct(">Q")
 _GRAVE = Struct("<Q16sQ")  # died_ms, digest, writes
 _HELD = Struct("<BQ")  # earlier versions, and the bytes of all; only where history is bounded
@@ -33,8 +33,8 @@ _BYTES = Struct("<Q")
 _BYTES_ROW = b"graves"
 """META key of the bytes that all dead keys keep, if there are any."""
 
-_HISTORY = Table.HISTORY
-_GRAVES = Table.GRAVES
+_HISTORY: Final = Table.HISTORY
+_GRAVES: Final = Table.GRAVES
 
 
 class Grave(NamedTuple):
@@ -149,10 +149,13 @@ class Graves:
     def collect(self, txn: WriteTransaction, stamp_ms: int) -> None:
         """Deletes the oldest graves, if they are too many or too old; called at the end of each log
         entry."""
-        room = ROWS_PER_ENTRY + ROWS_PER_GRAVE * self._added
-        self._added = 0
+        added, self._added = self._added, 0
+        if not self.count:
+            self._due_ms = _NEVER_MS
+            return
         if stamp_ms < self._due_ms and self.count <= DEAD_KEYS_MAX:
             return
+        room = ROWS_PER_ENTRY + ROWS_PER_GRAVE * added
         excess = self.count - DEAD_KEYS_MAX
         due: list[tuple[bytes, Grave]] = []
         self._due_ms = _NEVER_MS

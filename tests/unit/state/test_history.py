@@ -123,10 +123,10 @@ class TestVersions:
         monkeypatch.setattr(Overlay, "get", watched_get)
         monkeypatch.setattr(Overlay, "put", watched_put)
         bench.run(put(b"a", b"1"))
-        assert (looked_at, written) == ([Table.KV], [Table.KV, Table.META])
+        assert (looked_at, written) == ([Table.KV], [Table.KV])
         bench.run(put(b"a", b"2"))
         assert looked_at == [Table.KV] * 2
-        assert written[2:] == [Table.HISTORY, Table.KV, Table.META]
+        assert written[1:] == [Table.HISTORY, Table.KV]
 
 
 class TestDeadKeys:

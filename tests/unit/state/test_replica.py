@@ -16,6 +16,7 @@ from cluster.state.overlay import Overlay
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from cluster.storage.records import Entry
+from flo.wire.queue_messages import DELIVERY_CONSUME
 from tests.unit.state.helpers import (
     START_MS,
     Bench,
@@ -29,6 +30,7 @@ from tests.unit.state.helpers import (
     put,
     within,
 )
+from tests.unit.state.queue_bench import configure, dequeue, enqueue
 
 if TYPE_CHECKING:
     from cluster.state.commands import Result
@@ -211,6 +213,17 @@ class TestMuchThatIsNotStored:
             most = max(most, bench.replica.unstored_bytes)
         assert 0.9 * UNSTORED_BYTES_MAX < most < 1.2 * UNSTORED_BYTES_MAX
         assert bench.replica.stored_index > 20
+
+    def test_results_in_memory_count_too(self) -> None:
+        """Each dequeue removes a row and leaves its message in a result."""
+        bench, size = Bench(), UNSTORED_BYTES_MAX // 8
+        session = bench.one(open_session(7))[1]
+        assert isinstance(session, int)
+        bench.run(configure(DELIVERY_CONSUME), *[enqueue(bytes(size))] * 4)
+        bench.replica.store()
+        for sequence in range(1, 5):
+            bench.run(within(Triple(session, sequence, 1), dequeue()))
+        assert bench.replica.unstored_bytes > 4 * size
 
     def test_apply_stops_when_unstored_changes_reach_the_limit(
         self, monkeypatch: pytest.MonkeyPatch
