@@ -75,7 +75,7 @@ class Rounds:
         if self._running is None:
             self.commands.refuse_overdue_scripts()
         self._slice_end = self._clock.monotonic() + SLICE_S
-        with self._replica.view() as (txn, _):
+        with self._replica.view(whole=False) as (txn, _):
             running, self._running = self._running, None
             if running is None:
                 self.stamp_ms, self._index = now_ms, self.group.last_index
