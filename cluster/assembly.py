@@ -25,6 +25,7 @@ from cluster.partition.alarm import Alarm
 from cluster.partition.partition import Partition
 from cluster.partition.postman import Postman
 from cluster.partition.storing import Storing
+from cluster.partition.ticking import Ticking
 from cluster.partition.transactions import Budget
 from cluster.partition.turn import Turns
 from cluster.primitives.runs.posts import POSTED
@@ -38,6 +39,7 @@ from cluster.routing.forwarding import Forwarding
 from cluster.routing.leadership import Leadership
 from cluster.routing.router import Router
 from cluster.routing.scan_cursors import ScanCursors
+from cluster.storage.files import free_bytes
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
@@ -134,6 +136,10 @@ class Assembly:
             request_turn=self.request_turn,
             on_failure=self._on_failure,
             log_bytes_max=config.limits.log_bytes_max,
+            free_bytes=partial(free_bytes, config.data_dir),
+        )
+        self._ticking = Ticking(
+            self.groups, self._handler.pulses, self.turns, devices.network, clock
         )
         self.storing = Storing(self.groups, clock)
         self.upgrade = Upgrade(
@@ -281,6 +287,7 @@ class Assembly:
             has_room=devices.network.has_room,
             learner=self._repairs.learner(number, self.groups.get(number)),
             note_level=data.can_note_level,
+            pulses=self._handler.pulses,
         )
         return Partition(
             number,
@@ -354,20 +361,19 @@ class Assembly:
     @property
     def is_idle(self) -> bool:
         """True if no partition needs the next tick."""
-        return all(map(self._waits_for_nothing, self.groups.values()))
+        return self._ticking.is_idle
 
     def tick(self) -> None:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
+        self._ticking.pulse()
         if self._pauses.noticed():
             return
         if self._lacks_control:
             self._join_control()
         if self.access is not None:
             self.access.tick()
-        for number, partition in self.groups.items():
-            if self._handler.may_take_part(number):
-                partition.tick()
-                self.turns.request(partition)
+        self._ticking.tick()
+        self.dispatcher.note_silent(self._handler.pulses.silent())
         self.dispatcher.tick()
         self.postman.tick()
         self.backups.tick()
@@ -385,11 +391,3 @@ class Assembly:
     def _lacks_control(self) -> bool:
         is_due = self._control is not None and self._data.directory.level >= ACCESS
         return is_due and CONTROL not in self.groups
-
-    def _waits_for_nothing(self, partition: Partition) -> bool:
-        if partition.broken:
-            return True
-        leader = partition.group.leader
-        # Without a reachable leader, an election is due soon.
-        in_sight = leader == self._config.node_id or self._devices.network.connected(leader)
-        return in_sight and partition.is_idle

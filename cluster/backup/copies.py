@@ -96,8 +96,9 @@ class Copies:
         committed = min(partition.group.commit_index, log.last_index)
         end = min(asked.last, committed, first + _ENTRIES_MAX) + 1
         records: list[bytes] = []
-        for _, term, data in log.entries(first, max(first, end), _PIECE_BYTES):
-            records += (RECORD_HEAD.pack(term, len(data), crc32(data)), data)
+        for entry in log.entries(first, max(first, end), _PIECE_BYTES):
+            data = entry.data
+            records += (RECORD_HEAD.pack(entry.term, len(data), crc32(data)), data)
         return 0, b"".join(records)
 
     def tick(self) -> None:

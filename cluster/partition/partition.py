@@ -63,6 +63,8 @@ class Partition:
     """Set by `LogGuard`: the write-ahead log has no space, or exceeds its limit."""
     is_held = False
     """Set for a moment by a cut (`cluster/backup/holds.py`): commands stay queued."""
+    is_asleep = False
+    """True while only a message, a call or news of the pulses can give this replica work."""
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
     _apply_due = True
@@ -181,7 +183,7 @@ class Partition:
         if self.broken or not self.takes_part:
             return None
         try:
-            with self.replica.view() as (txn, _):
+            with self.replica.view(whole=False) as (txn, _):
                 return read(txn)
         except CorruptState as error:
             self._break(error)
@@ -191,6 +193,7 @@ class Partition:
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
         """Handles a Raft or snapshot message from a peer; true if it needs a turn."""
+        self.is_asleep = False
         if self.broken:
             return False
         try:
@@ -205,22 +208,27 @@ class Partition:
             self._break(error)
         return True
 
-    def tick(self) -> None:
-        """Runs Raft's timers, the timeouts of calls, and work that a follower has postponed."""
-        self._apply_due = True
+    def tick(self) -> bool:
+        """Runs Raft's timers, the timeouts of calls, and work that a follower has postponed; true
+        if it needs a turn."""
+        self._apply_due, rests = True, False
         if not self.broken:
             try:
-                self.group.tick()
+                rests = self.group.tick()
             except BROKEN as error:
                 self._break(error)
         if self.disk_full:
             self.store()
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
-        self.look_at_time()
+        is_due = self.look_at_time()
+        rests = rests and not (is_due or self.unanswered or self.disk_full)
+        self.is_asleep = rests and not len(self.waiting) and not len(self.transactions)
+        return not rests
 
     def before_sync(self, *, may_propose: bool = True) -> None:
         """Proposes queued commands and lets the Raft group decide what to send."""
+        self.is_asleep = False
         if self.broken:
             return
         try:
@@ -335,13 +343,15 @@ class Partition:
         except BROKEN as error:
             self._break(error)
 
-    def look_at_time(self) -> None:
+    def look_at_time(self) -> bool:
         """Has an empty entry carry the time if something is due: at once if calls are blocked,
-        else after `_HOUSEKEEPING_MS`, as any command does it too."""
+        else after `_HOUSEKEEPING_MS`, as any command does it too. True if something is due."""
         self._proposing.time_due = False
-        if not self.broken and self.group.accepts_proposals and self.group.is_ready:
-            behind_ms = self.stamps.now_ms() - self.replica.due_ms
-            self._proposing.time_due = behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
+        if self.broken or not self.group.accepts_proposals or not self.group.is_ready:
+            return False
+        behind_ms = self.stamps.now_ms() - self.replica.due_ms
+        self._proposing.time_due = behind_ms >= (0 if len(self.waiting) else _HOUSEKEEPING_MS)
+        return behind_ms >= 0
 
     # --- leadership ---
 

@@ -133,6 +133,12 @@ class Turns:
             self._scheduled = True
             self._call_soon(self._run)
 
+    def tick(self) -> None:
+        """Tries again to write records that found no space."""
+        if self._found_no_space is not None and self._clock.monotonic() >= self._write_again_at:
+            for partition in self._waiting:
+                self.request(partition)
+
     @property
     def disk_is_stuck(self) -> bool:
         """True when a sync takes so long that this node should lead no partition."""

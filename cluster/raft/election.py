@@ -3,14 +3,15 @@
 A replica that cannot hear the leader must not depose it (Raft thesis section 9.6, row 26 of
 DESIGN.md): before it raises its term it asks whether it could win. A peer agrees if the candidate's
 log is up to date and the peer has no connected leader that it heard within the minimum timeout.
-When the connection to the leader breaks, followers campaign in order of rank, without waiting for a
-timeout.
+When the connection to the leader breaks, or its node falls silent, followers campaign in order of
+rank, without waiting for a timeout.
 """
 
 from dataclasses import dataclass
 from math import inf
 from random import Random
 
+from cluster.raft.pulses import Pulses
 from cluster.raft.types import GroupConfig, NodeId
 
 
@@ -25,7 +26,12 @@ class LogEnd:
 class Election:
     """Timers and pre-vote of one replica, independent of messages and the core."""
 
-    def __init__(self, config: GroupConfig, rng: Random) -> None:
+    def __init__(self, config: GroupConfig, rng: Random, pulses: Pulses) -> None:
+        self.is_vouched = False
+        """At the last `watch`, pulses vouched for the leader: there is no deadline."""
+        self._is_silent = False
+        self._pulses = pulses
+        self._group_id = config.group_id
         self._config = config
         self._rng = rng
         self._deadline = inf
@@ -50,24 +56,40 @@ class Election:
 
     def heard_leader(self, now: float) -> None:
         self._heard_leader_at = now
+        if not self.is_vouched:
+            self.restart_deadline(now)
+
+    def watch(self, now: float, leader: NodeId, term: int) -> None:
+        """Follows what the pulses say of the leader."""
+        is_vouched = self._pulses.vouches(leader, self._group_id, term)
+        is_silent = self._pulses.is_silent(leader)
+        if is_vouched != self.is_vouched or is_silent != self._is_silent:
+            if is_silent:
+                self.hurry(now, leader=leader)
+            else:
+                self.restart_deadline(now)
+            self.is_vouched, self._is_silent = is_vouched, is_silent
 
     def hurry(self, now: float, *, leader: NodeId) -> None:
-        """Campaigns soon, as there is certainly no leader: its connection broke, or none is known
+        """Campaigns soon, as there is no leader: it is disconnected or silent, or none is known
         yet.
 
         `leader` is the lost one, 0 for none; the other followers are ranked without it.
         """
         followers = [node for node in self._config.replicas if node != leader]
         rank = followers.index(self._config.node_id)
-        self._deadline = min(self._deadline, now + rank * self._config.failover_step_s)
+        soon = now + rank * self._config.failover_step_s
+        self._deadline = soon if self.is_vouched else min(self._deadline, soon)
+        self.is_vouched = self._is_silent = False
 
     def leading(self) -> None:
         """A leader has no deadline."""
         self._deadline = inf
         self._granted = None
+        self.is_vouched = self._is_silent = False
 
     def is_due(self, now: float) -> bool:
-        return now >= self._deadline
+        return now >= self._deadline and not self.is_vouched
 
     # --- asking ---
 
@@ -92,6 +114,9 @@ class Election:
 
     # --- being asked ---
 
-    def has_live_leader(self, now: float, *, leader_connected: bool) -> bool:
-        """Whether a pre-vote must be refused because a leader is alive."""
-        return leader_connected and now - self._heard_leader_at < self._config.election_min_s
+    def has_live_leader(self, now: float, leader: NodeId, term: int) -> bool:
+        """Whether a pre-vote must be refused because a connected leader is alive."""
+        if self._pulses.is_late(leader):
+            return False
+        was_heard = now - self._heard_leader_at < self._config.election_min_s
+        return was_heard or self._pulses.vouches(leader, self._group_id, term)

@@ -7,7 +7,7 @@ No method blocks or does I/O. `cluster/partition/turn.py` has the order of the c
 
 from collections.abc import Callable, Mapping
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.raft import messages
 from cluster.raft.core import Core
@@ -16,6 +16,7 @@ from cluster.raft.inbound import Inbound
 from cluster.raft.journal import CoreJournal
 from cluster.raft.learning import Learner, Learning
 from cluster.raft.outbox import Outbox, SyncedLog
+from cluster.raft.pulses import Pulses
 from cluster.raft.reads import ReadIndex, ReadReady, Token
 from cluster.raft.replication import Replication
 from cluster.raft.types import (
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
     from cluster.storage.records import Entry
 
+_KINDS: Final = [bytes((kind,)) for kind in range(256)]
+
 
 def _always(_which: int) -> bool:
     return True
@@ -44,7 +47,8 @@ class RaftGroup:
 
     `has_room` tells whether the connection to a peer can take more entries. `learner` is set for a
     replica that lost its disk: see `cluster.raft.learning`. A follower calls `note_level` before it
-    accepts an entry that raises the level; while that returns false, it accepts none.
+    accepts an entry that raises the level; while that returns false, it accepts none. Without
+    `pulses`, heartbeats never stop.
     """
 
     def __init__(
@@ -59,6 +63,7 @@ class RaftGroup:
         has_room: Callable[[NodeId], bool] = _always,
         learner: Learner | None = None,
         note_level: Callable[[int], bool] = _always,
+        pulses: Pulses | None = None,
     ) -> None:
         self.config = config
         self.is_leader = False
@@ -67,14 +72,14 @@ class RaftGroup:
         self._log = log
         self._clock = clock
         self._heartbeat_due = False
-        self._next_core_tick = 0.0
+        self._next_heartbeat = self._next_probe = 0.0
+        self._pulses = pulses or Pulses()
         self._transfer_to: NodeId = 0
         self._transfer_until = 0.0
         self._lost_reads: list[Token] = []
-        self.applied_index = applied_index
         self._outbox = Outbox(wal, log)
         self._reads = ReadIndex(config.node_id, config.majority)
-        self._election = Election(config, rng)
+        self._election = Election(config, rng, self._pulses)
         self._replication = Replication(
             group_id=config.group_id,
             peers=config.peers,
@@ -86,23 +91,23 @@ class RaftGroup:
         self._learning = Learning(
             config.group_id, learner, log=log, outbox=self._outbox, replication=self._replication
         )
-        self._journal = CoreJournal(log, applied_index)
+        journal = CoreJournal(log, applied_index)
         self._inbound = Inbound(
             config=config,
             clock=clock,
             wal=wal,
             log=log,
-            journal=self._journal,
+            journal=journal,
             election=self._election,
             replication=self._replication,
             reads=self._reads,
             outbox=self._outbox,
             learning=self._learning,
-            applied_index=lambda: self.applied_index,
             note_level=note_level,
         )
-        self._core = Core(config, self._journal, clock, self)
+        self._core = Core(config, journal, clock, self)
         self._inbound.attach(self._core)
+        self.note_applied(applied_index)
         self._election.restart_deadline(clock.monotonic())
         if not config.peers:
             self._election.hurry(clock.monotonic(), leader=0)
@@ -192,7 +197,8 @@ class RaftGroup:
             raise NotLeaderError(0 if self.is_leader else self._core.leader)
         if not self._wal.has_room(len(payload)):
             raise LogFullError
-        return Position(self._core.term, self._core.append(bytes((kind,)) + payload))
+        term = self._core.term
+        return Position(term, self._core.append(_KINDS[kind] + payload, term))
 
     def read(self, token: Token) -> None:
         """Requests a read index; the token is returned by `take_reads` or `take_lost_reads`.
@@ -209,27 +215,23 @@ class RaftGroup:
 
         Raises MalformedMessageError (drop it) or InvariantBrokenError (stop the replica).
         """
-        needs_turn = self._inbound.step(sender, message)
-        self._note_commit()
-        return needs_turn or self._transfer_to != 0
+        return self._inbound.step(sender, message) or self._transfer_to != 0
 
-    def tick(self) -> None:
-        """Runs timers; call it every few tens of milliseconds."""
+    def tick(self) -> bool:
+        """Runs timers; call it every few tens of milliseconds. Returns true if the replica rests:
+        it needs no tick and no turn before an input, or before the pulses have news."""
         now = self._clock.monotonic()
         if self._learning.learner is not None:
             self._learning.ask(now)
-        elif self.is_leader:
-            if self._learning.election_wanted:
-                self._let_elect()
-            if self._transfer_to and now >= self._transfer_until:
-                self._transfer_to = 0
-            if now >= self._next_core_tick:
-                self._next_core_tick = now + self.config.heartbeat_s / 2
-                self._probe(self._reads.unconfirmed)
-                self._inbound.pass_signs_of_life()
-                self._count()
-        elif self._election.is_due(now):
-            self._campaign(now)
+            return False
+        if self.is_leader:
+            rests = self._lead(now)
+        else:
+            self._election.watch(now, self._core.leader, self._core.term)
+            rests = self._election.is_vouched
+            if self._election.is_due(now):
+                self._campaign(now)
+        return rests and self.applied_index == self._log.last_index and self._outbox.is_empty
 
     def end_learning(self) -> None:
         """Makes this replica a normal one. The caller must have recorded that on disk before."""
@@ -271,10 +273,9 @@ class RaftGroup:
 
     def advance(self) -> None:
         """Handles inputs since the last turn: counts acknowledgements, sends probes and entries."""
-        if self._inbound.acks_arrived:
-            self._count()
         if not self.is_leader:
             return
+        self._count()
         if self.reads_can_start:
             followers = self._reads.followers_to_ask(self._replication.connected)
             self._probe(self._reads.start_round(self._core.commit_index), followers)
@@ -293,17 +294,7 @@ class RaftGroup:
 
     def after_sync(self) -> None:
         """Counts acknowledgements that waited for this node's own sync."""
-        if not self.is_leader:
-            return
-        durable = self._log.durable_index
-        if self._core.commit_index >= durable:
-            return
-        behind = not self.config.peers
-        for peer in self.config.peers:
-            if self._core.match_index(peer) < min(self._replication.acked(peer), durable):
-                self._inbound.pass_acknowledgement(peer)
-                behind = True
-        if behind:
+        if self.is_leader:
             self._count()
 
     def take_synced(self) -> list[Outgoing]:
@@ -318,7 +309,7 @@ class RaftGroup:
 
     def note_applied(self, index: int) -> None:
         """Notes that the state machine has applied everything up to `index`."""
-        self.applied_index = index
+        self.applied_index = self._inbound.applied_index = index
 
     def take_reads(self) -> list[ReadReady]:
         """Reads whose index a majority has confirmed; answer them once it is applied."""
@@ -334,16 +325,13 @@ class RaftGroup:
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
         self._inbound.core_sends(peer, message)
 
-    def core_wants_append(self) -> None:
-        self._heartbeat_due = True
-
     def core_resets_deadline(self) -> None:
         self._election.restart_deadline(self._clock.monotonic())
 
     def core_changed_role(self, old: Role, new: Role) -> None:
         self.is_leader = new is Role.LEADER
         if new is Role.LEADER:
-            self._replication.begin_term()
+            self._replication.begin_term(self._clock.monotonic())
             self._election.leading()
         elif old is Role.LEADER:
             self._transfer_to = 0
@@ -355,20 +343,32 @@ class RaftGroup:
     # --- inside ---
 
     def _count(self) -> None:
-        """Lets the core count acknowledgements, to advance the commit index or step down."""
-        self._inbound.acks_arrived = False
-        if self.config.peers:
-            self._core.tick()
-        elif self._log.durable_index >= self._core.noop_index:
-            # Row 6: in a group of one, the core would commit entries that are not synced.
-            self._core.tick_durable()
-        self._note_commit()
+        """Commits what a majority has synced; entries of earlier terms only with one of this term
+        (row 16)."""
+        core, durable_index = self._core, self._log.durable_index
+        if core.commit_index < durable_index:
+            index = self._replication.majority_index(durable_index)
+            if index >= core.noop_index:
+                core.commit(index)
 
-    def _note_commit(self) -> None:
-        commit = self._core.commit_index
-        if commit > self._journal.committed:
-            self._journal.committed = commit
-            self._log.note_commit(commit)
+    def _lead(self, now: float) -> bool:
+        if self._learning.election_wanted:
+            self._let_elect()
+        if self._transfer_to and now >= self._transfer_until:
+            self._transfer_to = 0
+        may_rest = not (self._transfer_to or self._reads.unconfirmed or self._reads.has_waiting)
+        heard_at = self._replication.look_around(now, self._pulses, may_rest=may_rest)
+        if now - heard_at >= self.config.leader_fallback_s:
+            self._core.resign()
+            return False
+        if now >= self._next_probe:
+            self._next_probe = now + self.config.heartbeat_s / 2
+            self._probe(self._reads.unconfirmed)
+        if may_rest and self._replication.all_rest:
+            return True
+        if now >= self._next_heartbeat:
+            self._next_heartbeat, self._heartbeat_due = now + self.config.heartbeat_s, True
+        return False
 
     def _campaign(self, now: float) -> None:
         round_number = self._election.start_round(now)

@@ -47,10 +47,11 @@ class Inbound:
         reads: "ReadIndex",
         outbox: "Outbox",
         learning: "Learning",
-        applied_index: "Callable[[], int]",
         note_level: "Callable[[int], bool]",
     ) -> None:
         self._config = config
+        self._group_id = config.group_id
+        self._peers = config.peers
         self._clock = clock
         self._wal = wal
         self._log = log
@@ -59,7 +60,8 @@ class Inbound:
         self._replication = replication
         self._reads = reads
         self._outbox = outbox
-        self._applied_index = applied_index
+        self.applied_index = 0
+        """For replies; the group sets it."""
         self._note_level = note_level
         self._take_from = 0.0
         """No entries are accepted before this time, since a level could not be recorded."""
@@ -73,20 +75,12 @@ class Inbound:
         """The last term whose leader asked this replica to take over."""
         self.elections = 0
         """How often this replica has stood for election against others."""
-        self.acks_arrived = False
-        """The core has received acknowledgements that it has not counted yet."""
-        self._heard: set[NodeId] = set()
-        """Followers that replied, but acknowledged only what is committed already."""
         self._handlers: dict[object, Callable[[NodeId, list[object]], None]] = {
-            messages.APPEND: self._on_append,
-            messages.APPEND_REPLY: self._on_append_reply,
             messages.VOTE: self._on_vote,
             messages.VOTE_REPLY: self._on_vote_reply,
             messages.PREVOTE: self._on_prevote,
             messages.PREVOTE_REPLY: self._on_prevote_reply,
             messages.TIMEOUT_NOW: self._on_timeout_now,
-            messages.PROBE: self._on_probe,
-            messages.PROBE_REPLY: self._on_probe_reply,
             messages.TERM: self._on_term,
             messages.APPEND_PROGRESS: self._on_append_progress,
             messages.LEARN: learning.on_learn,
@@ -100,28 +94,38 @@ class Inbound:
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
         """See `RaftGroup.step`."""
-        if sender not in self._config.peers:
+        if sender not in self._peers:
             raise MalformedMessageError(f"node {sender} is no replica of this group")
-        kind = message[0] if message else None
-        handler = self._handlers.get(kind) if type(kind) is int else None
-        if handler is None:
-            raise MalformedMessageError(f"unknown message kind {kind!r}")
-        if self._learning.learner is not None and kind in _NOT_FOR_LEARNERS:
+        head = message[0] if message else None
+        if type(head) is not int:
+            raise MalformedMessageError(f"unknown message kind {head!r}")
+        kind: int = head
+        fields, core = message[2:], self._core
+        if kind == messages.APPEND:
+            self._on_append(sender, fields)
+        elif kind == messages.APPEND_REPLY:
+            self._on_append_reply(sender, fields)
+            is_news = self._replication.acked(sender) > core.commit_index
+            return is_news or self._replication.has_more(sender) or not core.is_leader
+        elif self._learning.learner is not None and kind in _NOT_FOR_LEARNERS:
             return False
-        handler(sender, message[2:])
-        if not self._core.is_leader:
-            return True
-        if kind == messages.PROBE_REPLY:
-            return self._reads.has_ready
-        if kind == messages.APPEND_REPLY:
-            return self.acks_arrived or self._replication.has_more(sender)
+        elif kind == messages.PROBE:
+            self._on_probe(sender, fields)
+        elif kind == messages.PROBE_REPLY:
+            self._on_probe_reply(sender, fields)
+            return self._reads.has_ready or not core.is_leader
+        elif kind in self._handlers:
+            self._replication.disturb(sender)
+            self._handlers[kind](sender, fields)
+        else:
+            raise MalformedMessageError(f"unknown message kind {kind!r}")
         return True
 
     # --- append_entries, follower's side ---
 
     def _on_append(self, sender: NodeId, fields: list[object]) -> None:
         append = messages.decode_append(fields)
-        core = self._core
+        core, log = self._core, self._log
         if append.term < core.term:
             self._tell_term(sender)
             return
@@ -129,15 +133,33 @@ class Inbound:
             raise InvariantBrokenError(
                 f"nodes {core.leader} and {sender} both lead term {core.term}"
             )
-        if append.entries and not self._has_room(sum(len(e[0]) for e in append.entries)):
+        now, nbytes = self._clock.monotonic(), 0
+        for entry in append.entries:
+            nbytes += len(entry[0])
+        if nbytes and not self._has_room(nbytes, now):
             # The disk is full: accept the heartbeat, but no entries.
             append.entries = []
         elif append.level and not self._note_level(append.level):
-            self._take_from = self._clock.monotonic() + _LEVEL_AGAIN_S
+            self._take_from = now + _LEVEL_AGAIN_S
             append.entries = []
-        self._election.heard_leader(self._clock.monotonic())
+        self._election.heard_leader(now)
+        is_at_end = append.prev_index == log.last_index and append.prev_term == log.last_term
+        if is_at_end and append.term == core.term and sender == core.leader:
+            self._follow(sender, append)
+        else:
+            self._compare(sender, append)
+
+    def _follow(self, leader: NodeId, append: messages.Append) -> None:
+        """The usual case: the known leader continues the log where it ends."""
+        for data, _, term in append.entries:
+            self._core.append(data, term)
+        last_index = self._log.last_index
+        self._core.commit(min(append.commit, last_index))
+        self._reply(leader, append, last_index + 1, reset=False, success=True)
+
+    def _compare(self, sender: NodeId, append: messages.Append) -> None:
         self._handling = append
-        core.receive(
+        self._core.receive(
             sender,
             {
                 "type": "append_entries",
@@ -152,7 +174,7 @@ class Inbound:
 
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
         """Converts a message of the core into one of this protocol."""
-        kind, group, term = message["type"], self._config.group_id, self._core.term
+        kind, group, term = message["type"], self._group_id, message.get("term")
         if kind == "next_node_idx":
             self._reply_to_append(peer, message)
         elif kind == "request_vote":
@@ -170,30 +192,35 @@ class Inbound:
             raise InvariantBrokenError("the core answers an append_entries that never came")
         next_index = cast(int, message["next_node_idx"])
         reset, success = bool(message["reset"]), bool(message["success"])
-        if success:
-            self._note_verified(next_index - 1)
-        elif reset and not self._has_room(self._config.message_bytes):
+        if reset and not self._has_room(self._config.message_bytes, self._clock.monotonic()):
             # Do not ask for entries while the disk is full: they would be refused, and asked for
             # again at once.
             reset = False
         elif reset and self._log.term_at(append.prev_index) is not None:
-            next_index = self._first_to_send_anew(append.prev_index)
+            next_index = self._first_to_send_anew(append.prev_index, append.term)
+        self._reply(peer, append, next_index, reset=reset, success=success)
+
+    def _reply(
+        self, peer: NodeId, append: messages.Append, next_index: int, *, reset: bool, success: bool
+    ) -> None:
+        if success:
+            self._note_verified(next_index - 1, append.term)
         reply = (
             messages.APPEND_REPLY if self._learning.learner is None else messages.APPEND_PROGRESS,
-            self._config.group_id,
-            self._core.term,
+            self._group_id,
+            append.term,
             append.sequence,
             next_index,
             reset,
             success,
-            self._applied_index(),
+            self.applied_index,
         )
         self._outbox.send_synced((peer, reply))
 
-    def _has_room(self, nbytes: int) -> bool:
-        return self._clock.monotonic() >= self._take_from and self._wal.has_room(nbytes)
+    def _has_room(self, nbytes: int, now: float) -> bool:
+        return now >= self._take_from and self._wal.has_room(nbytes)
 
-    def _first_to_send_anew(self, prev_index: int) -> int:
+    def _first_to_send_anew(self, prev_index: int, term: int) -> int:
         """The next entry to request after entry `prev_index` turned out to have another term.
 
         The core would go back entry by entry. Here the whole run of entries with the wrong term is
@@ -201,54 +228,25 @@ class Inbound:
         agree.
         """
         first = max(self._log.first_index_of_term_run(prev_index), self._journal.committed + 1)
-        term, index = self._verified
-        return max(first, index + 1) if term == self._core.term else first
+        verified_term, index = self._verified
+        return max(first, index + 1) if verified_term == term else first
 
-    def _note_verified(self, index: int) -> None:
-        term, known = self._verified
-        if term != self._core.term:
-            self._verified = (self._core.term, index)
-        elif index > known:
+    def _note_verified(self, index: int, term: int) -> None:
+        verified_term, known = self._verified
+        if verified_term != term or index > known:
             self._verified = (term, index)
 
     # --- append_entries, leader's side ---
 
     def _on_append_reply(self, sender: NodeId, fields: list[object]) -> None:
         reply = messages.decode_append_reply(fields)
-        if not self._is_about_my_leadership(reply.term):
-            return
-        self._replication.on_reply(sender, reply)
-        if self._replication.acked(sender) > self._core.commit_index:
-            self.pass_acknowledgement(sender)
-        else:
-            self._heard.add(sender)
+        if self._is_about_my_leadership(reply.term):
+            self._replication.on_reply(sender, reply)
 
     def _on_append_progress(self, sender: NodeId, fields: list[object]) -> None:
         reply = messages.decode_append_reply(fields)
         if self._is_about_my_leadership(reply.term):
             self._replication.on_progress(sender, reply)
-
-    def pass_acknowledgement(self, peer: NodeId) -> None:
-        """Reports the entries that `peer` acknowledged to the core, up to what is durable here (row
-        6)."""
-        acked = min(self._replication.acked(peer), self._log.durable_index)
-        self._core.receive(
-            peer,
-            {
-                "type": "next_node_idx",
-                "next_node_idx": acked + 1,
-                "reset": False,
-                "success": True,
-            },
-        )
-        self.acks_arrived = True
-
-    def pass_signs_of_life(self) -> None:
-        """Tells the core who has replied since the last call. A follower's acknowledgement of what
-        others have committed before changes nothing else."""
-        heard, self._heard = self._heard, set()
-        for peer in sorted(heard):
-            self.pass_acknowledgement(peer)
 
     # --- elections ---
 
@@ -278,17 +276,16 @@ class Inbound:
     def _on_prevote(self, sender: NodeId, fields: list[object]) -> None:
         vote = messages.decode_vote(fields)
         core, log = self._core, self._log
-        leader_connected = core.is_leader or core.leader in self._replication.connected
+        has_leader = core.leader in self._replication.connected and self._election.has_live_leader(
+            self._clock.monotonic(), core.leader, core.term
+        )
         granted = (
             vote.term > core.term
             and LogEnd(vote.last_term, vote.last_index) >= LogEnd(log.last_term, log.last_index)
             and not core.is_leader
-            and not self._election.has_live_leader(
-                self._clock.monotonic(), leader_connected=leader_connected
-            )
+            and not has_leader
         )
-        group = self._config.group_id
-        reply = (messages.PREVOTE_REPLY, group, core.term, vote.round, granted)
+        reply = (messages.PREVOTE_REPLY, self._group_id, core.term, vote.round, granted)
         self._outbox.send_early((sender, reply))
 
     def _on_prevote_reply(self, sender: NodeId, fields: list[object]) -> None:
@@ -305,11 +302,9 @@ class Inbound:
             return
         if sender not in self._replication.connected:
             return  # Outdated. Without any connected peer the core would wait for ever.
-        self._core.receive(sender, {"type": "timeout_now", "term": term})
-        if self._core.transfer_pending:
-            self.asked_to_lead_after = term
-            self.elections += 1
-            self._core.campaign()
+        self.asked_to_lead_after = term
+        self.elections += 1
+        self._core.campaign()
 
     # --- reads ---
 
@@ -318,8 +313,7 @@ class Inbound:
         if probe.term < self._core.term:
             self._tell_term(sender)
         elif probe.term == self._core.term and sender == self._core.leader:
-            group = self._config.group_id
-            reply = (messages.PROBE_REPLY, group, probe.term, probe.round)
+            reply = (messages.PROBE_REPLY, self._group_id, probe.term, probe.round)
             self._outbox.send_early((sender, reply))
 
     def _on_probe_reply(self, sender: NodeId, fields: list[object]) -> None:
@@ -349,5 +343,5 @@ class Inbound:
 
     def _tell_term(self, peer: NodeId) -> None:
         # Row 32: tells a deposed leader or a late candidate the current term.
-        message = (messages.TERM, self._config.group_id, self._core.term)
+        message = (messages.TERM, self._group_id, self._core.term)
         self._outbox.send_synced((peer, message))

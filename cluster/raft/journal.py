@@ -25,7 +25,7 @@ class CoreJournal:
         self._log = log
         self.visible_last = log.last_index
         self.committed = max(log.hard_state.commit, applied_index)
-        """Truncation must not go below this index; the group advances it."""
+        """Truncation must not go below this index."""
         if applied_index > log.last_index:
             raise InvariantBrokenError(
                 f"the state has applied entry {applied_index}, the log ends at"
@@ -58,9 +58,9 @@ class CoreJournal:
         """Shows all entries again after the core has handled a message."""
         self.visible_last = self._log.last_index
 
-    def hide_unsynced(self) -> None:
-        """Hides entries that are not durable here until `end_message` (row 6)."""
-        self.visible_last = self._log.durable_index
+    def note_commit(self, index: int) -> None:
+        self.committed = index
+        self._log.note_commit(index)
 
     @property
     def _first(self) -> int:

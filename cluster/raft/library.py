@@ -1,4 +1,4 @@
-"""The only module that imports pysyncobj: election arithmetic, append handling, commit counting.
+"""The only module that imports pysyncobj: terms, votes, and logs that differ.
 
 Each override of a private name gives the row of DESIGN.md whose problem it solves;
 `tests/unit/raft/test_core_names.py` asserts that each name still exists. Nothing outside
@@ -69,10 +69,6 @@ class CoreEvents(Protocol):
         """Sends a vote, a vote request or an append reply of the core to `peer`."""
         ...
 
-    def core_wants_append(self) -> None:
-        """As leader: a heartbeat is due, or the term's no-op was appended."""
-        ...
-
     def core_resets_deadline(self) -> None:
         """The core heard a leader or gave its vote: restart the election deadline."""
         ...
@@ -81,8 +77,7 @@ class CoreEvents(Protocol):
 
 
 class _Replica(int, Node):
-    """A node that is hashed and compared as the number it is, without a call into Python: the core
-    looks nodes up ten times for each entry."""
+    """A node that is hashed and compared as the number it is."""
 
     def __init__(self, node: NodeId) -> None:
         Node.__init__(self, node)
@@ -128,7 +123,6 @@ class Library(SyncObj):
         self._clock = clock
         self._events = events
         self._journal = journal
-        self._heartbeat_s = config.heartbeat_s
         self.nodes = {node: _Replica(node) for node in config.replicas}
         self.wire = _CoreTransport(events)
         use_clock(self._clock.monotonic)
@@ -173,7 +167,7 @@ class Library(SyncObj):
         return inf
 
     def _SyncObj__getCurrentLogIndex(self) -> int:
-        """The core asks this several times for each entry, and would look up its term too."""
+        """The core would look up the term of the entry too."""
         return self._journal.visible_last
 
     def _SyncObj__getEntries(
@@ -185,9 +179,6 @@ class Library(SyncObj):
     def _SyncObj__sendAppendEntries(self) -> None:
         """Rows 4, 13, 27-29: the group sends entries, with a window per follower and without
         chunks."""
-        now = self._clock.monotonic()
-        self._SyncObj__newAppendEntriesTime = now + self._heartbeat_s
-        self._events.core_wants_append()
 
 
 def _core_conf(config: GroupConfig, journal: "CoreJournal", events: CoreEvents) -> SyncObjConf:

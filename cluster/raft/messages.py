@@ -1,8 +1,8 @@
 """Messages between the replicas of a group: flat tuples, as they are sent.
 
-Every message starts with (kind, group). Received messages must pass a `decode_*` function, which
-checks their shape and ranges. Entries carry our bytes, never pickle (DESIGN.md row 24), and the
-core's code-version or membership entries are refused.
+Every message but a pulse starts with (kind, group). Received messages must pass a `decode_*`
+function, which checks their shape and ranges. Entries carry our bytes, never pickle (DESIGN.md row
+24), and the core's code-version or membership entries are refused.
 """
 
 from typing import Final, NamedTuple, TypeGuard
@@ -28,8 +28,10 @@ LEARN_TARGET: Final = 15
 
 KINDS: Final = range(APPEND, LEARN_TARGET + 1)
 SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
+PULSE: Final = 16
+"""For all groups of two nodes. It has the group and term of each one that the sender leads."""
 
-_INDEX_MAX: Final = 1 << 62
+_INDEX_BITS: Final = 62
 _DIGEST_BYTES: Final = 16
 _SNAPSHOT_BYTES_MAX: Final = 1 << 40
 """Maximum size of an LMDB map."""
@@ -150,38 +152,26 @@ class LearnTarget(NamedTuple):
     last_index: int
 
 
-def encode_append(group: int, append: Append) -> tuple[object, ...]:
-    flat: list[object] = []
-    for data, _, term in append.entries:
-        flat.append(term)
-        flat.append(data)
-    return (
-        APPEND,
-        group,
-        append.term,
-        append.sequence,
-        append.commit,
-        append.prev_index,
-        append.prev_term,
-        flat,
-    )
-
-
 def decode_append(fields: list[object]) -> Append:
-    term, sequence, commit, prev_index, prev_term = _numbers(fields[:-1], 5)
-    flat = fields[-1]
+    """Term, sequence, commit, previous index and term, then [term, data, term, data, ...]."""
+    _count(fields, 6)
+    term, sequence, commit = _number(fields[0]), _number(fields[1]), _number(fields[2])
+    prev_index, prev_term, flat = _number(fields[3]), _number(fields[4]), fields[5]
     if not _is_list(flat) or len(flat) % 2:
         raise MalformedMessageError("append_entries without a list of (term, data)")
     entries: list[tuple[bytes, int, int]] = []
     index, last_term, level = prev_index, prev_term, 0
     for position in range(0, len(flat), 2):
-        entry_term, data = flat[position], flat[position + 1]
+        entry_term, data = _number(flat[position]), flat[position + 1]
         index += 1
-        if type(entry_term) is not int or not last_term <= entry_term <= term:
-            raise MalformedMessageError(f"entry {index} has term {entry_term!r}")
-        if type(data) is not bytes or not data or data[0] not in _ENTRY_KINDS:
+        if not last_term <= entry_term <= term:
+            raise MalformedMessageError(f"entry {index} has term {entry_term}")
+        if not isinstance(data, bytes) or not data:
             raise MalformedMessageError(f"entry {index} is of no known kind")
-        if data[0] == LEVEL_KIND:
+        kind = data[0]
+        if kind != COMMANDS_KIND and kind not in _ENTRY_KINDS:
+            raise MalformedMessageError(f"entry {index} is of no known kind")
+        if kind == LEVEL_KIND:
             level = max(level, decode_level(data[1:])[0])
         last_term = entry_term
         entries.append((data, index, entry_term))
@@ -189,9 +179,9 @@ def decode_append(fields: list[object]) -> Append:
 
 
 def decode_append_reply(fields: list[object]) -> AppendReply:
-    term, sequence, next_index = _numbers(fields[:3], 3)
-    reset, success = _flags(fields[3:5], 2)
-    (applied_index,) = _numbers(fields[5:], 1)
+    _count(fields, 6)
+    term, sequence, next_index = _number(fields[0]), _number(fields[1]), _number(fields[2])
+    reset, success, applied_index = _flag(fields[3]), _flag(fields[4]), _number(fields[5])
     if next_index < 1:
         raise MalformedMessageError("next index 0 in a reply")
     return AppendReply(term, sequence, next_index, reset, success, applied_index=applied_index)
@@ -203,14 +193,19 @@ def decode_vote(fields: list[object]) -> Vote:
 
 
 def decode_prevote_reply(fields: list[object]) -> PrevoteReply:
-    term, round_number = _numbers(fields[:2], 2)
-    (granted,) = _flags(fields[2:], 1)
-    return PrevoteReply(term, round_number, granted)
+    _count(fields, 3)
+    return PrevoteReply(_number(fields[0]), _number(fields[1]), _flag(fields[2]))
 
 
 def decode_probe(fields: list[object]) -> Probe:
-    term, round_number = _numbers(fields, 2)
-    return Probe(term, round_number)
+    _count(fields, 2)
+    return Probe(_number(fields[0]), _number(fields[1]))
+
+
+def decode_pulse(fields: list[object]) -> dict[int, int]:
+    """The term of each group that the sender leads."""
+    numbers = _numbers(fields, len(fields) // 2 * 2)
+    return {numbers[at]: numbers[at + 1] for at in range(0, len(numbers), 2)}
 
 
 def decode_learn(fields: list[object]) -> int:
@@ -247,22 +242,28 @@ def decode_term(fields: list[object]) -> int:
     return term
 
 
-def _numbers(fields: list[object], count: int) -> list[int]:
+def _count(fields: list[object], count: int) -> None:
     if len(fields) != count:
-        raise MalformedMessageError(f"{count} numbers expected, {len(fields)} fields found")
-    numbers: list[int] = []
-    for field in fields:
-        if type(field) is not int or not 0 <= field < _INDEX_MAX:
-            raise MalformedMessageError(f"{field!r} is no term, index or sequence")
-        numbers.append(field)
-    return numbers
+        raise MalformedMessageError(f"{count} fields expected, {len(fields)} found")
 
 
-def _flags(fields: list[object], count: int) -> list[bool]:
-    flags = [field for field in fields if isinstance(field, bool)]
-    if len(flags) != count or len(fields) != count:
-        raise MalformedMessageError(f"{count} flags expected, {fields!r} found")
-    return flags
+def _numbers(fields: list[object], count: int) -> list[int]:
+    _count(fields, count)
+    return [_number(field) for field in fields]
+
+
+def _number(field: object) -> int:
+    if isinstance(field, int) and not isinstance(field, bool):
+        number: int = field
+        if number >= 0 and not number >> _INDEX_BITS:
+            return number
+    raise MalformedMessageError(f"{field!r} is no term, index or sequence")
+
+
+def _flag(field: object) -> bool:
+    if isinstance(field, bool):
+        return field
+    raise MalformedMessageError(f"{field!r} is no flag")
 
 
 def _is_list(value: object) -> TypeGuard[list[object]]:

@@ -41,6 +41,10 @@ class Outbox:
         self._early: list[Outgoing] = []
         self._gated: deque[tuple[int, Outgoing]] = deque()
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._early and not self._gated
+
     def send_early(self, outgoing: Outgoing) -> None:
         self._early.append(outgoing)
 

@@ -10,10 +10,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from cluster.raft.messages import Append, AppendReply, MalformedMessageError, encode_append
+from cluster.raft.messages import APPEND, AppendReply, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
 
 if TYPE_CHECKING:
+    from cluster.raft.pulses import Pulses
     from cluster.storage.group_log import GroupLog
 
 
@@ -31,21 +32,34 @@ class _Follower:
         "acked",
         "answered",
         "applied",
+        "has_replied",
+        "heard_at",
         "in_flight",
         "in_flight_bytes",
+        "is_content",
         "learns",
         "needs_snapshot",
         "next",
+        "node",
         "resets_after",
+        "rests",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, node: NodeId) -> None:
+        self.node = node
         self.learns = False
         """True if it lost its disk and is learning: its entries do not count yet."""
-        self.begin(1)
+        self.begin(1, 0.0)
 
-    def begin(self, next_index: int) -> None:
+    def begin(self, next_index: int, now: float) -> None:
         self.next = next_index
+        self.heard_at = now
+        self.has_replied = False
+        """It has replied since `heard_at`."""
+        self.is_content = False
+        """Its last word, on this connection, was an acknowledgement."""
+        self.rests = False
+        """It has applied the whole log, and pulses stand for its heartbeats and replies."""
         self.answered = False
         """It has replied since this replica became leader."""
         self.acked = 0
@@ -64,9 +78,10 @@ class _Follower:
 
 
 class _Batch:
-    __slots__ = ("last", "message", "size")
+    __slots__ = ("first", "last", "message", "size")
 
-    def __init__(self, last: int, size: int, message: tuple[object, ...]) -> None:
+    def __init__(self, first: int, last: int, size: int, message: tuple[object, ...]) -> None:
+        self.first = first
         self.last = last
         self.size = size
         self.message = message
@@ -90,15 +105,19 @@ class Replication:
         self._window_bytes = window_bytes
         self._message_bytes = message_bytes
         self._has_room = has_room
-        self._followers = {peer: _Follower() for peer in peers}
+        self._all = [_Follower(peer) for peer in peers]
+        self._followers = {follower.node: follower for follower in self._all}
+        self._needed = (len(peers) + 1) // 2
+        """Followers that make a majority with the leader."""
+        self._linked: list[_Follower] = []
         self.connected: tuple[NodeId, ...] = ()
         """Connected peers, in the order of the replica list."""
         self._sequence = 0
         """Never reset in this process, so that a reply identifies one send."""
 
-    def begin_term(self) -> None:
-        for follower in self._followers.values():
-            follower.begin(self._log.last_index + 1)
+    def begin_term(self, now: float) -> None:
+        for follower in self._all:
+            follower.begin(self._log.last_index + 1, now)
             follower.resets_after = self._sequence
 
     def peer_connected(self, peer: NodeId) -> None:
@@ -107,11 +126,44 @@ class Replication:
         # Messages in flight on the old connection are lost, but acknowledgements still count.
         follower.forget_in_flight()
         follower.resets_after = self._sequence
+        follower.is_content = follower.rests = False
         if follower.acked:
             follower.next = follower.acked + 1
 
     def peer_disconnected(self, peer: NodeId) -> None:
         self._set_connected({*self.connected} - {peer})
+
+    def majority_index(self, durable_index: int) -> int:
+        """The last entry that the leader and enough followers have synced (row 6)."""
+        best = 0 if self._needed else durable_index
+        for follower in self._all:
+            index, count = min(follower.acked, durable_index), 0
+            for other in self._all:
+                if other.acked >= index:
+                    count += 1
+            if index > best and count >= self._needed:
+                best = index
+        return best
+
+    def look_around(self, now: float, pulses: "Pulses", *, may_rest: bool) -> float:
+        """Decides which followers rest. Returns when a majority was last heard."""
+        last = self._log.last_index
+        for follower in self._all:
+            if follower.has_replied or follower.rests:
+                follower.heard_at, follower.has_replied = now, False
+            is_done = follower.is_content and follower.acked == last and follower.applied == last
+            follower.rests = may_rest and is_done and pulses.is_alive(follower.node)
+        times = sorted([follower.heard_at for follower in self._all])
+        return times[-self._needed] if self._needed else now
+
+    @property
+    def all_rest(self) -> bool:
+        """Whether all connected followers rest, and make a majority."""
+        return len(self._linked) >= self._needed and all(each.rests for each in self._linked)
+
+    def disturb(self, peer: NodeId) -> None:
+        """Sends heartbeats to a follower again: its message shows that it misses something."""
+        self._followers[peer].is_content = False
 
     def learns(self, peer: NodeId) -> bool:
         """Whether the last reply of `peer` was a learner's."""
@@ -143,7 +195,7 @@ class Replication:
     @property
     def needing_snapshot(self) -> list[NodeId]:
         """Connected followers that need a snapshot, as the log no longer has their next entry."""
-        return [peer for peer in self.connected if self._followers[peer].needs_snapshot]
+        return [follower.node for follower in self._linked if follower.needs_snapshot]
 
     def has_more(self, peer: NodeId) -> bool:
         """Whether `peer` lacks entries that no message under way has."""
@@ -174,6 +226,7 @@ class Replication:
                     f" {reply.next_index}: its disk lost acknowledged entries"
                 )
             self._go_back(follower, reply.next_index)
+        follower.has_replied, follower.is_content = True, reply.success
 
     def on_progress(self, peer: NodeId, reply: AppendReply) -> None:
         """Handles the reply of a learner: it advances, but its entries do not count."""
@@ -191,12 +244,12 @@ class Replication:
         Followers with the same next entry get the same message object.
         """
         outgoing: list[Outgoing] = []
-        shared: dict[int, _Batch] = {}
+        shared: list[_Batch] = []
         self._sequence += 1
         last_index = self._log.last_index
-        for peer in self.connected:
-            follower = self._followers[peer]
-            due = heartbeat
+        for follower in self._linked:
+            peer = follower.node
+            due = heartbeat and not follower.rests
             sent = 0
             if follower.next <= self._log.base_index:
                 follower.needs_snapshot = True
@@ -211,9 +264,7 @@ class Replication:
                 and sent < _TURN_BYTES
                 and self._has_room(peer)
             ):
-                batch = shared.get(follower.next)
-                if batch is None:
-                    batch = shared[follower.next] = self._batch(follower.next, commit, term)
+                batch = self._batch(shared, follower.next, commit, term)
                 outgoing.append((peer, batch.message))
                 follower.in_flight.append((batch.last, batch.size))
                 follower.in_flight_bytes += batch.size
@@ -226,23 +277,29 @@ class Replication:
         return outgoing
 
     def _set_connected(self, peers: set[NodeId]) -> None:
-        self.connected = tuple(peer for peer in self._followers if peer in peers)
+        self._linked = [follower for follower in self._all if follower.node in peers]
+        self.connected = tuple(follower.node for follower in self._linked)
 
-    def _batch(self, first: int, commit: int, term: int) -> _Batch:
+    def _batch(self, shared: list[_Batch], first: int, commit: int, term: int) -> _Batch:
+        for batch in shared:
+            if batch.first == first:
+                return batch
         stop = min(self._log.last_index + 1, first + _ENTRIES_MAX)
-        found = self._log.entries(first, stop, self._message_bytes)
-        entries = [(entry.data, entry.index, entry.term) for entry in found]
-        size = sum(len(entry.data) for entry in found)
-        return _Batch(found[-1].index, size, self._encode(first, entries, commit, term))
+        flat: list[object] = []
+        size = 0
+        for entry in self._log.entries(first, stop, self._message_bytes):
+            flat.append(entry.term)
+            flat.append(entry.data)
+            size += len(entry.data)
+        last = first + len(flat) // 2 - 1
+        shared.append(_Batch(first, last, size, self._encode(first, flat, commit, term)))
+        return shared[-1]
 
-    def _encode(
-        self, first: int, entries: list[tuple[bytes, int, int]], commit: int, term: int
-    ) -> tuple[object, ...]:
+    def _encode(self, first: int, flat: list[object], commit: int, term: int) -> tuple[object, ...]:
         previous_term = self._log.term_at(first - 1)
         if previous_term is None:
             raise InvariantBrokenError(f"entry {first - 1}, which a follower needs, is not here")
-        append = Append(term, self._sequence, commit, first - 1, previous_term, entries=entries)
-        return encode_append(self._group_id, append)
+        return APPEND, self._group_id, term, self._sequence, commit, first - 1, previous_term, flat
 
     def _acknowledge(self, follower: _Follower, index: int) -> None:
         if index > follower.acked:

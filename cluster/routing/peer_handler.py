@@ -7,7 +7,9 @@ from cluster.control.admission import admit
 from cluster.control.data_directory import DataDirectory
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
-from cluster.raft.messages import KINDS, MalformedMessageError
+from cluster.levels import PULSES
+from cluster.raft.messages import KINDS, PULSE, MalformedMessageError
+from cluster.raft.pulses import Pulses
 from cluster.routing.access import ACCESS
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
 from cluster.routing.forwarding import FORWARD_KINDS
@@ -45,6 +47,7 @@ class NodePeerHandler:
         self.clocks = PeerClocks(clock)
         self.news = PeerNews(topology, self.clocks, clock)
         self.reports = Reports(clock)
+        self.pulses = Pulses()
         self.broadcast = Broadcast(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
         self._takes_part: set[int] = set()
@@ -102,6 +105,8 @@ class NodePeerHandler:
             logger.error("cannot record the identity of node %d: %s", node_id, error)
         self._upgrade.connected(node_id)
         self.reports.connected(node_id)
+        if self._levels.get(node_id, 0) >= PULSES:
+            self.pulses.connected(node_id)
         self.broadcast.connected(node_id, self._levels.get(node_id, 0))
         if self._access is not None and self._levels[node_id] >= ACCESS_LEVEL:
             self._forwarding.unheard.add(node_id)
@@ -117,6 +122,7 @@ class NodePeerHandler:
     def on_disconnected(self, node_id: "NodeId") -> None:
         self._upgrade.disconnected(node_id)
         self.clocks.forget(node_id)
+        self.pulses.disconnected(node_id)
         self.reports.disconnected(node_id)
         self._forwarding.unheard.discard(node_id)
         if self._access is not None:
@@ -136,6 +142,7 @@ class NodePeerHandler:
         logger.error("node %d refuses this node: %s", node_id, refused.message)
 
     def on_messages(self, node_id: "NodeId", messages: "list[list[object]]") -> None:
+        self.pulses.heard(node_id)
         for message in messages:
             try:
                 self._take(node_id, message)
@@ -146,6 +153,12 @@ class NodePeerHandler:
 
     def _take(self, node_id: "NodeId", message: list[object]) -> None:
         kind = cast(int, message[0])  # The link has checked it.
+        if kind in KINDS:
+            self._step(node_id, message)
+            return
+        if kind == PULSE:
+            self.pulses.receive(node_id, message)
+            return
         if kind in FORWARD_KINDS:
             self._forwarding.receive(node_id, message)
             return
@@ -164,15 +177,20 @@ class NodePeerHandler:
                 self._forwarding.unheard.discard(node_id)
                 self._dispatcher.peer_changed()
             return
+        raise MalformedMessageError(f"message of kind {kind!r}")
+
+    def _step(self, node_id: "NodeId", message: list[object]) -> None:
         number = message[1] if len(message) > 1 else None
-        if kind not in KINDS or not isinstance(number, int):
-            raise MalformedMessageError(f"message of kind {kind!r}")
+        if not isinstance(number, int):
+            raise MalformedMessageError(f"message of kind {message[0]!r} without a partition")
         if number == CONTROL and self._on_control is not None:
             self._on_control()
         partition = self._partitions.get(number)
-        if partition is None or number not in self._takes_part:
-            return
-        if partition.step(node_id, message):
+        if (
+            partition is not None
+            and number in self._takes_part
+            and partition.step(node_id, message)
+        ):
             self._request_turn(number)
 
     def find_who_takes_part(self) -> None:

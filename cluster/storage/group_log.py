@@ -64,13 +64,10 @@ class GroupLog:
         self, group_id: int, buffer: LogBuffer, reader: LogReader, *, tail_bytes_max: int
     ) -> None:
         self.group_id = group_id
-        # A snapshot has everything up to the base; both are 0 without a snapshot.
-        self.base_index = self.base_term = 0
+        self.base_index = self.base_term = 0  # the last entry of the snapshot, 0 without one
         self.first_index = 1  # always `base_index + 1`
-        self.last_index = 0
-        self.last_term = 0
-        self.durable_index = 0
-        self._hard_state = self._sealed_hard_state = self._durable_hard_state = HardState(0, 0, 0)
+        self.last_index = self.last_term = self.durable_index = 0
+        self._hard_state = self._sealed_hard_state = self._durable_hard_state = (0, 0, 0)
         self._hard_state_lsn = 0
         self._sealed_index = 0  # the last index that the current or last ticket covers
 
@@ -86,17 +83,21 @@ class GroupLog:
         # Used by the buffer only.
         self.touched = False
         self.commit_noted = False
-        self.head: GroupHead | None = None  # state after the last batch that was placed
+        self.head = (-1, 0, 0, 0, 0, 0, 0, 0)  # a `GroupHead` after the last batch, if it had one
 
     @property
     def hard_state(self) -> HardState:
         """The latest hard state, with the latest noted commit index; it may not be durable yet."""
-        return self._hard_state
+        return HardState(*self._hard_state)
+
+    @property
+    def commit(self) -> int:
+        return self._hard_state[2]
 
     @property
     def durable_hard_state(self) -> HardState:
         """The hard state that a restart would read."""
-        return self._durable_hard_state
+        return HardState(*self._durable_hard_state)
 
     @property
     def hard_state_durable(self) -> bool:
@@ -105,26 +106,25 @@ class GroupLog:
 
     def set_hard_state(self, hard_state: HardState) -> None:
         """Buffer a new term, vote or commit index; does nothing if it is unchanged."""
-        if hard_state == self._hard_state:
+        known = self.hard_state
+        if hard_state == known:
             return
         term, voted_for, commit = hard_state
-        known = self._hard_state
         assert term > known.term or (term == known.term and known.voted_for in (0, voted_for)), (
             f"term and vote of group {self.group_id} go back from {known} to {hard_state}"
         )
         self._buffer.add(
             self, HARD_STATE.pack(HARD_STATE_KIND, self.group_id, term, voted_for, commit)
         )
-        self._hard_state = hard_state
+        self._hard_state = (term, voted_for, commit)
         self._hard_state_lsn = self._buffer.lsn
 
     def note_commit(self, commit: int) -> None:
         """Record `commit` in the next batch, which is not written for this alone; ignored if not
         higher."""
-        term, voted_for, known = self._hard_state
-        if commit > known:
+        if commit > self.commit:
             self._buffer.note_commit(self)
-            self._hard_state = HardState(term, voted_for, commit)
+            self.restore_commit(commit)
 
     def note_applied(self, index: int) -> None:
         """Note the last applied entry: later ones stay longer in memory."""
@@ -175,7 +175,7 @@ class GroupLog:
         which must not be below the former one, nor below an entry that is both committed and
         durable.
         """
-        kept = max(self.base_index, min(self._hard_state.commit, self.durable_index))
+        kept = max(self.base_index, min(self.commit, self.durable_index))
         assert base_index >= kept, f"reset to {base_index} of a log that must keep {kept}"
         self._add_freeing(BASE.pack(RESET_KIND, self.group_id, base_index, base_term))
         self._start_over(base_index, base_term)
@@ -246,7 +246,7 @@ class GroupLog:
 
     def restore_head(self, head: GroupHead) -> None:
         """Begin with the state in the oldest segment's head; the entries before it are deleted."""
-        self._hard_state = HardState(head.term, head.voted_for, head.commit)
+        self._hard_state = (head.term, head.voted_for, head.commit)
         self._start_over(head.base_index, head.base_term)
         self._entries.skip_until(head.last_index)
         self.last_index = self.durable_index = self._missing_last = head.last_index
@@ -258,7 +258,7 @@ class GroupLog:
         if self._unknown_last and self.last_index == self._unknown_last:
             self._unknown_last = 0
             self._learn_last_term(head.last_term)
-        known = self._make_head()
+        known = GroupHead(*self._make_head())
         # At the last start, the commit index was limited to the end of the log, so the two may
         # differ.
         if known._replace(commit=head.commit) != head:
@@ -269,11 +269,11 @@ class GroupLog:
 
     def restore_hard_state(self, hard_state: HardState) -> None:
         """Restore a hard state from the log."""
-        self._hard_state = hard_state
+        self._hard_state = (hard_state.term, hard_state.voted_for, hard_state.commit)
 
     def restore_commit(self, commit: int) -> None:
         """Restore a commit index from the log."""
-        self._hard_state = self._hard_state._replace(commit=commit)
+        self._hard_state = (self._hard_state[0], self._hard_state[1], commit)
 
     def restore_entry(self, index: int, term: int, data: bytes) -> None:
         """Restore an entry from the log; raises `BadRecord` when it does not follow the last
@@ -335,8 +335,7 @@ class GroupLog:
                 f"entries {self.first_index} to {self._missing_last} of group {self.group_id} "
                 f"were in earlier segments, which are missing"
             )
-        commit = max(self.base_index, min(self._hard_state.commit, self.last_index))
-        self._hard_state = self._hard_state._replace(commit=commit)
+        self.restore_commit(max(self.base_index, min(self.commit, self.last_index)))
         self._sealed_hard_state = self._durable_hard_state = self._hard_state
 
     # Effects of the records, both when they are written and when they are read back.
@@ -373,8 +372,7 @@ class GroupLog:
     def _set_base(self, base_index: int, base_term: int) -> None:
         self.base_index, self.base_term = base_index, base_term
         self.first_index = base_index + 1
-        if self._hard_state.commit < base_index:
-            self._hard_state = self._hard_state._replace(commit=base_index)
+        self.restore_commit(max(self.commit, base_index))
 
     def _add_freeing(self, record: bytes) -> None:
         self._buffer.add(self, record)
@@ -387,9 +385,10 @@ class GroupLog:
             self._entries.runs.append(self.last_index, term)
             self.last_term = term
 
-    def _make_head(self) -> GroupHead:
-        ends = self.base_index, self.base_term, self.last_index, self.last_term
-        return GroupHead(self.group_id, *self._hard_state, *ends)
+    def _make_head(self) -> tuple[int, int, int, int, int, int, int, int]:
+        term, vote, commit = self._hard_state
+        base, last = self.base_index, self.last_index
+        return self.group_id, term, vote, commit, base, self.base_term, last, self.last_term
 
     def _check_range(self, lo: int, hi: int) -> None:
         if not self.first_index <= lo <= hi <= self.last_index + 1:

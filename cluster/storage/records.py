@@ -7,47 +7,53 @@ are never reused. A reader that finds an unknown number refuses the log.
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, NamedTuple
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-ENTRY_KIND = 1
-TRUNCATE_KIND = 2
-HARD_STATE_KIND = 3
-COMMIT_KIND = 4
-OLD_HEAD_KIND = 5  # without the base's term; from when every log began with entry 1
-COMPACT_KIND = 6
-RESET_KIND = 7
-HEAD_KIND = 8
+ENTRY_KIND: Final = 1
+TRUNCATE_KIND: Final = 2
+HARD_STATE_KIND: Final = 3
+COMMIT_KIND: Final = 4
+OLD_HEAD_KIND: Final = 5  # without the base's term; from when every log began with entry 1
+COMPACT_KIND: Final = 6
+RESET_KIND: Final = 7
+HEAD_KIND: Final = 8
 
-ENTRY = struct.Struct("<BHQQI")  # kind, group, index, term, length; the data follow
-TRUNCATE = struct.Struct("<BHQ")  # kind, group, index
-HARD_STATE = struct.Struct("<BHQHQ")  # kind, group, term, voted for, commit
-COMMIT = struct.Struct("<BHQ")  # kind, group, commit
-BASE = struct.Struct("<BHQQ")  # kind of compaction or reset, group, base index, base term
-HEAD = struct.Struct("<BHQHQQQQQ")  # kind, then the fields of GroupHead
-_OLD_HEAD = struct.Struct("<BHQHQQQQ")  # the same with the first index instead of the base
+ENTRY: Final = struct.Struct("<BHQQI")  # kind, group, index, term, length; the data follow
+TRUNCATE: Final = struct.Struct("<BHQ")  # kind, group, index
+HARD_STATE: Final = struct.Struct("<BHQHQ")  # kind, group, term, voted for, commit
+COMMIT: Final = struct.Struct("<BHQ")  # kind, group, commit
+BASE: Final = struct.Struct("<BHQQ")  # kind of compaction or reset, group, base index, base term
+HEAD: Final = struct.Struct("<BHQHQQQQQ")  # kind, then the fields of GroupHead
+_OLD_HEAD: Final = struct.Struct("<BHQHQQQQ")  # the same with the first index instead of the base
 
-COMMANDS_KIND = 0
+COMMANDS_KIND: Final = 0
 """First byte of an entry's data, followed by encoded commands."""
-NOOP_KIND = 1
+NOOP_KIND: Final = 1
 """First byte of the empty entry with which a leader opens its term."""
-LEVEL_KIND = 4
+LEVEL_KIND: Final = 4
 """First byte of an entry that raises the partition's level: see `cluster/levels.py`. (2 and 3 have
 other meanings in the consensus library, so peers must never send them.)"""
 
-GROUP_ID_MAX = 0xFFFF
-NODE_ID_MAX = 0xFFFF
+GROUP_ID_MAX: Final = 0xFFFF
+NODE_ID_MAX: Final = 0xFFFF
 
 
-class Entry(NamedTuple):
+@dataclass(slots=True, init=False)
+class Entry:
     """One entry of a group's log."""
 
-    # The field hides the `index` method of `tuple`, which is not needed here.
-    index: int  # type: ignore[assignment]
+    index: int
     term: int
     data: bytes
+
+    def __init__(self, index: int, term: int, data: bytes) -> None:
+        self.index = index
+        self.term = term
+        self.data = data
 
 
 class HardState(NamedTuple):

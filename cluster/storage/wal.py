@@ -111,7 +111,8 @@ class Wal:
         """
         self._buffer.check()
         assert ticket is self._ticket, "this ticket is not the one under way"
-        for batch in ticket.batches[ticket.written :]:
+        while not ticket.is_synced:
+            batch = ticket.batches[ticket.written]
             file, crc = self._write(batch)
             if batch is ticket.batches[-1]:
                 self.written_lsn = ticket.lsn

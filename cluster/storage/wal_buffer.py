@@ -10,14 +10,15 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.storage.records import COMMIT, COMMIT_KIND, HEAD, HEAD_KIND
 from cluster.storage.wal_errors import WalFailed
-from cluster.storage.wal_format import BATCH_HEADER, SEGMENT_HEADER, pack_segment_header
+from cluster.storage.wal_format import BATCH_HEADER, SEGMENT_HEADER
 from cluster.storage.wal_index import Location
 
 if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
     from cluster.storage.wal_config import WalConfig
 
-_ROOM_FOR_BATCH_HEADER: Final = bytes(BATCH_HEADER.size)
+_HEADER_BYTES: Final[int] = BATCH_HEADER.size
+_COMMIT_BYTES: Final[int] = COMMIT.size
 
 
 class Position:
@@ -33,7 +34,7 @@ class Position:
 
 
 class Batch:
-    """One write: `parts` are its bytes, beginning with space for the batch header."""
+    """One write: `parts` are its payload."""
 
     __slots__ = ("number", "offset", "opens_segment", "parts", "previous_end", "sequence")
 
@@ -90,7 +91,7 @@ class LogBuffer:
         self._groups = groups
         self._ends = ends
         self._batch_bytes_max = config.batch_bytes_max
-        self._parts: list[bytes] = [b""]  # the first part is space for headers
+        self._parts: list[bytes] = [b""]  # the first part is space for the heads
         self._bytes = 0
         self._closed: list[Batch] = []
         self._touched: list[GroupLog] = []
@@ -103,7 +104,7 @@ class LogBuffer:
     @property
     def free_bytes(self) -> int:
         """Free space of the current segment after the buffered records."""
-        return self.position.capacity - self.position.offset - BATCH_HEADER.size - self._bytes
+        return self.position.capacity - self.position.offset - _HEADER_BYTES - self._bytes
 
     def check(self) -> None:
         """Raise `WalFailed` after a failed sync."""
@@ -163,7 +164,7 @@ class LogBuffer:
         position = self.position
         sequence, capacity, number = position.sequence, position.capacity, position.number
         offset = previous_end = position.offset
-        opens_segment = offset + BATCH_HEADER.size + nbytes > capacity
+        opens_segment = offset + _HEADER_BYTES + nbytes > capacity
         if opens_segment:
             heads = self._pack_heads()
             sequence, offset, capacity = (
@@ -171,17 +172,15 @@ class LogBuffer:
                 SEGMENT_HEADER.size,
                 self._config.segment_bytes,
             )
-            parts[0] = pack_segment_header(sequence, number) + _ROOM_FOR_BATCH_HEADER + heads
+            parts[0] = heads
             nbytes += len(heads)
-        else:
-            parts[0] = _ROOM_FOR_BATCH_HEADER
         location = Location(sequence, offset)
         for group in self._touched:
             group.on_placed(location)
         self._closed.append(
             Batch(number, sequence, offset, previous_end, opens_segment, parts=parts)
         )
-        end = offset + BATCH_HEADER.size + nbytes
+        end = offset + _HEADER_BYTES + nbytes
         self._ends[sequence] = end
         self.position = Position(sequence, end, capacity, number + 1)
 
@@ -189,12 +188,12 @@ class LogBuffer:
         if not self._noted:
             return 0
         for group in self._noted:
-            self._parts.append(COMMIT.pack(COMMIT_KIND, group.group_id, group.hard_state.commit))
+            self._parts.append(COMMIT.pack(COMMIT_KIND, group.group_id, group.commit))
             group.commit_noted = False
             if not group.touched:
                 group.touched = True
                 self._touched.append(group)
-        nbytes = len(self._noted) * COMMIT.size
+        nbytes = len(self._noted) * _COMMIT_BYTES
         self._noted.clear()
         return nbytes
 
@@ -203,4 +202,4 @@ class LogBuffer:
         # with this segment reads this batch next.
         pack = HEAD.pack
         heads = [group.head for group in self._groups.values()]
-        return b"".join(pack(HEAD_KIND, *head) for head in heads if head is not None)
+        return b"".join(pack(HEAD_KIND, *head) for head in heads if head[0] >= 0)

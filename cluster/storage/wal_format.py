@@ -90,23 +90,17 @@ def unpack_segment_header(segment: bytes) -> SegmentHeader | None:
     return SegmentHeader(version, sequence, first_number)
 
 
-def fill_batch_header(batch: bytearray, start: int, header: BatchHeader) -> int:
-    """Write `header` at `start`, with checksums of the header and the payload; return its `crc`."""
-    payload = start + BATCH_HEADER.size
-    with memoryview(batch) as view:
-        _BATCH_REST.pack_into(
-            batch,
-            start + _CHECKED_FROM,
-            header.number,
-            header.sequence,
-            header.previous_end,
-            len(batch) - payload,
-            crc32(view[payload:]),
-            header.previous_crc,
-        )
-        crc = crc32(view[start + _CHECKED_FROM : payload])
-    _BATCH_PREFIX.pack_into(batch, start, BATCH_MAGIC, crc)
-    return crc
+def pack_batch_header(
+    number: int, sequence: int, previous_end: int, previous_crc: int, payload: list[bytes]
+) -> tuple[bytes, int]:
+    """Return the header for a payload in pieces, and its `crc`; see `BatchHeader`."""
+    nbytes = payload_crc = 0
+    for piece in payload:
+        nbytes += len(piece)
+        payload_crc = crc32(piece, payload_crc)
+    rest = _BATCH_REST.pack(number, sequence, previous_end, nbytes, payload_crc, previous_crc)
+    crc = crc32(rest)
+    return _BATCH_PREFIX.pack(BATCH_MAGIC, crc) + rest, crc
 
 
 def unpack_batch_header(data: bytes, offset: int) -> BatchHeader | None:

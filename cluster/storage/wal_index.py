@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from typing import Final, NamedTuple
+from dataclasses import dataclass
+from typing import Final
 
 POINT_EVERY_ENTRIES: Final = 64
 POINT_EVERY_BYTES: Final = 64 << 10
@@ -12,11 +13,16 @@ POINT_EVERY_BYTES: Final = 64 << 10
 _OFFSET_BITS: Final = 32
 
 
-class Location(NamedTuple):
+@dataclass(slots=True, init=False)
+class Location:
     """The position of a batch."""
 
     sequence: int
     offset: int
+
+    def __init__(self, sequence: int, offset: int) -> None:
+        self.sequence = sequence
+        self.offset = offset
 
 
 class TermRuns:

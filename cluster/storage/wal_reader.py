@@ -79,7 +79,7 @@ class LogReader:
             self._file = None
 
     def _records(self, location: Location) -> Iterator[object]:
-        sequence, offset = location
+        sequence, offset = location.sequence, location.offset
         while sequence in self._ends:
             while offset < self._ends[sequence]:
                 payload = self._payload(sequence, offset)

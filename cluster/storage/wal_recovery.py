@@ -187,7 +187,7 @@ class _Scan:
         self._search(sequence, data, search_from)
 
     def _take(self, location: Location, header: BatchHeader, payload: memoryview) -> None:
-        sequence, offset = location
+        sequence, offset = location.sequence, location.offset
         tail = self.tail
         first_of_all = tail is NO_TAIL and sequence > 1
         if not first_of_all and (header.previous_end, header.previous_crc) != (tail.end, tail.crc):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.storage.wal_format import SEGMENT_HEADER, BatchHeader, fill_batch_header
+from cluster.storage.wal_format import pack_batch_header, pack_segment_header
 
 if TYPE_CHECKING:
     from cluster.storage.files import File
@@ -30,22 +30,12 @@ class SegmentWriter:
         place.
         """
         file = self._open(batch)
-        data = bytearray().join(batch.parts)
-        start = SEGMENT_HEADER.size if batch.opens_segment else 0
-        crc = fill_batch_header(
-            data,
-            start,
-            BatchHeader(
-                crc=0,
-                number=batch.number,
-                sequence=batch.sequence,
-                previous_end=batch.previous_end,
-                payload_bytes=0,
-                payload_crc=0,
-                previous_crc=self._previous_crc,
-            ),
+        header, crc = pack_batch_header(
+            batch.number, batch.sequence, batch.previous_end, self._previous_crc, batch.parts
         )
-        file.write_at(batch.offset - start, data)
+        before = pack_segment_header(batch.sequence, batch.number) if batch.opens_segment else b""
+        data = b"".join([before, header, *batch.parts])
+        file.write_at(batch.offset - len(before), data)
         self._pool.note_batch(len(data))
         return file, crc
 

@@ -81,7 +81,7 @@ class History:
         last_index, last_term = state.last
         term = max(last_term, state.term)
         entry = Entry(last_index + 1, term, self.random.randbytes(amount % 120))
-        self.wal.group(group_id).append(*entry)
+        self.wal.group(group_id).append(entry.index, entry.term, entry.data)
         self._record(group_id, state._replace(entries=(*state.entries, entry)))
 
     def truncate(self, group_id: int, amount: int) -> None:

@@ -3,7 +3,7 @@
 `DESIGN.md` records how many seeds the simulation needs for each.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -124,18 +124,13 @@ def promises_leave_early(patch: pytest.MonkeyPatch) -> None:
 def leader_counts_what_it_has_not_synced(patch: pytest.MonkeyPatch) -> None:
     """Row 6: the leader counts its own unsynced entries."""
 
-    def passes(self: Inbound, peer: NodeId) -> None:
-        acked = cast(Replication, inner(self, "_replication")).acked(peer)
-        reply = {
-            "type": "next_node_idx",
-            "next_node_idx": acked + 1,
-            "reset": False,
-            "success": True,
-        }
-        core_of(self).receive(peer, reply)
-        self.acks_arrived = True
+    def count(self: RaftGroup) -> None:
+        core = cast(Core, inner(self, "_core"))
+        index = cast(Replication, inner(self, "_replication")).majority_index(self.last_index)
+        if index >= core.noop_index:
+            core.commit(index)
 
-    patch.setattr(Inbound, "pass_acknowledgement", passes)
+    patch.setattr(RaftGroup, "_count", count)
 
 
 def votes_counted_by_message(patch: pytest.MonkeyPatch) -> None:
@@ -161,13 +156,10 @@ def votes_forgotten(patch: pytest.MonkeyPatch) -> None:
 def commit_index_goes_back(patch: pytest.MonkeyPatch) -> None:
     """Related to row 17: a short message lowers the commit index."""
 
-    def receive(self: Core, sender: NodeId, message: Mapping[str, object]) -> None:
-        library, nodes = inner(self, "_library"), inner(self, "_nodes")
-        hand_on = inner(library, "_SyncObj__onMessageReceived")
-        hand_on(cast(Mapping[int, object], nodes)[sender], message)
-        cast(CoreJournal, inner(self, "_journal")).end_message()
+    def commit(self: Core, index: int) -> None:
+        self.commit_index = index
 
-    patch.setattr(Core, "receive", receive)
+    patch.setattr(Core, "commit", commit)
 
 
 def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
@@ -210,7 +202,11 @@ def read_confirmed_by_any_reply(patch: pytest.MonkeyPatch) -> None:
 
 def reads_before_the_first_entry_of_the_term(patch: pytest.MonkeyPatch) -> None:
     """Row 25: a new leader reads at an old commit index."""
-    patch.setattr(Core, "noop_index", property(lambda self: 0))
+
+    def can_start(self: RaftGroup) -> bool:
+        return cast(ReadIndex, inner(self, "_reads")).has_waiting and self.is_leader
+
+    patch.setattr(RaftGroup, "reads_can_start", property(can_start))
 
 
 def dirty_replies_to_reads(patch: pytest.MonkeyPatch) -> None:

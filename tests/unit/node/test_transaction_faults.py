@@ -359,7 +359,7 @@ class TestALostLeadership:
         first = cluster.start(TxnCommit(NS, None, txn))
         cluster.settle()
         second = cluster.start(TxnCommit(NS, None, txn))
-        home(cluster).group._core._library._SyncObj__raftCurrentTerm = 7
+        home(cluster).group._core.term = 7
         # Until a turn has noticed that, what is open is of the earlier term: this one must wait.
         begun = cluster.start(TxnBegin(NS, A))
         assert not begun.given

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.raft import messages
-from cluster.raft.messages import Append, MalformedMessageError, decode_append, encode_append
+from cluster.raft.messages import MalformedMessageError, decode_append
 from cluster.raft.types import InvariantBrokenError
 from tests.cases import examples
 from tests.unit.raft.kit import Cluster, Member, Message
@@ -139,18 +139,16 @@ def test_entry_with_an_impossible_term_is_malformed(terms: list[int], why: str) 
     flat: list[object] = []
     for term in terms:
         flat += [term, b"\x00"]
-    with pytest.raises(MalformedMessageError, match="has term"):
+    with pytest.raises(MalformedMessageError, match="term"):
         decode_append([5, 1, 0, 7, 2, flat])
     assert why
 
 
-def test_append_survives_its_encoding() -> None:
-    append = Append(5, 77, 3, 7, 2, entries=[(b"\x00one", 8, 3), (b"\x01", 9, 5)])
-    kind, group, *fields = encode_append(4, append)
-    assert (kind, group) == (messages.APPEND, 4)
-    decoded = decode_append(fields)
-    for name in ("term", "sequence", "commit", "prev_index", "prev_term", "entries", "level"):
-        assert getattr(decoded, name) == getattr(append, name)
+def test_append_is_decoded_in_the_order_of_every_release() -> None:
+    append = decode_append([5, 77, 3, 7, 2, [3, b"\x00one", 5, b"\x01"]])
+    assert (append.term, append.sequence, append.commit) == (5, 77, 3)
+    assert (append.prev_index, append.prev_term, append.level) == (7, 2, 0)
+    assert append.entries == [(b"\x00one", 8, 3), (b"\x01", 9, 5)]
 
 
 def test_acknowledgement_of_entries_that_do_not_exist_is_malformed() -> None:

@@ -113,7 +113,7 @@ def test_a_truncation_back_to_the_base_has_the_term_of_the_base() -> None:
     append(group, 2, term=2)
     sync(wal)
     for found in (group, Wal.open(storage, NO_TAIL).group(1)):
-        assert [entry[:2] for entry in found.entries(5, 7)] == [(5, 2), (6, 2)]
+        assert [(entry.index, entry.term) for entry in found.entries(5, 7)] == [(5, 2), (6, 2)]
 
 
 def test_a_compaction_while_a_ticket_is_under_way() -> None:
@@ -196,7 +196,7 @@ def test_a_reset_into_the_log_drops_what_follows_its_base() -> None:
     append(group, 1, term=6)
     sync(wal)
     for found in (group, Wal.open(storage, NO_TAIL).group(1)):
-        assert [entry[:2] for entry in found.entries(8, 9)] == [(8, 6)]
+        assert [(entry.index, entry.term) for entry in found.entries(8, 9)] == [(8, 6)]
 
 
 @pytest.mark.parametrize("written_first", [False, True])

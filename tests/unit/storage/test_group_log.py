@@ -171,9 +171,9 @@ def test_a_truncation_into_the_part_on_disk_keeps_what_is_before_it() -> None:
     group.truncate_from(8)
     append(group, 5, term=2)
     expected = [(index, 1 if index < 8 else 2) for index in range(1, 13)]
-    assert [entry[:2] for entry in _all(group)] == expected
+    assert [(entry.index, entry.term) for entry in _all(group)] == expected
     sync(wal)
-    assert [entry[:2] for entry in _all(group)] == expected
+    assert [(entry.index, entry.term) for entry in _all(group)] == expected
 
 
 def test_stale_versions_of_an_entry_are_passed_over() -> None:

@@ -26,8 +26,7 @@ from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import (
     BATCH_HEADER,
     SEGMENT_HEADER,
-    BatchHeader,
-    fill_batch_header,
+    pack_batch_header,
     pack_segment_header,
     segment_name,
 )
@@ -63,10 +62,8 @@ def _log(*segments: list[bytes]) -> Image:
     for sequence, payloads in enumerate(segments, 7):
         data = bytearray(pack_segment_header(sequence, number))
         for payload in payloads:
-            batch = bytearray(BATCH_HEADER.size) + payload
-            header = BatchHeader(0, number, sequence, end, 0, 0, crc)
-            crc = fill_batch_header(batch, 0, header)
-            data += batch
+            header, crc = pack_batch_header(number, sequence, end, crc, [payload])
+            data += header + payload
             end = len(data)
             number += 1
         files[segment_name(sequence)] = bytes(data).ljust(SMALL.segment_bytes, b"\0")
@@ -79,7 +76,8 @@ def _terms(*segments: list[bytes]) -> tuple[tuple[int, int], list[tuple[int, int
     base = group.base_index, group.base_term
     entries = group.entries(group.first_index, group.last_index + 1)
     assert [group.term_at(entry.index) for entry in entries] == [entry.term for entry in entries]
-    assert (group.last_index, group.last_term) == (entries[-1][:2] if entries else base)
+    last = (entries[-1].index, entries[-1].term) if entries else base
+    assert (group.last_index, group.last_term) == last
     assert group.durable_index == group.last_index
     assert group.hard_state.term == 9
     return base, [entry[:2] for entry in entries]

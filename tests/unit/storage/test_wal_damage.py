@@ -18,7 +18,7 @@ from cluster.storage.wal_format import (
     BATCH_MAGIC,
     SEGMENT_HEADER,
     BatchHeader,
-    fill_batch_header,
+    pack_batch_header,
     pack_segment_header,
     unpack_batch_header,
 )
@@ -398,18 +398,4 @@ def test_heads_that_contradict_the_records_before_them_are_refused() -> None:
 def _batch(
     payload: bytes, *, sequence: int, number: int, previous_end: int, previous_crc: int = 0
 ) -> bytes:
-    batch = bytearray(BATCH_HEADER.size) + payload
-    fill_batch_header(
-        batch,
-        0,
-        BatchHeader(
-            crc=0,
-            number=number,
-            sequence=sequence,
-            previous_end=previous_end,
-            payload_bytes=0,
-            payload_crc=0,
-            previous_crc=previous_crc,
-        ),
-    )
-    return bytes(batch)
+    return pack_batch_header(number, sequence, previous_end, previous_crc, [payload])[0] + payload

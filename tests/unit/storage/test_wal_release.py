@@ -133,7 +133,9 @@ def test_a_segment_whose_entries_were_truncated_goes() -> None:
     assert wal.plan_release()
     wal.release()
     assert sequences(storage)[0] == 3
-    assert [entry[:2] for entry in Wal.open(storage, SMALL).group(1).entries(1, 3)] == [
+    assert [
+        (entry.index, entry.term) for entry in Wal.open(storage, SMALL).group(1).entries(1, 3)
+    ] == [
         (1, 2),
         (2, 2),
     ]

@@ -1,0 +1,239 @@
+"""Pulses between nodes: idle partitions sleep, and a silent leader is replaced soon."""
+
+from collections import Counter
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from cluster.levels import LEVELS, PULSES
+from cluster.raft import messages
+from cluster.raft.messages import MalformedMessageError
+from cluster.raft.pulses import Pulses
+from cluster.storage.memory_files import Crash
+from tests.simulation.node import RARE_THINGS, WAL
+from tests.simulation.releases import PRESENT
+from tests.simulation.world import World, unpacked
+
+STEP_S = 0.02
+ROOMY = replace(RARE_THINGS, wal=replace(WAL, segment_bytes=64_000))
+
+
+class Idle:
+    """Three partitions without clients."""
+
+    def __init__(self, nodes=3, old=()):
+        ids = tuple(range(1, nodes + 1))
+        placed = tuple(ids[n:] + ids[:n] for n in range(3))
+        self.world = World(1, nodes, replicas=placed, setup=ROOMY, log_bytes_max=1 << 20)
+        self.nodes = self.world.nodes
+        for node in old:
+            self.nodes[node].release = PRESENT._replace(levels=LEVELS[: PULSES - LEVELS[0].number])
+        self.sent = Counter()
+        self.heal()
+        self.run(3)
+
+    def heal(self):
+        for node in self.nodes.values():
+            node.paused = False
+            self.world.restart(node.node_id)
+        for pair in self.world.pairs:
+            self.world.connect(*pair)
+        for link in self.world.links.values():
+            link.cut = link.stalled = False
+
+    def run(self, seconds):
+        for _ in range(round(seconds / STEP_S)):
+            self.world.clock.now += STEP_S
+            running = [node for node in self.nodes.values() if node.runs]
+            for node in running:
+                node.tick()
+            for _ in range(6):
+                for node in running:
+                    node.run_callbacks()
+                for (a, b), link in self.world.links.items():
+                    if self.nodes[b].runs and not link.stalled:
+                        self.sent.update((a, b, unpacked(each)[0]) for each in link.queue)
+                    self.world.deliver(a, b, 1000)
+            self.world.check()
+
+    def leaders(self, number=0):
+        running = [node for node in self.nodes.values() if node.runs]
+        return [node.node_id for node in running if node.partitions[number].group.is_ready]
+
+    def terms(self):
+        return [
+            each.group.term for node in self.nodes.values() for each in node.partitions.values()
+        ]
+
+    def sleeps(self):
+        running = [node for node in self.nodes.values() if node.runs]
+        return all(each.is_asleep for node in running for each in node.partitions.values())
+
+    def time_until_led(self):
+        begun = self.world.clock.now
+        while not self.leaders():
+            assert self.world.clock.now < begun + 3
+            self.run(STEP_S)
+        return self.world.clock.now - begun
+
+    def stall(self, node, seconds):
+        self.nodes[node].paused = True
+        self.run(seconds)
+        self.nodes[node].paused = False
+        self.run(1)
+
+
+def test_idle_partitions_sleep_and_send_nothing():
+    idle = Idle()
+    terms = idle.terms()
+    idle.sent.clear()
+    idle.run(4)
+    assert {kind for _, _, kind in idle.sent} == {messages.PULSE}
+    assert idle.sleeps()
+    assert idle.terms() == terms
+
+
+def test_they_sleep_again_while_a_follower_is_away():
+    idle = Idle()
+    idle.world.crash(3, Crash.PROCESS)
+    idle.run(3)
+    assert idle.sleeps()
+    assert [len(idle.leaders(number)) for number in range(3)] == [1, 1, 1]
+
+
+def test_a_write_wakes_one_partition_and_reaches_every_state():
+    idle = Idle()
+    leader = idle.nodes[idle.leaders()[0]]
+    leader.group.propose(b"")
+    leader.turns.request(leader.partition)
+    idle.run(0.5)
+    assert {node.replica.applied_index for node in idle.nodes.values()} == {leader.log.last_index}
+    assert idle.sleeps()
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("phase", range(3))
+def test_a_silent_leader_is_replaced_within_half_a_second_by_one_election(nodes, phase):
+    idle = Idle(nodes)
+    idle.run(phase * STEP_S)
+    (old,) = idle.leaders()
+    term = idle.nodes[old].group.term
+    idle.nodes[old].paused = True
+    assert 0.25 < idle.time_until_led() < 0.5
+    assert idle.nodes[idle.leaders()[0]].group.term == term + 1
+    idle.nodes[old].paused = False
+    idle.run(0.2)
+    assert not idle.nodes[old].group.is_leader
+
+
+def test_a_short_pause_costs_no_leadership_and_earns_patience():
+    idle = Idle()
+    terms, (leader,) = idle.terms(), idle.leaders()
+    idle.stall(leader, 0.26)
+    idle.stall(leader, 0.44)
+    assert idle.terms() == terms
+    idle.run(45)
+    idle.stall(leader, 0.44)
+    assert idle.terms() != terms
+
+
+def test_a_pause_of_all_nodes_is_nobodys_silence():
+    idle = Idle()
+    terms = idle.terms()
+    idle.world.clock.now += 5
+    for link in idle.world.links.values():
+        link.stalled = True
+    idle.run(0.1)
+    idle.heal()
+    idle.run(1)
+    assert idle.terms() == terms
+
+
+def test_one_follower_that_hears_nothing_deposes_nobody():
+    idle = Idle()
+    (leader,) = idle.leaders()
+    term = idle.nodes[leader].group.term
+    idle.world.links[leader, leader % 3 + 1].cut = True
+    idle.run(3)
+    assert (idle.leaders(), idle.nodes[leader].group.term) == ([leader], term)
+
+
+def test_a_sleeping_leader_that_hears_nobody_steps_down_and_is_replaced():
+    idle = Idle()
+    (old,) = idle.leaders()
+    for (_, to), link in idle.world.links.items():
+        link.cut = to == old
+    idle.run(3)
+    assert len(idle.leaders()) == 1
+    assert idle.leaders() != [old]
+
+
+def test_pulses_do_not_vouch_for_a_replica_that_has_stopped():
+    idle = Idle()
+    (old,) = idle.leaders()
+    idle.nodes[old].partition.retire("stopped")
+    idle.world.check = lambda: None
+    idle.run(1.5)
+    assert set(idle.leaders()) - {old}
+
+
+def test_a_leader_whose_followers_have_stopped_gives_up_a_read():
+    idle = Idle()
+    (leader,) = idle.leaders()
+    idle.world.check = lambda: None
+    for node in idle.nodes.values():
+        if node.node_id != leader:
+            node.partition.retire("stopped")
+    idle.nodes[leader].group.read(1)
+    idle.nodes[leader].partition.is_asleep = False
+    idle.nodes[leader].partition._reads.refuse_lost = lambda: None
+    idle.run(1.2)
+    assert idle.nodes[leader].group.take_lost_reads() == [1]
+
+
+def test_an_earlier_release_gets_heartbeats_and_no_pulses():
+    idle = Idle(old=[3])
+    terms = idle.terms()
+    idle.sent.clear()
+    idle.run(3)
+    assert not idle.sent[1, 3, messages.PULSE]
+    assert idle.sent[1, 3, messages.APPEND] > 20
+    assert not idle.sent[1, 2, messages.APPEND]
+    assert idle.terms() == terms
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_after_any_faults_all_agree_on_their_leaders_and_sleep(seed):
+    rng = Random(seed)
+    idle = Idle(rng.choice((3, 3, 5)))
+    world = idle.world
+    for _ in range(12):
+        node, link = rng.choice(list(idle.nodes.values())), rng.choice(list(world.links.values()))
+        fault = rng.randrange(5)
+        if fault == 0:
+            link.cut = True
+        elif fault == 1:
+            node.paused = True
+        elif fault == 2 and node.alive:
+            world.crash(node.node_id, Crash.SYNCED)
+        elif fault == 3:
+            world.disconnect(*rng.choice(world.pairs))
+        else:
+            idle.heal()
+        idle.run(rng.choice((0.04, 0.3, 0.4, 1.2)))
+    idle.heal()
+    idle.run(3)
+    for number in range(3):
+        (leader,) = idle.leaders(number)
+        assert {node.partitions[number].group.leader for node in idle.nodes.values()} == {leader}
+    assert idle.sleeps()
+
+
+@pytest.mark.parametrize("fields", [[1], [1, None], [1, -1], ["a", 1], [1, True]])
+def test_a_malformed_pulse_is_refused(fields):
+    pulses = Pulses()
+    pulses.connected(2)
+    with pytest.raises(MalformedMessageError):
+        pulses.receive(2, [messages.PULSE, *fields])
+    assert not pulses.is_alive(2)
