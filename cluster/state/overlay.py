@@ -9,6 +9,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right, insort
 from typing import TYPE_CHECKING, Final
 
+from cluster.state.checksum import seal
+from cluster.state.packing import pack
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
 
 if TYPE_CHECKING:
@@ -22,6 +24,9 @@ _ROW_BYTES: Final = 160
 _UNSCANNED_MAX: Final = 16_384
 """After so many changes without a scan, sorting anew is cheaper than keeping the order."""
 
+_DRAFTED: Final = bytes(768)
+"""Stands in for the value of a draft, and has about its size in memory."""
+
 _TABLES: Final = list(Table)
 _bisect_left: Final = bisect_left
 _insort: Final = insort
@@ -30,7 +35,17 @@ _insort: Final = insort
 class _Changes:
     """The changes of one table."""
 
-    __slots__ = ("gap_end", "gap_start", "keys", "new", "old", "skips", "skips_back", "unscanned")
+    __slots__ = (
+        "drafts",
+        "gap_end",
+        "gap_start",
+        "keys",
+        "new",
+        "old",
+        "skips",
+        "skips_back",
+        "unscanned",
+    )
 
     def __init__(self) -> None:
         self.old: dict[bytes, bytes | None] = {}
@@ -38,6 +53,8 @@ class _Changes:
         self.new: dict[bytes, bytes] = {}
         """Inserted rows, whose keys do not exist below unless deleted here first. If they are
         deleted again, no trace is left."""
+        self.drafts: dict[bytes, tuple[object, ...]] = {}
+        """The fields of the rows that are `_DRAFTED` in `old`."""
         self.keys: list[bytes] | None = None
         """Sorted keys of all rows here; created by the first scan."""
         self.unscanned = 0
@@ -69,7 +86,7 @@ class _Changes:
         if value is None:
             value = self.old[key]
         assert value is not None, "the keys in order are of rows that are there"
-        return value
+        return seal(key, pack(self.drafts[key])) if value is _DRAFTED else value
 
     def add_key(self, key: bytes) -> None:
         keys = self._keys_to_update()
@@ -118,6 +135,7 @@ class Overlay(WriteTransaction):
             if changes is not None:
                 copied = copy._change(number)
                 copied.old, copied.new = changes.old.copy(), changes.new.copy()
+                copied.drafts = changes.drafts.copy()
         return copy
 
     def get(self, table: Table, key: bytes) -> bytes | None:
@@ -127,7 +145,8 @@ class Overlay(WriteTransaction):
             if value is not None:
                 return value
             if key in changes.old:
-                return changes.old[key]
+                value = changes.old[key]
+                return changes.value_of(key) if value is _DRAFTED else value
         return self._below.get(table, key)
 
     def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -169,6 +188,21 @@ class Overlay(WriteTransaction):
         self.nbytes += len(key) + len(value) + _ROW_BYTES
         changes.add_key(key)
 
+    def draft(self, table: Table, key: bytes, fields: tuple[object, ...]) -> None:
+        """Puts a short row of sealed msgpack, which is encoded only when its bytes are needed. The
+        fields must be as `unpack` would return them, and the key must not come from `insert`."""
+        changes = self._change(table)
+        assert key not in changes.new, "an inserted row is no draft"
+        self.put(table, key, _DRAFTED)
+        changes.drafts[key] = fields
+
+    def drafted(self, table: Table, key: bytes) -> tuple[object, ...] | None:
+        """The fields of a row if it is a draft of this overlay."""
+        changes = self._changes_of(table)
+        if changes is None or changes.old.get(key) is not _DRAFTED:
+            return None
+        return changes.drafts[key]
+
     def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in rows:
             self.put(table, key, value)
@@ -188,6 +222,8 @@ class Overlay(WriteTransaction):
                 return False
             self.nbytes -= len(value)
             changes.remove_key(key)
+            if value is _DRAFTED:
+                del changes.drafts[key]
         else:
             if self._below.get(table, key) is None:
                 return False

@@ -63,7 +63,7 @@ def announce_change(context: Context, run: Run) -> None:
     if not _is_heard(context, run):
         return
     before, status = Run(run.key, run.stored), status_of(run)
-    run.stored = tuple(run.row())
+    run.stored = run.row()
     if before.number and status_of(before) == status:
         return
     output, _, error = rows.get(context.txn, run, rows.END) or rows.NO_END

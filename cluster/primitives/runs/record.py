@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.levels import ACCESS
 from cluster.state.checksum import seal, unseal
+from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.run_ids import ID_BYTES
@@ -40,8 +41,8 @@ OUTSIDE: Final = 5
 """A pause has freed its place. It asks for another one before it can be taken again."""
 
 _RUNS: Final = Table.RUNS
-_BLANK: Final = (*[b""] * 5, *[False] * 3, *[0] * 28)
-_NO_RULES: Final = (False, b"", 0, 0)
+_BLANK: Final[tuple[Any, ...]] = (*[b""] * 5, *[False] * 3, *[0] * 28)
+_NO_RULES: Final[tuple[Any, ...]] = (False, b"", 0, 0)
 
 
 class Run:
@@ -99,7 +100,7 @@ class Run:
         self.memo_bytes: int = row[34]
         self.nbytes: int = row[35]
         """The size of input, steps, messages and edits."""
-        ruled: tuple[Any, ...] = row[36:] or _NO_RULES
+        ruled: tuple[Any, ...] = row[36:] if len(row) > 36 else _NO_RULES
         self.by_engine: bool = ruled[0]
         self.lane: bytes = ruled[1]
         self.gate: int = ruled[2]
@@ -108,8 +109,8 @@ class Run:
         self.favourite: bytes = row[40] if len(row) > 40 else b""
         """In a sticky lane: the only worker that gets the ready run before `due_ms`."""
 
-    def row(self) -> list[object]:
-        row: list[object] = [
+    def row(self) -> tuple[object, ...]:
+        row: tuple[object, ...] = (
             self.number,
             self.namespace,
             self.function,
@@ -146,11 +147,10 @@ class Run:
             self.notes,
             self.memo_bytes,
             self.nbytes,
-        ]
+        )
         if self.by_engine or self.lane or self.listens:
-            row += (self.by_engine, self.lane, self.gate, self.listens)
-            if self.favourite:
-                row.append(self.favourite)
+            ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
+            return (*row, *ruled, self.favourite) if self.favourite else row + ruled
         return row
 
     @property
@@ -171,6 +171,9 @@ def _earlier(one_ms: int, other_ms: int) -> int:
 
 def read_run(txn: ReadTransaction, key: bytes) -> Run | None:
     """Raises `CorruptState`."""
+    drafted = txn.drafted(_RUNS, key) if isinstance(txn, Overlay) else None
+    if drafted is not None:
+        return Run(key, drafted)
     stored = txn.get(_RUNS, key)
     if stored is None:
         return None
@@ -212,4 +215,8 @@ def find_engine_run(txn: ReadTransaction, run_id: bytes, task: int) -> Run | Non
 
 
 def write_run(txn: WriteTransaction, run: Run) -> None:
-    txn.put(_RUNS, run.key, seal(run.key, pack(run.row())))
+    """A record changes several times before the state is stored, so it is packed only then."""
+    if isinstance(txn, Overlay):
+        txn.draft(_RUNS, run.key, run.row())
+    else:
+        txn.put(_RUNS, run.key, seal(run.key, pack(run.row())))

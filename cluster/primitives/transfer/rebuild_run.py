@@ -58,7 +58,7 @@ def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
     _write_steps(context, run, whole)
     _write_messages(context, run, whole)
     steps.wake(context, run)
-    run.stored = tuple(run.row())  # An import is not announced.
+    run.stored = run.row()  # An import is not announced.
     save(context, run)
     return True
 
