@@ -15,17 +15,18 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from heapq import heapify, heappop, heappush
-from itertools import count, islice
-from typing import TYPE_CHECKING, Protocol
+from itertools import islice
+from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.primitives.redis.topics import POPS, STREAM_READS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable
 
-_KEY, _PREFIX = b"k", b"p"
-_ENDS_SLACK = 1024
-_RETRIES_PER_TICK = 256
+_KEY: Final = b"k"
+_PREFIX: Final = b"p"
+_ENDS_SLACK: Final = 1024
+_RETRIES_PER_TICK: Final = 256
 """Held calls that one tick retries: if one is refused, most are."""
 
 
@@ -63,6 +64,20 @@ class Patient(Protocol):
         ...
 
 
+class _Place:
+    """One stay of a call, from `park` or `hold` until it leaves."""
+
+    __slots__ = ("call", "is_left", "own", "ticket", "wider")
+
+    def __init__(self, call: Patient, ticket: int) -> None:
+        self.call = call
+        self.ticket = ticket
+        self.is_left = False
+        self.own: tuple[bytes, ...] = ()
+        """The topics that it is parked under; none if it is held."""
+        self.wider: tuple[bytes, ...] = ()
+
+
 class Waiting:
     """The blocked calls of one replica; only a leader has any."""
 
@@ -72,20 +87,22 @@ class Waiting:
         """Called whenever their topic is touched. They do not count as blocked calls."""
         self.is_early = False
         """True while calls are woken for data that is not applied yet."""
-        self._tickets = count(1)
-        self._pushes = count()
-        self._parked: dict[bytes, list[Patient]] = {}
+        self._tickets = 0
+        self._pushes = 0
+        self._parked: dict[bytes, list[_Place]] = {}
         self._followers: dict[bytes, set[bytes]] = {}
         """For each wider topic, the topics to wake with it."""
         self._prefixes: dict[int, int] = {}
         """The number of prefix topics with parked calls, by length."""
-        self._members: dict[Patient, None] = {}
-        self._held: dict[Patient, None] = {}
+        self._members: dict[Patient, _Place] = {}
+        self._held: dict[_Place, None] = {}
         """Members that were refused temporarily, and so queue under no topic."""
         self._owed: dict[bytes, int] = {}
         """Calls to wake with the next tick, by topic."""
-        self._ends: list[tuple[float, int, Patient]] = []
-        """A heap by deadline. It may hold ended calls, and duplicates, until it is rebuilt."""
+        self._recent: dict[_Place, None] = {}
+        """Members since the last tick. Most calls of a busy queue are gone by the next."""
+        self._ends: list[tuple[float, int, _Place]] = []
+        """The others, in a heap by deadline. It may hold ended calls until it is rebuilt."""
 
     def __len__(self) -> int:
         return len(self._members)
@@ -95,29 +112,37 @@ class Waiting:
 
         A call that was parked before keeps its place.
         """
-        if not self._enter(call):
+        place = self._enter(call)
+        if place is None:
             return False
-        own, wider = _split(call.topics)
-        for topic in own:
-            if topic not in self._parked:
-                self._parked[topic] = []
+        topics = place.own = call.topics
+        if len(topics) > 1 and not topics[0].startswith(POPS):
+            place.own, place.wider = topics[:1], topics[1:]
+        for topic in place.own:
+            line = self._parked.get(topic)
+            if line is None:
+                self._parked[topic] = [place]
                 if topic.startswith(_PREFIX):
                     self._prefixes[len(topic)] = self._prefixes.get(len(topic), 0) + 1
-            insort(self._parked[topic], call, key=_ticket_of)
-        for each in wider:
-            self._followers.setdefault(each, set()).add(own[0])
+            elif line[-1].ticket < place.ticket:
+                line.append(place)
+            else:
+                insort(line, place, key=_ticket_of)
+        for each in place.wider:
+            self._followers.setdefault(each, set()).add(topics[0])
         return True
 
     def hold(self, call: Patient) -> bool:
         """Keeps a call that was refused temporarily, to retry it with a tick; false when too many
         calls wait. It keeps its place, but queues under no topic, since it has not seen whether
         there is data."""
-        if not self._enter(call):
+        place = self._enter(call)
+        if place is None:
             return False
-        self._held[call] = None
+        self._held[place] = None
         return True
 
-    def wake(self, touched: Mapping[bytes, int]) -> None:
+    def wake(self, touched: dict[bytes, int]) -> None:
         """Wakes calls after entries touched these topics; the values tell about how many can be
         served."""
         for topic, watcher in self.watchers.items():
@@ -128,17 +153,13 @@ class Waiting:
         if self._prefixes:
             touched = {**touched, **self._prefixes_of(touched)}
         for topic, served in touched.items():
-            self._wake_first(self._parked.get(topic, ()), served, topic)
-            lines: dict[bytes, list[Patient]] = {}
-            # Sorted, so that a simulation is reproducible.
-            for follower in sorted(self._followers.get(topic, ())):
-                calls = self._parked[follower]
-                line = topic if self.is_early else _line_of(calls[0])
-                lines.setdefault(line, []).extend(calls[:served] if calls[0].is_write else calls)
-            for line, calls in lines.items():
-                self._wake_first(sorted(calls, key=_ticket_of), served, line)
+            line = self._parked.get(topic)
+            if line is not None:
+                self._wake_first(line, served, topic)
+            if topic in self._followers:
+                self._wake_followers(topic, served)
 
-    def wake_early(self, announced: Mapping[bytes, int]) -> None:
+    def wake_early(self, announced: dict[bytes, int]) -> None:
         """Wakes calls for what commands will bring that are about to be proposed. All lines
         share it, since each woken call costs a command."""
         self.is_early = True
@@ -157,25 +178,22 @@ class Waiting:
     def tick(self, now: float) -> None:
         """Ends overdue calls, retries held ones, and wakes those noted by `wake_later`."""
         self._end_overdue(now)
-        for call in list(islice(self._held, _RETRIES_PER_TICK)):
-            if call in self._held:
-                self.cancel(call)
-                call.again()
+        for place in list(islice(self._held, _RETRIES_PER_TICK)):
+            if not place.is_left:
+                self._leave(place)
+                place.call.again()
         owed, self._owed = self._owed, {}
         self.wake(owed)
 
     def cancel(self, call: Patient) -> None:
         """Removes a call that is over."""
-        if call in self._members:
-            del self._members[call]
-            if call in self._held:
-                del self._held[call]
-            else:
-                self._take_out(call)
+        place = self._members.get(call)
+        if place is not None:
+            self._leave(place)
 
     def take_all(self) -> list[Patient]:
         """Removes and returns all calls in order of arrival, when leadership ends."""
-        calls = sorted(self._members, key=_ticket_of)
+        places = sorted(self._members.values(), key=_ticket_of)
         self._parked.clear()
         self._prefixes.clear()
         self._followers.clear()
@@ -183,44 +201,78 @@ class Waiting:
         self._held.clear()
         self._ends.clear()
         self._owed.clear()
-        for call in calls:
-            call.ticket = 0
-        return calls
+        self._recent.clear()
+        for place in places:
+            place.is_left, place.call.ticket = True, 0
+        return [place.call for place in places]
 
-    def _enter(self, call: Patient) -> bool:
-        if not call.ticket:
+    def _enter(self, call: Patient) -> _Place | None:
+        ticket = call.ticket
+        if not ticket:
             if len(self._members) >= self._most:
-                return False
-            call.ticket = next(self._tickets)
-        if len(self._ends) > 2 * len(self._members) + _ENDS_SLACK:
-            self._ends = [(each.wait_until, next(self._pushes), each) for each in self._members]
-            heapify(self._ends)
-        heappush(self._ends, (call.wait_until, next(self._pushes), call))
-        self._members[call] = None
-        return True
+                return None
+            self._tickets += 1
+            ticket = call.ticket = self._tickets
+        place = self._members[call] = _Place(call, ticket)
+        self._recent[place] = None
+        return place
+
+    def _leave(self, place: _Place) -> None:
+        place.is_left = True
+        del self._members[place.call]
+        if place in self._recent:
+            del self._recent[place]
+        if not place.own:
+            del self._held[place]
+        for topic in place.own:
+            line = self._parked[topic]
+            if len(line) == 1:
+                self._forget(topic, place.wider)
+            else:
+                line.pop(0 if line[0] is place else bisect_left(line, place.ticket, key=_ticket_of))
 
     def _end_overdue(self, now: float) -> None:
+        if len(self._ends) > 2 * len(self._members) + _ENDS_SLACK:
+            self._ends = [end for end in self._ends if not end[2].is_left]
+            heapify(self._ends)
+        for place in self._recent:
+            self._pushes += 1
+            heappush(self._ends, (place.call.wait_until, self._pushes, place))
+        self._recent.clear()
         while self._ends and self._ends[0][0] <= now:
-            call = heappop(self._ends)[2]
-            if call in self._members:
-                self.cancel(call)
-                call.wait_over()
+            place = heappop(self._ends)[2]
+            if not place.is_left:
+                self._leave(place)
+                place.call.wait_over()
 
-    def _wake_first(self, parked: Iterable[Patient], served: int, line: bytes) -> None:
+    def _wake_followers(self, topic: bytes, served: int) -> None:
+        """Wakes the calls for which `topic` is a wider one."""
+        lines: dict[bytes, list[_Place]] = {}
+        # Sorted, so that a simulation is reproducible.
+        for follower in sorted(self._followers[topic]):
+            places = self._parked[follower]
+            line = topic if self.is_early else _line_of(places[0].call)
+            lines.setdefault(line, []).extend(
+                places[:served] if places[0].call.is_write else places
+            )
+        for line, places in lines.items():
+            self._wake_first(sorted(places, key=_ticket_of), served, line)
+
+    def _wake_first(self, parked: list[_Place], served: int, line: bytes) -> None:
         """Wakes calls of one line, which are either all reads or all writes."""
-        woken: list[Patient] = []
-        for call in parked:
-            if call not in self._members:
+        woken: list[_Place] = []
+        for place in parked:
+            if place.is_left:
                 continue
-            if call.is_write:
+            if place.call.is_write:
                 if served <= 0:
                     break
                 served -= 1
-            woken.append(call)
-        for call in woken:
-            self.cancel(call)
-        for call in woken:
-            call.woken(line)
+            woken.append(place)
+        for place in woken:
+            self._leave(place)
+        for place in woken:
+            place.call.woken(line)
 
     def _prefixes_of(self, touched: Iterable[bytes]) -> dict[bytes, int]:
         """The prefix topics, with parked calls, of the keys that were touched."""
@@ -232,14 +284,6 @@ class Waiting:
                     if name[:length] in self._parked:
                         found[name[:length]] = 1
         return found
-
-    def _take_out(self, call: Patient) -> None:
-        own, wider = _split(call.topics)
-        for topic in own:
-            parked = self._parked[topic]
-            del parked[bisect_left(parked, call.ticket, key=_ticket_of)]
-            if not parked:
-                self._forget(topic, wider)
 
     def _forget(self, topic: bytes, wider: tuple[bytes, ...]) -> None:
         del self._parked[topic]
@@ -254,16 +298,11 @@ class Waiting:
                 del self._followers[each]
 
 
-def _split(topics: tuple[bytes, ...]) -> tuple[tuple[bytes, ...], tuple[bytes, ...]]:
-    """Those that a call is parked under, and the wider ones."""
-    return (topics, ()) if topics[0].startswith(POPS) else (topics[:1], topics[1:])
-
-
 def _line_of(call: Patient) -> bytes:
     """Among calls woken by a wider topic, those of one line share what is served."""
     topics = call.topics
     return topics[0] if topics[0].startswith(STREAM_READS) else topics[-2]
 
 
-def _ticket_of(call: Patient) -> int:
-    return call.ticket
+def _ticket_of(place: _Place) -> int:
+    return place.ticket

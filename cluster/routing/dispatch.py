@@ -346,7 +346,7 @@ class Dispatcher(CallOwner):
         triple = (call.session, call.sequence, call.floor)
         wait_s = call.wait_until - self.clock.monotonic()
         is_new = not (call.ambiguous or call.renewed)
-        asked = Asked(call.code, triple, call.args, call.is_write, wait_s, is_new)
+        asked = Asked(call.code, triple, call.args, call.is_write, wait_s, is_new=is_new)
         call.in_progress = True
         call.waits_here = self.wait_here(local, asked, call)
         call.waits_here.start()

@@ -334,7 +334,7 @@ def _asked(
     if not _is_wait(code, args, is_write=is_write, head=(session, sequence, sequence)):
         return None
     wait_s = max(0, wait_ms) / 1000
-    return Asked(code, (session, sequence, sequence), args, is_write, wait_s, is_new)
+    return Asked(code, (session, sequence, sequence), args, is_write, wait_s, is_new=is_new)
 
 
 def _is_wait(

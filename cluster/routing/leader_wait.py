@@ -8,7 +8,7 @@ repeats the call unchanged after a lost answer.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.routing.partitions import LocalPartition
     from cluster.state.commands import Command
 
-NOT_NOW = (Reason.SHARD_BUSY, Reason.WRITES_STOPPED, Reason.TOO_MANY_PROPOSALS)
+NOT_NOW: Final = (Reason.SHARD_BUSY, Reason.WRITES_STOPPED, Reason.TOO_MANY_PROPOSALS)
 """Temporary refusals: the same command may be accepted a moment later."""
 
 
@@ -39,22 +39,34 @@ class WaitingWaiter(Waiter, Protocol):
         ...
 
 
-class Asked(NamedTuple):
+class Asked:
     """A blocking call as its sender made it."""
 
-    code: int
-    triple: tuple[int, int, int]
-    """Session, sequence number and floor of a command. No other call uses this session
-    meanwhile."""
-    args: tuple[object, ...]
-    is_write: bool
-    wait_s: float
-    is_new: bool
-    """The call has not queued before, and no earlier try may have taken something."""
+    __slots__ = ("args", "code", "is_new", "is_write", "triple", "wait_s")
+
+    def __init__(
+        self,
+        code: int,
+        triple: tuple[int, int, int],
+        args: tuple[object, ...],
+        is_write: bool,
+        wait_s: float,
+        *,
+        is_new: bool,
+    ) -> None:
+        self.code = code
+        self.triple = triple
+        """Session, sequence number and floor of a command. No other call uses this session
+        meanwhile."""
+        self.args = args
+        self.is_write = is_write
+        self.wait_s = wait_s
+        self.is_new = is_new
+        """The call has not queued before, and no earlier try may have taken something."""
 
 
-class LeaderWait:
-    """Implements `Waiter` and `Patient`. The sender gets exactly one outcome, or none after
+class LeaderWait(Waiter):
+    """Implements `Patient` too. The sender gets exactly one outcome, or none after
     `cancel`: a result, `(EMPTY,)` after a timeout, or that this node does not lead."""
 
     __slots__ = (
@@ -166,7 +178,7 @@ class LeaderWait:
             if len(result) > 1:
                 self._resolve(tuple(cast("tuple[object, ...]", result[1])))
             self._park()
-        elif not (code in NOT_NOW and may_wait and self._hold()):
+        elif not (code and code in NOT_NOW and may_wait and self._hold()):
             self._end(result)
 
     def on_not_leader(self, leader: int) -> None:
@@ -192,15 +204,19 @@ class LeaderWait:
         """Whether the leader's state shows that the command would find nothing. An entry that is
         applied later wakes the call."""
         finds, partition = FINDS.get(self._asked.code), self._partition
-        if finds is None or not (partition.group.is_ready and partition.group.accepts_proposals):
+        if finds is None:
+            return False
+        group = partition.group
+        if not (group.is_ready and group.accepts_proposals):
             return False
         return partition.look(partial(finds, self._args)) is False
 
     def _try(self) -> None:
         partition, asked = self._partition, self._asked
         if self.is_write:
-            command = cast("Command", (asked.code, *asked.triple, *self._args))
-            partition.submit(command, self._size, self)
+            session, sequence, floor = asked.triple
+            head: tuple[object, ...] = (asked.code, session, sequence, floor)
+            partition.submit(cast("Command", head + self._args), self._size, self)
         else:
             partition.read(asked.code, self._args, self)
         self._request_turn(partition.partition_id)

@@ -5,17 +5,19 @@ from __future__ import annotations
 import logging
 from functools import partial
 from math import ceil
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.steps import ASKER, RefusedError, request, values_of
 from cluster.gate.ask import Ask
 from cluster.primitives.redis.operations import NOTHING_CAME
 from cluster.primitives.redis.replies import null_array
+from cluster.primitives.redis.waits import blocking_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
 from flo.wire.redis_messages import RedisAwait, RedisReplies, RedisTake
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.status import Refusal
+from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client
@@ -36,28 +38,31 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
     does not run: a null would tell of a timeout that has not passed.
     """
     assert row.blocks is not None, "this command never waits"
-    wait = row.blocks(words)
-    home = client.space.common_home(row.keys_in(words))
+    space, flags, packed = client.space, client.flags, pack((words,))
+    known = blocking_of(space.namespace, flags, packed).wait
+    wait = known if known.keys else row.blocks(words)
+    home = space.partition if space.is_tagged else space.common_home(row.keys_in(words))
     if wait is not None and wait.resolve:
-        values = yield from values_of([request(client.space, home, wait.resolve)])
-        words = tuple(cast("list[bytes]", values[0]))
+        values = yield from values_of([request(space, home, wait.resolve)])
+        packed = pack((values[0],))
     clock = client.server.clock
-    fields = (client.space.namespace, home, client.flags, pack((words,)))
-    began = clock.monotonic()
+    began, waited_s = clock.monotonic(), 0.0
     while wait is None or not (client.link.is_gone or client.is_leaving):
-        wait_ms = 0 if wait is None else _next_wait_ms(wait.timeout_ms, clock.monotonic() - began)
-        body = RedisTake(*fields, wait_ms) if row.is_write else RedisAwait(*fields, wait_ms)
+        wait_ms = 0 if wait is None else _next_wait_ms(wait.timeout_ms, waited_s)
+        fields = (space.namespace, home, flags, packed, wait_ms)
+        body = build(RedisTake, fields) if row.is_write else build(RedisAwait, fields)
         client.is_blocked = wait is not None
         outcomes = yield [Ask(body, None, ASKER)]
         client.is_blocked = False
         outcome = outcomes[0]
         if isinstance(outcome, Refusal):
             raise RefusedError(outcome)
-        if outcome == NOTHING_CAME:
-            if wait is None or 0 < wait.timeout_ms <= 1000 * (clock.monotonic() - began):
-                return null_array(client.resp3)
-        elif outcome.replies and not _is_given_back(client, wait, home, outcome.replies[0]):
-            return outcome.replies[0]
+        reply = outcome.replies[0] if outcome.replies else b""
+        if reply and not _is_given_back(client, wait, home, reply):
+            return reply
+        waited_s = clock.monotonic() - began
+        if outcome == NOTHING_CAME and (wait is None or 0 < wait.timeout_ms <= 1000 * waited_s):
+            return null_array(client.resp3)
     client.is_leaving = True
     return b""
 

@@ -199,8 +199,12 @@ class RespDoor(SerialDoor):
         client = self._client
         if row.name in pubsub.PUBLISHING and pubsub.is_publication(words):
             return self._publish(words)
+        served: bytes | Steps[bytes]
         try:
-            served = self._server_of(row, words)(client, words)
+            if row.blocks is not None:
+                served = blocking.serve(row, client, words)
+            else:
+                served = self._server_of(row, words)(client, words)
         except CommandError as failure:
             served = error(str(failure))
         except RefusedError as denial:
@@ -242,8 +246,6 @@ class RespDoor(SerialDoor):
     def _server_of(self, row: Command, words: Words) -> Serve:
         if isinstance(row, NodeCommand):
             return row.serve
-        if row.blocks is not None:
-            return partial(blocking.serve, row)
         serve = _IN_STEPS.get(row.name) or WHOLE.get(row.name) or SPLIT.get(row.name)
         if serve is None:
             self._client.space.common_home(row.keys_in(words))
@@ -331,13 +333,17 @@ class RespDoor(SerialDoor):
         refusal = self._burst.standing_refusal()
         if refusal is not None:
             return self._step([refusal for _ in asks])
-        self.awaited, self._writes = len(asks), type(asks[0].body) in (RedisWrite, RedisTake)
+        kind = type(asks[0].body)
+        self.awaited, self._writes = len(asks), kind is RedisTake or kind is RedisWrite
         if self._client.is_blocked:
             self._began = NOT_TIMED
         for place, ask in enumerate(asks):
-            encode = partial(self._end_part, place)
+            encode = self._end_step if len(asks) == 1 else partial(self._end_part, place)
             items.append(Received(ask.body, ask.context, ASKER, encode, minds_room=True))
         return b""
+
+    def _end_step(self, answer: object) -> bytes:
+        return self._step([self._accept(answer)])
 
     def _end_part(self, place: int, answer: object) -> bytes:
         self._outcomes[place] = self._accept(answer)
@@ -369,6 +375,6 @@ class RespDoor(SerialDoor):
             cause = cast(Refusal, refusal.args[0])
             reply = self._burst.refuse(cause)
         self._steps = None
-        for name in self._names[1:]:
-            self._say(name, b"")  # `reply` has theirs too.
+        for at in range(1, len(self._names)):
+            self._say(self._names[at], b"")  # `reply` has theirs too.
         return self._say(self._names[0], reply, cause)

@@ -25,7 +25,6 @@ JOINED_BYTES_MAX: Final = 2048
 """Of each command."""
 _ONE: Final = 0x91
 """The first byte of a msgpack array with one item."""
-_JOINED: Final = (RedisWrite, RedisRead)
 _new_tuple: Final = tuple.__new__
 
 _Kind: TypeAlias = tuple[bool, bytes, int, int]
@@ -58,10 +57,11 @@ class Pool:
     def run(self, ask: Ask, done: DoneCallback) -> Blocked | None:
         body = cast("tuple[object, ...]", ask.body)
         flags, packed = cast(int, body[2]), cast(bytes, body[3])
-        is_plain = ask.context is None and not flags & ATOMIC and type(body) in _JOINED
-        if not is_plain or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
+        writes = type(body) is RedisWrite
+        is_plain = (writes or type(body) is RedisRead) and ask.context is None
+        if not is_plain or flags & ATOMIC or packed[0] != _ONE or len(packed) > JOINED_BYTES_MAX:
             return self._router.run(ask, done)
-        kind = (type(body) is RedisWrite, cast(bytes, body[0]), cast(int, body[1]), flags)
+        kind = (writes, cast(bytes, body[0]), cast(int, body[1]), flags)
         group = self._groups.get(kind)
         if group is None:
             if not self._groups:

@@ -257,11 +257,7 @@ def store(
         kept = history.keep(context, full, stored)
     elif context.graves.count:
         writes, kept = history.revive(context, full)
-    revision = context.next_revision()
-    if not context.one_revision:
-        context.recent.written.add(revision, full)
-    if context.listening:
-        context.touch(b"k" + full, 1)
+    revision = new_version(context, full)
     record = Record(
         revision, expires_at_ms, value, context.stamp_ms, writes + 1, counter=counter, kept=kept
     )
@@ -270,6 +266,16 @@ def store(
         record.head, record.value = value, b""
     account(context, full, stored, record)
     keyspace.put(context.txn, full, record)
+    return revision
+
+
+def new_version(context: Context, full: bytes) -> int:
+    """Numbers a write of this key, and tells those who watch it."""
+    revision = context.next_revision()
+    if not context.one_revision:
+        context.recent.written.add(revision, full)
+    if context.listening:
+        context.touch(b"k" + full, 1)
     return revision
 
 

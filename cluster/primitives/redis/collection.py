@@ -29,6 +29,9 @@ TYPE_NAMES: Final = {
 }
 
 _HEAD: Final = Struct("<8sQQ")  # id, elements, bytes of the elements
+_HEAD_BYTES: Final = 24
+_pack_head: Final = _HEAD.pack
+_unpack_head: Final = _HEAD.unpack_from
 _ELEMENTS: Final = Table.ELEMENTS
 
 
@@ -41,6 +44,7 @@ class Collection:
     __slots__ = (
         "_id",
         "_is_changed",
+        "_saved_count",
         "count",
         "db",
         "expires_at_ms",
@@ -55,14 +59,14 @@ class Collection:
         if record is not None and record.kind != kind:
             raise CommandError(WRONG_TYPE)
         packed = b"" if record is None else record.head
-        head: tuple[bytes, int, int] = _HEAD.unpack_from(packed) if packed else (b"", 0, 0)
+        head: tuple[bytes, int, int] = _unpack_head(packed) if packed else (b"", 0, 0)
         self.db = db
         self.key = key
         self.kind = kind
         self._id = head[0]
-        self.count = head[1]
+        self.count = self._saved_count = head[1]
         self.nbytes = head[2]
-        self.extra = packed[_HEAD.size :]
+        self.extra = packed[_HEAD_BYTES:]
         """The rest of the head, for what only this kind needs."""
         self.expires_at_ms = 0 if record is None else record.expires_at_ms
         self._is_changed = False
@@ -103,8 +107,9 @@ class Collection:
     def save(self) -> None:
         """Gives the key a new version, if a row has changed."""
         if self._is_changed and self.count:
-            head = _HEAD.pack(self._id, self.count, self.nbytes) + self.extra
-            self.db.put(self.key, head, self.expires_at_ms, self.kind)
+            head: bytes = _pack_head(self._id, self.count, self.nbytes)
+            gained, self._saved_count = self.count - self._saved_count, self.count
+            self.db.put_head(self.key, head + self.extra, self.expires_at_ms, self.kind, gained)
         elif self._is_changed:
             self.db.delete(self.key, with_elements=False)
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.levels import REDIS
 from cluster.primitives.redis.database import ELEMENTS_MAX, TOO_MANY
+from cluster.primitives.redis.numbers import count_in
 from cluster.primitives.redis.replies import wrong_arity
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 
@@ -62,7 +63,7 @@ def counted_keys(at: int, *, target: bool = False) -> Callable[[Words], Words]:
 
     def find(words: Words) -> Words:
         text = words[at] if at < len(words) else b""
-        count = int(text) if len(text) < 20 and text.isdigit() else 0
+        count = count_in(text)
         keys = words[at + 1 : at + 1 + count] if at + count < len(words) else ()
         return words[1:2] + keys if target else keys
 
@@ -84,10 +85,12 @@ class Command:
     """
 
     __slots__ = (
+        "_has_one_key",
         "arity",
         "blocks",
         "find_keys",
         "flags",
+        "is_for_scripts",
         "is_script",
         "is_sub",
         "is_write",
@@ -126,6 +129,8 @@ class Command:
         self.find_keys = find_keys
         self.blocks = blocks
         self.is_script = "script" in self.flags
+        self.is_for_scripts = not self.is_script and "noscript" not in self.flags
+        self._has_one_key = keys == ONE_KEY and find_keys is None and abs(arity) > 1
 
     @property
     def has_keys(self) -> bool:
@@ -146,15 +151,24 @@ class Command:
         """What is wrong with the number of words or with a key, if anything."""
         if not self.takes(len(words)):
             return wrong_arity(self.name)
+        if self._has_one_key:
+            return _mistake_in(words[1], namespace, is_tagged)
         keys = self.keys_in(words)
         if len(keys) > ELEMENTS_MAX:
             return TOO_MANY
-        most = min(KEY_BYTES_MAX, KEY_WITH_NAMESPACE_BYTES_MAX - len(namespace))
         for key in keys:
-            if len(key) > most:
-                return f"ERR the key has {len(key)} bytes: at most {most}"
-            if 0 in key:
-                return "ERR the key contains a NUL byte: encode it, in hexadecimal for example"
-            if not is_tagged and (not key or key.startswith(RESERVED_PREFIXES)):
-                return "ERR the key is empty or has a reserved prefix: use a numbered database"
+            mistake = _mistake_in(key, namespace, is_tagged)
+            if mistake is not None:
+                return mistake
         return None
+
+
+def _mistake_in(key: bytes, namespace: bytes, is_tagged: bool) -> str | None:
+    most = min(KEY_BYTES_MAX, KEY_WITH_NAMESPACE_BYTES_MAX - len(namespace))
+    if len(key) > most:
+        return f"ERR the key has {len(key)} bytes: at most {most}"
+    if 0 in key:
+        return "ERR the key contains a NUL byte: encode it, in hexadecimal for example"
+    if not is_tagged and (not key or key.startswith(RESERVED_PREFIXES)):
+        return "ERR the key is empty or has a reserved prefix: use a numbered database"
+    return None

@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.kept import LIST, STRING, ZSET
+from cluster.primitives.kv.databases import ID_BYTES
+from cluster.primitives.kv.kept import STRING
 from cluster.primitives.kv.traces import leave_trace, may_have_lived
 from cluster.primitives.redis import replies
 from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
-from cluster.primitives.redis.topics import note_growth
+from cluster.primitives.redis.topics import count_of, note_growth
 from cluster.primitives.view import ClockBehindError
 from flo.wire.redis_messages import ATOMIC, RESP3, TAG, TAGGED
 
@@ -33,6 +34,7 @@ _PATTERN_COST: Final = 2048
 _MISSING: Final = 1 << 61
 """In what WATCH notes of a key: it is missing, and the rest is the partition's revision."""
 _READS_WITH_DICE: Final = count()
+_BEFORE_TAGGED: Final = b"\x00" + TAG
 
 TOO_MANY: Final = f"ERR too many elements: at most {ELEMENTS_MAX} at once; work in smaller parts"
 REPLY_TOO_LONG: Final = f"ERR the reply has more than {REPLY_BYTES_MAX} bytes: ask for less at once"
@@ -49,6 +51,8 @@ class Database:
     __slots__ = (
         "_context",
         "_has_written",
+        "_is_held",
+        "_last_full",
         "_last_key",
         "_last_stored",
         "_stamp_ms",
@@ -58,6 +62,8 @@ class Database:
         "extra_work",
         "is_atomic",
         "is_tagged",
+        "known_script",
+        "may_hold",
         "namespace",
         "nbytes",
         "now_ms",
@@ -77,7 +83,7 @@ class Database:
         self.is_tagged = flags & TAGGED != 0
         self.is_atomic = flags & ATOMIC != 0
         self.resp3 = flags & RESP3 != 0
-        self.prefix = namespace + b"\x00" + TAG if flags & TAGGED else namespace + b"\x00"
+        self.prefix = prefix_of(namespace, flags)
         self.now_ms = now_ms
         self.revision = 0
         """Of the partition, in a read."""
@@ -92,10 +98,16 @@ class Database:
         """If not negative, the seed of random numbers: a script's effect draws the same twice."""
         self.scripting: Scripting | None = None
         """Set where scripts may run, which is never in a log entry."""
+        self.known_script = b""
+        """The SHA that was last found in the store of scripts, until that changes."""
+        self.may_hold = False
+        """See `put_head`. Whoever sets it calls `settle` before anything else reads the keys."""
+        self._is_held = False
         self._stamp_ms = stamp_ms
         self._context: Context | None = None
         self._has_written = False
         self._last_key: bytes | None = None
+        self._last_full = b""
         self._last_stored: Record | None = None
 
     def write_in(self, context: Context, value_bytes_max: int) -> None:
@@ -163,23 +175,50 @@ class Database:
         kind: int = STRING,
         *,
         counter: bool = False,
+        gained: int = 0,
     ) -> None:
-        """Sets a string, or the head of a collection."""
+        """Sets a string, or the head of a collection that has `gained` so many elements."""
         stored = self._stored(key)
+        full = self._last_full
         context = self.writing()
         self.spend(0, WRITE_COST * len(value))
         if kind <= STRING:  # Other namespaces keep the history that they are set to.
             kind = STRING if self.is_tagged else 0
-        elif kind in (LIST, ZSET):
-            note_growth(context, kind, self.prefix + key, stored, value)
+        else:
+            note_growth(context, kind, full, gained)
         self.forget()
-        kv.store(
-            context, self.prefix + key, stored, expires_at_ms, value, counter=counter, kind=kind
-        )
+        kv.store(context, full, stored, expires_at_ms, value, counter=counter, kind=kind)
+
+    def put_head(self, key: bytes, head: bytes, expires_at_ms: int, kind: int, gained: int) -> None:
+        """As `put`. If only the elements of a collection have changed, its record is *held* in
+        memory, so that a run of commands on one key reads and writes its row once."""
+        record = kv.live(self._record_of(key), self._stamp_ms) if self.may_hold else None
+        if (
+            record is None
+            or record.kind != kind
+            or record.expires_at_ms != expires_at_ms
+            or not record.head.startswith(head[:ID_BYTES])
+        ):
+            self.put(key, head, expires_at_ms, kind, gained=gained)
+            return
+        context = self.writing()
+        self.spend(0, WRITE_COST * len(head))
+        note_growth(context, kind, self._last_full, gained)
+        record.version = kv.new_version(context, self._last_full)
+        record.head, record.created_ms, self._is_held = head, context.stamp_ms, True
+
+    def settle(self) -> None:
+        """Writes the held record, if any."""
+        record, context = self._last_stored, self._context
+        if self._is_held and record is not None and context is not None:
+            self._is_held = False
+            keyspace.put(context.txn, self._last_full, record)
 
     def put_like(self, key: bytes, record: Record, expires_at_ms: int) -> None:
-        content = record.head or record.value
-        self.put(key, content, expires_at_ms, record.kind, counter=record.counter)
+        content, old = record.head or record.value, self._record_of(key)
+        is_same = old is not None and old.head[:ID_BYTES] == record.head[:ID_BYTES]
+        gained = 0 if is_same else count_of(record.head)
+        self.put(key, content, expires_at_ms, record.kind, counter=record.counter, gained=gained)
 
     def delete(self, key: bytes, *, with_elements: bool = True) -> bool:
         record = self.find(key)
@@ -188,9 +227,9 @@ class Database:
         if not with_elements:
             record.head = b""
         self.forget()
-        kv.remove(self.writing(), self.prefix + key, record)
+        kv.remove(self.writing(), self._last_full, record)
         if not self.is_tagged:  # In a database every deletion leaves one.
-            leave_trace(self.writing().txn, self.prefix + key, record.version)
+            leave_trace(self.writing().txn, self._last_full, record.version)
         return True
 
     def watch(self, key: bytes) -> int:
@@ -211,12 +250,18 @@ class Database:
 
     def forget(self) -> None:
         """Drops the record that was read last, which most commands need twice."""
+        self.settle()
         self._last_key = None
 
+    def _record_of(self, key: bytes) -> Record | None:
+        if key is not self._last_key and not (self._is_held and key == self._last_key):
+            self.settle()
+            self._last_full = self.prefix + key
+            self._last_key, self._last_stored = key, keyspace.get(self.txn, self._last_full)
+        return self._last_stored
+
     def _stored(self, key: bytes) -> Record | None:
-        if key is not self._last_key:
-            self._last_key, self._last_stored = key, keyspace.get(self.txn, self.prefix + key)
-        stored = self._last_stored
+        stored = self._record_of(key)
         if stored is not None:
             self.spend(0, len(stored.value))
         return stored
@@ -241,6 +286,11 @@ class Database:
             return Dice(b"%d effect %d" % (self.now_ms, self.draw))
         number = next(_READS_WITH_DICE) if self._context is None else self._context.new_id()
         return Dice(b"%d %d" % (self.now_ms, number))
+
+
+def prefix_of(namespace: bytes, flags: int) -> bytes:
+    """What the full keys of a request begin with."""
+    return namespace + (_BEFORE_TAGGED if flags & TAGGED else b"\x00")
 
 
 def check_reply(nbytes: int) -> None:

@@ -16,7 +16,7 @@ from cluster.primitives.redis.database import ELEMENTS_MAX, WRITE_COST
 from cluster.primitives.redis.replies import CommandError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.redis.database import Database
@@ -30,9 +30,12 @@ RIGHT: Final = 1
 
 GAP: Final = 1 << 20
 POSITION_MAX: Final = (1 << 63) - 1
-_OUTWARDS: Final = (-GAP, GAP)
+_OUTWARDS: Final = [-GAP, GAP]
 _PLACE: Final = Struct(">?q")  # The sign comes first, so that places sort as positions do.
 _ENDS: Final = Struct("<qqQQ")
+_pack_place: Final = _PLACE.pack
+_pack_ends: Final = _ENDS.pack
+_unpack_ends: Final = _ENDS.unpack
 _WORN_OUT: Final = "ERR the list has no position left at this end: move its elements to a new key"
 
 
@@ -48,12 +51,14 @@ class ListRows(Collection):
     def __init__(self, db: Database, key: bytes, record: Record | None) -> None:
         """Without a `record`, it is a new one that replaces whatever the key holds."""
         super().__init__(db, key, LIST, record)
-        fields: tuple[int, int, int, int] = _ENDS.unpack(self.extra) if self.extra else (0, 0, 0, 0)
+        fields: tuple[int, int, int, int] = _unpack_ends(self.extra) if self.extra else (0, 0, 0, 0)
         self._ends = [fields[0], fields[1]]
         self._even = [fields[2], fields[3]]
 
     def save(self) -> None:
-        self.extra = _ENDS.pack(*self._ends, *self._even)
+        if self.count:
+            ends, even = self._ends, self._even
+            self.extra = _pack_ends(ends[LEFT], ends[RIGHT], even[LEFT], even[RIGHT])
         super().save()
 
     # --- reading ---
@@ -100,10 +105,13 @@ class ListRows(Collection):
         return found
 
     def _item_at(self, position: int) -> Item:
-        element = self.get(_place_of(position))
+        return position, self._element_at(_place_of(position))
+
+    def _element_at(self, place: bytes) -> bytes:
+        element = self.get(place)
         assert element is not None, "the list has no row at this position"
         self.db.spend(0, len(element))
-        return position, element
+        return element
 
     def _walk(self, side: int, start: int) -> Iterator[Item]:
         stop = self._ends[1 - side]
@@ -116,16 +124,19 @@ class ListRows(Collection):
 
     # --- changing ---
 
-    def afford(self, side: int, elements: Sequence[bytes]) -> None:
+    def afford(self, side: int, elements: list[bytes]) -> None:
         """Raises what stands in the way of this push."""
-        self.db.spend(len(elements), WRITE_COST * sum([len(element) for element in elements]))
+        nbytes = 0
+        for element in elements:
+            nbytes += len(element)
+        self.db.spend(len(elements), WRITE_COST * nbytes)
         self._check_room(side, len(elements))
 
-    def push(self, side: int, elements: Sequence[bytes]) -> None:
+    def push(self, side: int, elements: list[bytes]) -> None:
         """Adds them one after another at this end."""
         if not self.count:
             self._ends[side], self._ends[1 - side] = -_OUTWARDS[side], 0
-            self._even = [0, 0]
+            self._even[LEFT] = self._even[RIGHT] = 0
         for element in elements:
             self._ends[side] += _OUTWARDS[side]
             self.put(_place_of(self._ends[side]), element, is_new=True)
@@ -142,22 +153,37 @@ class ListRows(Collection):
         """Removes what `peek` has returned."""
         self.remove(items, side, 0, len(items))
 
+    def take(self, side: int) -> bytes:
+        """Removes the outermost element of a list that has one, and saves."""
+        self.db.spend(1, 0)
+        place = _place_of(self._ends[side])
+        element = self._element_at(place)
+        self.delete(place)
+        self.nbytes -= len(element)
+        self._close_gap(1, side, 0, 1)
+        self.save()
+        return element
+
     def remove(self, items: list[Item], side: int, before: int, span: int) -> None:
         """Removes items that lie among `span` elements, which follow `before` from this side."""
         if not items:
             return
-        kept = [before, self.count - before - span]
         for position, element in items:
             self.delete(_place_of(position))
             self.nbytes -= len(element)
-        self.count -= len(items)
+        self._close_gap(len(items), side, before, span)
+
+    def _close_gap(self, removed: int, side: int, before: int, span: int) -> None:
+        """Corrects the head after rows were deleted as in `remove`."""
+        behind = self.count - before - span
+        self.count -= removed
         if not self.count:
             return
-        for end in (LEFT, RIGHT):
-            untouched = kept[0 if end == side else 1]
+        for end in range(2):
+            untouched = before if end == side else behind
             if untouched:
                 self._even[end] = min(self._even[end], untouched)
-            elif span == len(items) < self._even[end]:
+            elif span == removed < self._even[end]:
                 self._even[end] -= span
                 self._ends[end] -= _OUTWARDS[end] * span
             else:
@@ -226,8 +252,8 @@ class ListRows(Collection):
 
     def _settle(self) -> None:
         """What is even from one end to the other is so from both."""
-        if max(self._even) >= self.count:
-            self._even = [self.count, self.count]
+        if max(self._even[LEFT], self._even[RIGHT]) >= self.count:
+            self._even[LEFT] = self._even[RIGHT] = self.count
 
 
 def _uneven(distance: int, even: int) -> int:
@@ -236,4 +262,5 @@ def _uneven(distance: int, even: int) -> int:
 
 
 def _place_of(position: int) -> bytes:
-    return _PLACE.pack(position >= 0, position)
+    place: bytes = _pack_place(position >= 0, position)
+    return place

@@ -50,8 +50,9 @@ def _push(db: Database, words: Words) -> bytes:
     rows, side = open_list(db, words[1]), side_of(words[0])
     if not rows.count and words[0][-1] in b"Xx":
         return ZERO
-    rows.afford(side, words[2:])
-    rows.push(side, words[2:])
+    elements = [words[at] for at in range(2, len(words))]
+    rows.afford(side, elements)
+    rows.push(side, elements)
     rows.save()
     return integer(rows.count)
 

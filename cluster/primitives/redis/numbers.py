@@ -17,6 +17,8 @@ NO_FLOAT: Final = "ERR value is not a valid float"
 DIGIT_COST: Final = 512
 """Arithmetic on a digit of a fraction takes as long as reading so many bytes."""
 
+_PLAIN_DIGITS_MAX: Final = 15
+"""A double holds such a number exactly."""
 _FLOAT_BYTES_MAX: Final = 5119
 _FLOAT: Final = re.compile(
     rb"[+-]?(?:(?P<decimal>\d+(?:\.\d*)?|\.\d+)(?:e(?P<tens>[+-]?\d+))?"
@@ -35,14 +37,38 @@ _EXPONENT_MAX: Final = 40_000
 _PLACES: Final = 17
 
 
+def _plain(text: bytes) -> int:
+    """The value of a few digits without a leading zero, as most numbers are; else -1."""
+    size, number = len(text), 0
+    if not 0 < size <= _PLAIN_DIGITS_MAX or (text[0] == 48 and size > 1):
+        return -1
+    for at in range(size):
+        digit = text[at] - 48
+        if not 0 <= digit <= 9:
+            return -1
+        number = 10 * number + digit
+    return number
+
+
 def to_int(text: bytes, problem: str = NO_INTEGER) -> int:
     """A signed 64-bit integer in its shortest spelling."""
+    number = _plain(text)
+    if number >= 0:
+        return number
     digits = text[1:] if text.startswith(b"-") else text
     if len(digits) < 20 and digits.isdigit() and (digits[0] != 48 or len(text) == 1):
         number = int(text)
         if len(digits) < 19 or INT_MIN <= number <= INT_MAX:
             return number
     raise CommandError(problem)
+
+
+def count_in(text: bytes) -> int:
+    """The value of digits in any spelling; 0 for another text."""
+    number = _plain(text)
+    if number >= 0:
+        return number
+    return int(text) if len(text) < 20 and text.isdigit() else 0
 
 
 def at_least(least: int, text: bytes, problem: str) -> int:
@@ -54,6 +80,9 @@ def at_least(least: int, text: bytes, problem: str) -> int:
 
 def to_float(text: bytes, problem: str = NO_FLOAT, *, saturates: bool = False) -> float:
     """A double. Unless it `saturates`, a number that is too large or too small is an error."""
+    whole = _plain(text)
+    if whole >= 0:
+        return float(whole)
     if len(text) < 20 and text.isdigit():
         return float(text)
     found = _match(text)

@@ -72,8 +72,10 @@ def _pop(db: Database, words: Words) -> bytes:
     rows = open_list(db, words[1])
     if not rows.count:
         return null_array(db.resp3) if has_count else null(db.resp3)
+    if not has_count:
+        return bulk(rows.take(side))
     items = rows.peek(side, count)
-    reply = elements_reply(items) if has_count else bulk(items[0][1])
+    reply = elements_reply(items)
     rows.pop(side, items)
     rows.save()
     return reply
@@ -150,6 +152,18 @@ class _Pop:
             raise CommandError(SYNTAX)
 
 
+def _pop_element(db: Database, words: Words) -> bytes:
+    """BLPOP and BRPOP."""
+    _timeout_ms(words[-1])
+    side = LEFT if words[0][1] in b"Ll" else RIGHT
+    for at in range(1, len(words) - 1):
+        rows = open_list(db, words[at])
+        if rows.count:
+            return b"*2\r\n%b%b" % (bulk(words[at]), bulk(rows.take(side)))
+        db.spend(1, 0)
+    return null_array(db.resp3)
+
+
 def _pop_first(db: Database, words: Words) -> bytes:
     pop = _Pop(words)
     for key in pop.keys:
@@ -165,8 +179,8 @@ def _from_list(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
     rows = open_list(db, key)
     if not rows.count:
         return []
-    items = rows.peek(pop.side, pop.count or 1)
-    reply = elements_reply(items) if pop.count else bulk(items[0][1])
+    items = rows.peek(pop.side, pop.count)
+    reply = elements_reply(items)
     rows.pop(pop.side, items)
     rows.save()
     return [reply]
@@ -248,8 +262,8 @@ LIST_POPS: Final = [
     _row(f"LMPOP {_LISTS}", -4, _pop_first, "Takes from the first list that exists.", 1),
     _row(f"LMOVE {_MOVE}", 5, _move, "Moves an element to another list.", TWO_KEYS),
     _row("RPOPLPUSH source target", 3, _move, "Moves the last element to a front.", TWO_KEYS),
-    _row(f"BLPOP {_KEYS}", -3, _pop_first, "Takes a first element, or waits.", _BUT_LAST),
-    _row(f"BRPOP {_KEYS}", -3, _pop_first, "Takes a last element, or waits.", _BUT_LAST),
+    _row(f"BLPOP {_KEYS}", -3, _pop_element, "Takes a first element, or waits.", _BUT_LAST),
+    _row(f"BRPOP {_KEYS}", -3, _pop_element, "Takes a last element, or waits.", _BUT_LAST),
     _row(f"BLMPOP timeout {_LISTS}", -5, _pop_first, "Runs LMPOP, or waits.", 2),
     _row(f"BLMOVE {_MOVE} timeout", 6, _move, "Runs LMOVE, or waits.", TWO_KEYS),
     _row("BRPOPLPUSH source target timeout", 4, _move, "Runs RPOPLPUSH, or waits.", TWO_KEYS),

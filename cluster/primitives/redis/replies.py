@@ -13,6 +13,8 @@ SYNTAX: Final = "ERR syntax error"
 WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 _SHOWN_BYTES: Final = 128
+_SMALL_END: Final = 1024
+_SMALL: Final = [b"%d" % number for number in range(_SMALL_END)]
 
 
 class CommandError(Exception):
@@ -45,17 +47,22 @@ def status(text: bytes) -> bytes:
     return b"+" + text + b"\r\n"
 
 
+def decimal(number: int) -> bytes:
+    """Compiled, `%b` is a plain copy, but `%d` runs Python's formatter."""
+    return _SMALL[number] if 0 <= number < _SMALL_END else b"%d" % number
+
+
 def integer(number: int) -> bytes:
-    return b":%d\r\n" % number
+    return b":%b\r\n" % decimal(number)
 
 
 def bulk(value: bytes) -> bytes:
-    return b"$%d\r\n%b\r\n" % (len(value), value)
+    return b"$%b\r\n%b\r\n" % (decimal(len(value)), value)
 
 
 def array(items: list[bytes]) -> bytes:
     """An array of items that are encoded already."""
-    return b"*%d\r\n" % len(items) + b"".join(items)
+    return b"*%b\r\n%b" % (decimal(len(items)), b"".join(items))
 
 
 def bulks(values: list[bytes]) -> bytes:

@@ -38,13 +38,18 @@ def run_pipeline(db: Database, commands: tuple[Words, ...]) -> Result:
     """Runs the first commands, at least one."""
     replies: list[bytes] = []
     work = nbytes = 0
+    db.may_hold, name = True, b""
     for words in commands:
+        if words[0] != name:  # Commands of another name may read rows without `db`.
+            db.settle()
+            name = words[0]
         reply = run(db, words)
         replies.append(reply)
         work += 1 + db.take_work()
         nbytes += len(reply)
         if work >= PIPELINE_WORK_MAX or nbytes >= PIPELINE_BYTES_MAX:
             break
+    db.settle()
     context = db.context
     if context is not None:
         context.redis_work += work

@@ -94,7 +94,8 @@ class ScriptCalls(Scripting):
             db.extra_work += int((watch.used - began) * _WORK_PER_S)
             db.elements, db.nbytes = elements, bytes_spent
             db.is_atomic, db.resp3 = was_atomic, resp3
-        self.nbytes -= sum([_bytes_of(each) for each in self._published])  # The reply has them.
+        for each in self._published:
+            self.nbytes -= _bytes_of(each)  # The reply has them.
         return with_publications(reply, self._published)
 
     def run_effect(self, db: Database, words: Words) -> bytes:
@@ -141,7 +142,7 @@ class ScriptCalls(Scripting):
             raise CommandError(UNKNOWN)  # The replicas would not run it.
         if not row.takes(len(words)):
             raise CommandError(_WRONG_ARITY)
-        if row.is_script or "noscript" in row.flags:
+        if not row.is_for_scripts:
             raise CommandError(_NOT_ALLOWED)
         mistake = row.mistake_in(words, db.namespace, db.is_tagged)
         if mistake is not None:
@@ -185,4 +186,7 @@ def draw_of(place: int, effect: int) -> int:
 
 
 def _bytes_of(words: Words) -> int:
-    return sum([len(word) + _WORD_BYTES for word in words])
+    nbytes = 0
+    for word in words:
+        nbytes += len(word) + _WORD_BYTES
+    return nbytes

@@ -36,6 +36,15 @@ _ELEMENTS: Final = Table.ELEMENTS
 _META: Final = Table.META
 
 
+def is_stored(db: Database, sha: bytes) -> bool:
+    """The commands of a request often run the same script."""
+    if sha != db.known_script:
+        if not ScriptStore(db).has(sha):
+            return False
+        db.known_script = sha
+    return True
+
+
 class ScriptStore:
     """A SHA has 40 hexadecimal digits in lower case."""
 
@@ -66,7 +75,7 @@ class ScriptStore:
             return
         dropped = self._in_the_way(len(text)) if old_rank is None else [(old_rank, sha, len(text))]
         self._db.spend(1 + len(dropped), WRITE_COST * len(text))
-        context = self._db.writing()
+        context, self._db.known_script = self._db.writing(), b""
         self._id = self._id or context.new_id().to_bytes(8, "big")
         for its_rank, its_sha, size in dropped:
             for place in (b"r" + its_rank, b"s" + its_sha, b"t" + its_sha):
@@ -85,7 +94,7 @@ class ScriptStore:
 
     def flush(self) -> None:
         if self._id:
-            context = self._db.writing()
+            context, self._db.known_script = self._db.writing(), b""
             context.garbage.add(context.txn, _ELEMENTS, self._id)
             context.txn.delete(_META, self._key)
 

@@ -18,7 +18,7 @@ from cluster.primitives.redis.replies import (
     bulk,
     shown,
 )
-from cluster.primitives.redis.script_store import BY_EVAL, BY_LOAD, ScriptStore
+from cluster.primitives.redis.script_store import BY_EVAL, BY_LOAD, ScriptStore, is_stored
 from cluster.primitives.redis.scripting import Script
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ def _execute(
 def _eval(db: Database, words: Words) -> bytes:
     given, box = _keys_and_arguments(words), sandbox()
     sha = _compile(db, box, words[1])
-    if not ScriptStore(db).has(sha):
+    if not is_stored(db, sha):
         _scripting(db).run_effect(db, (b"flo.script", words[1], BY_EVAL))
     return _execute(db, box, sha, given, True)
 
@@ -140,12 +140,12 @@ def _eval_ro(db: Database, words: Words) -> bytes:
 def _run_stored(db: Database, words: Words, may_write: bool) -> bytes:
     if len(words[1]) != _SHA_BYTES:
         raise CommandError(_NO_SCRIPT)
-    sha, given, store = words[1].lower(), _keys_and_arguments(words), ScriptStore(db)
-    if not store.has(sha):  # The thread may have compiled it for another namespace, or before.
+    sha, given = words[1].lower(), _keys_and_arguments(words)
+    if not is_stored(db, sha):  # The thread may have compiled it for another namespace, or before.
         raise CommandError(_NO_SCRIPT)
     box = sandbox()
     if sha not in box.compiled:
-        text = store.text_of(sha)
+        text = ScriptStore(db).text_of(sha)
         assert text is not None, "the rows of a script come and go together"
         _compile(db, box, text)
     return _execute(db, box, sha, given, may_write)

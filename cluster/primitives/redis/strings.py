@@ -23,6 +23,7 @@ from cluster.primitives.redis.replies import (
     CommandError,
     array,
     bulk,
+    decimal,
     integer,
     null,
     wrong_arity,
@@ -191,8 +192,9 @@ def _add(db: Database, key: bytes, increment: int) -> bytes:
     total = to_int(_number(record)) + increment
     if not INT_MIN <= total <= INT_MAX:
         raise CommandError("ERR increment or decrement would overflow")
-    _change(db, key, record, b"%d" % total)
-    return integer(total)
+    text = decimal(total)
+    _change(db, key, record, text)
+    return b":%b\r\n" % text
 
 
 def _incrbyfloat(db: Database, words: Words) -> bytes:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
-from cluster.primitives.kv.kept import STREAM
+from cluster.primitives.kv.kept import LIST, STREAM, ZSET
 from cluster.primitives.kv.past import digest_of
+from cluster.primitives.redis.replies import decimal
 from cluster.primitives.stream.rows import upset_topic_of
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.kv.keyspace import Record
 
 POPS: Final = b"P"
 """Begins the own topic of a pop. All pops that wait for a key share one line."""
@@ -21,7 +21,7 @@ STREAM_READS: Final = b"X"
 
 def key_topic(kind: int, full: bytes) -> bytes:
     """For streams it is the topic that Flo's own appends touch."""
-    return b"s" + full if kind == STREAM else b"K%d" % kind + full
+    return b"s" + full if kind == STREAM else b"K%b%b" % (decimal(kind), full)
 
 
 def wait_topics(kind: int, fulls: list[bytes], line: bytes) -> tuple[bytes, ...]:
@@ -33,14 +33,12 @@ def wait_topics(kind: int, fulls: list[bytes], line: bytes) -> tuple[bytes, ...]
     return ((STREAM_READS if kind == STREAM else POPS) + own, *topics)
 
 
-def note_growth(context: Context, kind: int, full: bytes, old: Record | None, head: bytes) -> None:
-    """Wakes a pop for each element that a collection gains with this head."""
-    gained = _count_in(head)
-    if old is not None and old.head[:ID_BYTES] == head[:ID_BYTES]:
-        gained -= _count_in(old.head)
-    if gained > 0:
-        context.touch(key_topic(kind, full), gained)
-
-
-def _count_in(head: bytes) -> int:
+def count_of(head: bytes) -> int:
+    """The elements of a collection with this head."""
     return int.from_bytes(head[ID_BYTES : 2 * ID_BYTES], "little")
+
+
+def note_growth(context: Context, kind: int, full: bytes, gained: int) -> None:
+    """Wakes a pop for each element that a collection gains."""
+    if gained > 0 and kind in (LIST, ZSET):
+        context.touch(key_topic(kind, full), gained)

@@ -9,13 +9,13 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.kept import LIST, STREAM
 from cluster.primitives.redis import running
 from cluster.primitives.redis.command import Wait
-from cluster.primitives.redis.database import Database
+from cluster.primitives.redis.database import Database, prefix_of
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.state.commands import EMPTY, REPLIES
 from cluster.state.machine import read_level
-from flo.wire.redis_messages import RESP3, TAG, TAGGED
+from flo.wire.redis_messages import RESP3, TAGGED
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,56 +34,100 @@ TakeCommand: TypeAlias = tuple[int, int, int, int, bytes, int, bytes, int]
 _NULLS: Final = (b"*-1\r\n", b"$-1\r\n", b"_\r\n")
 _NOTHING: Final[Result] = (EMPTY,)
 _NO_WAIT: Final = Wait(0, (), 0)
-_PUSHES: Final = (b"LPUSH", b"RPUSH", b"lpush", b"rpush")
+_PUSHES: Final = frozenset((b"LPUSH", b"RPUSH", b"lpush", b"rpush"))
+
+KNOWN_MAX: Final = 2048
+_KNOWN_BYTES_MAX: Final = 512
+_KNOWN_KEYS_MAX: Final = 16
+_known: Final[dict[tuple[bytes, int, bytes], Blocking]] = {}
+"""The latest short requests. Each is looked at several times on its way, and a worker sends the
+same one again and again."""
+
+
+class Blocking:
+    """What follows from the bytes of a blocking request alone."""
+
+    __slots__ = ("_topics", "commands", "full_keys", "wait")
+
+    def __init__(self, namespace: bytes, flags: int, packed: bytes) -> None:
+        commands = running.decode(packed)
+        self.commands: tuple[Words, ...] = commands if commands and len(commands) == 1 else ()
+        """One, or none if the request is malformed."""
+        self.wait = _wait_of(self.commands[0]) if self.commands else _NO_WAIT
+        """Has no keys if the command does not block, or has a mistake, which running it tells."""
+        prefix = prefix_of(namespace, flags)
+        self.full_keys = [prefix + key for key in self.wait.keys]
+        self._topics: Topics = ()
+
+    def topics(self) -> Topics:
+        if not self._topics:  # Only a leader needs them.
+            self._topics = wait_topics(self.wait.kind, self.full_keys, self.wait.line)
+        return self._topics
+
+
+def blocking_of(namespace: bytes, flags: int, packed: bytes) -> Blocking:
+    if len(packed) > _KNOWN_BYTES_MAX:
+        return Blocking(namespace, flags, packed)
+    request = (namespace, flags, packed)
+    blocking = _known.get(request)
+    if blocking is None:
+        blocking = Blocking(namespace, flags, packed)
+        if len(_known) >= KNOWN_MAX:
+            _known.clear()
+        if len(blocking.full_keys) <= _KNOWN_KEYS_MAX:
+            _known[request] = blocking
+    return blocking
 
 
 def take(context: Context, command: TakeCommand) -> Result:
     _, _, _, _, namespace, flags, packed, value_bytes_max = command
-    commands = running.decode(packed)
-    if commands is None or len(commands) > 1:
+    blocking = blocking_of(namespace, flags, packed)
+    commands, wait = blocking.commands, blocking.wait
+    if not commands:
         return running.MALFORMED
     flags &= TAGGED | RESP3
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, value_bytes_max)
     if not running.is_here(db, commands, context):
         return running.ELSEWHERE
-    wait, replies = _wait_of(commands), cast("tuple[bytes, ...]", ())
+    replies: tuple[bytes, ...] = ()
     if context.redis_work < running.ENTRY_WORK_MAX:
-        replies = (running.run(db, commands[0]),)
+        reply = running.run(db, commands[0])
         context.redis_work += 1 + db.take_work()
-        if wait.keys and replies[0] in _NULLS:
+        if wait.keys and reply in _NULLS:
             return _NOTHING
+        replies = (reply,)
     if len(wait.keys) > 1 or not db.changes:
         # It may have been woken for data that it has left to the next call.
-        for key in wait.keys:
-            if wait.kind == STREAM or keyspace.get(context.txn, db.prefix + key) is not None:
-                context.touch(key_topic(wait.kind, db.prefix + key), 1)
+        for full in blocking.full_keys:
+            if wait.kind == STREAM or keyspace.get(context.txn, full) is not None:
+                context.touch(key_topic(wait.kind, full), 1)
     return 0, REPLIES, replies
 
 
 def await_data(view: View, args: Sequence[object]) -> ReadResult:
-    commands = running.decode(cast(bytes, args[2]))
-    if commands is None or len(commands) > 1:
+    blocking = _blocking_in(args)
+    if not blocking.commands:
         return running.MALFORMED
     flags = cast(int, args[1]) & (TAGGED | RESP3)
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
-    reply = running.run(db, commands[0])
-    return _NOTHING if reply in _NULLS and _wait_of(commands).keys else (0, REPLIES, (reply,))
+    reply = running.run(db, blocking.commands[0])
+    return _NOTHING if reply in _NULLS and blocking.wait.keys else (0, REPLIES, (reply,))
 
 
 def topics_of(args: Sequence[object]) -> Topics:
-    wait = _wait_of(running.decode(cast(bytes, args[2])))
-    return wait_topics(wait.kind, _full_keys(args, wait.keys), wait.line)
+    return _blocking_in(args).topics()
 
 
 def finds(args: Sequence[object], txn: ReadTransaction) -> bool:
     """False only if none of the keys exists. Only a try can tell what a stream has for a group."""
-    wait = _wait_of(running.decode(cast(bytes, args[2])))
-    if wait.kind == STREAM or not wait.keys:
+    blocking = _blocking_in(args)
+    if blocking.wait.kind == STREAM or not blocking.full_keys:
         return True
-    if read_level(txn)[0] < SCRIPTS:
-        return True  # The try is refused, which tells the client why.
-    return any(keyspace.get(txn, full) is not None for full in _full_keys(args, wait.keys))
+    for full in blocking.full_keys:
+        if keyspace.get(txn, full) is not None:
+            return True
+    return read_level(txn)[0] < SCRIPTS  # Then the try is refused, which tells the client why.
 
 
 def pushed_to(command: Sequence[object]) -> Topics:
@@ -91,24 +135,20 @@ def pushed_to(command: Sequence[object]) -> Topics:
     packed = cast(bytes, command[6])
     if b"PUSH" not in packed and b"push" not in packed:
         return ()
+    start = key_topic(LIST, prefix_of(cast(bytes, command[4]), cast(int, command[5])))
     commands = running.decode(packed) or ()
-    keys = tuple([words[1] for words in commands if len(words) > 2 and words[0] in _PUSHES])
-    return tuple([key_topic(LIST, full) for full in _full_keys(command[4:6], keys)])
+    return tuple([start + words[1] for words in commands if len(words) > 2 and words[0] in _PUSHES])
 
 
-def _wait_of(commands: tuple[Words, ...] | None) -> Wait:
-    """Has no keys if the command does not block, or has a mistake, which running it tells."""
-    row = None if commands is None or len(commands) > 1 else look_up(COMMANDS, commands[0])
-    if commands is None or row is None or row.blocks is None:
-        return _NO_WAIT
-    if row.mistake_in(commands[0], b"", is_tagged=True) is not None:
+def _blocking_in(args: Sequence[object]) -> Blocking:
+    return blocking_of(cast(bytes, args[0]), cast(int, args[1]), cast(bytes, args[2]))
+
+
+def _wait_of(words: Words) -> Wait:
+    row = look_up(COMMANDS, words)
+    if row is None or row.blocks is None or row.mistake_in(words, b"", is_tagged=True) is not None:
         return _NO_WAIT
     try:
-        return row.blocks(commands[0]) or _NO_WAIT
+        return row.blocks(words) or _NO_WAIT
     except CommandError:
         return _NO_WAIT
-
-
-def _full_keys(args: Sequence[object], keys: Words) -> list[bytes]:
-    prefix = cast(bytes, args[0]) + (b"\x00" + TAG if cast(int, args[1]) & TAGGED else b"\x00")
-    return [prefix + key for key in keys]

@@ -34,19 +34,22 @@ END: Final = b"\xff" * SCORE_BYTES
 _KEPT_BYTES: Final = SCORE_BYTES + 400
 _LAST_DIGEST: Final = b"\xff" * 16
 _DOUBLE: Final = Struct(">d")
+_pack_double: Final = _DOUBLE.pack
+_unpack_double: Final = _DOUBLE.unpack_from
 _INVERTED: Final = bytes(range(255, -1, -1))
 
 
 def pack_score(score: float) -> bytes:
     """Bytes in the order of the numbers."""
-    return _DOUBLE.pack(score).translate(_INVERTED) if score < 0 else _DOUBLE.pack(-abs(score))
+    packed: bytes = _pack_double(score if score < 0 else -abs(score))
+    return packed.translate(_INVERTED) if score < 0 else packed
 
 
 def score_of(entry: Entry) -> float:
-    packed = entry[:SCORE_BYTES]
-    if packed[0] < 128:
-        return float(_DOUBLE.unpack(packed.translate(_INVERTED))[0])
-    return abs(float(_DOUBLE.unpack(packed)[0]))
+    is_negative = entry[0] < 128
+    packed = entry[:SCORE_BYTES].translate(_INVERTED) if is_negative else entry
+    fields: tuple[float] = _unpack_double(packed)
+    return fields[0] if is_negative else abs(fields[0])
 
 
 def after_score(packed: bytes) -> bytes:
@@ -62,17 +65,26 @@ class Zset(Collection):
     __slots__ = ()
 
     def score(self, member: bytes) -> float | None:
-        place = self.get(b"m" + digest_of(member))
+        place = self.place(digest_of(member))
         return None if place is None else score_of(place)
+
+    def place(self, digest: bytes) -> bytes | None:
+        """Of the member with this digest; it begins with the score."""
+        return self.get(b"m" + digest)
 
     def add(self, member: bytes, score: float, old: float | None) -> None:
         """`old` is the member's present score."""
         digest = digest_of(member)
+        place = None if old is None else _place_of(pack_score(old) + member, digest)
+        self.move(member, digest, score, place)
+
+    def move(self, member: bytes, digest: bytes, score: float, old: bytes | None) -> None:
+        """As `add`, for a caller that has the member's digest and its present `place`."""
         if old is None:
             self.count += 1
             self.nbytes += len(member)
         else:
-            self.delete(b"s" + _place_of(pack_score(old) + member, digest))
+            self.delete(b"s" + old)
         entry = pack_score(score) + member
         place = _place_of(entry, digest)
         self.put(b"s" + place, entry[_KEPT_BYTES:], is_new=True)

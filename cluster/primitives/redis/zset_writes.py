@@ -6,6 +6,7 @@ from math import isnan
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.kept import ZSET
+from cluster.primitives.kv.past import digest_of
 from cluster.primitives.redis.command import TWO_KEYS, Command
 from cluster.primitives.redis.database import WRITE_COST
 from cluster.primitives.redis.numbers import to_float, to_int
@@ -26,12 +27,13 @@ _LT: Final = 8
 _CH: Final = 16
 _INCR: Final = 32
 _OPTIONS: Final = {b"NX": _NX, b"XX": _XX, b"GT": _GT, b"LT": _LT, b"CH": _CH, b"INCR": _INCR}
+_NINE: Final = 57
 _NOT_POSITIVE: Final = "ERR value is out of range, must be positive"
 
 
 def _zadd(db: Database, words: Words, options: int = 0) -> bytes:
     first = 2
-    while first < len(words) and words[first].upper() in _OPTIONS:
+    while first < len(words) and _is_option(words[first]):
         options |= _OPTIONS[words[first].upper()]
         first += 1
     _check_options(options, len(words) - first)
@@ -42,14 +44,20 @@ def _zadd(db: Database, words: Words, options: int = 0) -> bytes:
     last: float | None = None
     for at, score in enumerate(scores):
         member = words[first + 2 * at + 1]
-        old = zset.score(member)
+        digest = digest_of(member)
+        place = zset.place(digest)
+        old = None if place is None else score_of(place)
         last = _new_score(options, old, score)
         if last is not None and last != old:
-            zset.add(member, last, old)
+            zset.move(member, digest, last, place)
             if old is None or options & _CH:
                 counted += 1
     zset.save()
     return score_reply(db, last) if options & _INCR else integer(counted)
+
+
+def _is_option(word: bytes) -> bool:
+    return len(word) > 0 and word[0] > _NINE and word.upper() in _OPTIONS
 
 
 def _check_options(options: int, words: int) -> None:
