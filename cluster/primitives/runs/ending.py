@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
 
 _SUCCESS: Final = b"success"
+_HINTS_MAX: Final = 1024
 _STEP_FAILED: Final = int(StepStatus.FAILED)
 _CUT: Final = int(StepStatus.CUT)
 
@@ -67,9 +68,13 @@ def add_caller(context: Context, run: Run, caller: bytes, step: int) -> None:
     place = rows.caller_place(caller, step)
     if caller == run.id:
         refuse_caller(context, run.namespace, run.id, (caller, step), b"a run cannot call itself")
-    elif rows.get(context.txn, run, place) is None:
-        rows.put(context.txn, run, place, ())
+    elif not run.callers or rows.get(context.txn, run, place) is None:
+        rows.insert(context.txn, run, place, ())
         run.callers += 1
+        hints = context.posts.callers
+        if len(hints) >= _HINTS_MAX:
+            hints.clear()
+        hints[run.number] = place
         if run.has_ended:
             answer_callers(context, run)
 
@@ -82,11 +87,19 @@ def answer_callers(context: Context, run: Run) -> None:
     succeeded = run.state == COMPLETED
     end = (DONE, output, outcome) if succeeded else (_STEP_FAILED, error, state_name(run.state))
     while run.callers and context.posts.room > 0:
-        place = rows.first(context.txn, run, rows.CALLER)
-        rows.delete(context.txn, run, place)
-        run.callers -= 1
+        place = _take_caller(context, run)
         answer = (ANSWER, run.namespace, place[1:-2], rows.step_of(place), run.id, *end)
         context.posts.add(context, answer)
+
+
+def _take_caller(context: Context, run: Run) -> bytes:
+    """Removes the first caller, and returns its place."""
+    run.callers -= 1
+    place = context.posts.callers.pop(run.number, b"")
+    if run.callers or not place or not rows.delete(context.txn, run, place):
+        place = rows.first(context.txn, run, rows.CALLER)
+        rows.delete(context.txn, run, place)
+    return place
 
 
 def refuse_caller(

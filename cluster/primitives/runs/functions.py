@@ -132,6 +132,7 @@ def engine_line(*, suspect: bool) -> bytes:
     return int(suspect).to_bytes(LINE_BYTES, "big")
 
 
+@lru_cache(maxsize=1024)
 def function_key(namespace: bytes, name: bytes) -> bytes:
     """The full key of a function's record, and the topic of takes that wait for its runs."""
     return object_key(b"f", namespace, _ACTION + name)

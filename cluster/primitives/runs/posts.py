@@ -49,6 +49,9 @@ class Posts:
         self.partition_count = partition_count
         self.here: deque[Fields] = deque()
         """Posts for this partition, which run as soon as the present command is complete."""
+        self.callers: dict[bytes, bytes] = {}
+        """By the number of a run, the place of a caller that its end may answer. Only a hint, which
+        saves most ends a scan."""
         self.room = ENTRY_ROOM
         self.rows = 0
         self.nbytes = 0
