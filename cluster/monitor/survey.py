@@ -16,8 +16,7 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.objects import name_of_id, object_key
 from cluster.primitives.queue.rows import QUEUE_KIND, decode_queue
 from cluster.primitives.runs.functions import decode_function, function_key
-from cluster.primitives.stream.commands import GROUP_KIND
-from cluster.primitives.stream.rows import records_prefix
+from cluster.primitives.stream.rows import GROUP_KIND, records_prefix
 from flo.wire.run_terms import RunState
 
 if TYPE_CHECKING:

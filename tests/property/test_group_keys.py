@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from cluster.levels import FIRST, NEWEST
 from cluster.primitives.group import rows as rows
+from cluster.primitives.group.members import find_slot, scan_members
 from cluster.primitives.group.rows import NO_SLOT
 from cluster.primitives.stream.rows import FIRST_ID
 from flo.wire.outcomes import Outcome
@@ -166,8 +167,8 @@ class Run:
         prefix = rows.group_prefix(record.stream_id, record.group_id)
         with self.bench.read() as txn:
             by_slot = Counter(slot for _, slot in rows.scan_due(txn, prefix, FIRST_ID))
-            slots = {slot: rows.find_slot(txn, prefix, slot) for slot in by_slot}
-            members = dict(rows.scan_members(txn, prefix))
+            slots = {slot: find_slot(txn, prefix, slot) for slot in by_slot}
+            members = dict(scan_members(txn, prefix))
         free, by_holder = 0, Counter[bytes]()
         for slot, due in by_slot.items():
             held = slots[slot]

@@ -7,7 +7,7 @@ these.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import letters
 from cluster.primitives.group.counts import EVERYBODY
@@ -21,7 +21,9 @@ from cluster.primitives.group.lease import admit, end_lease, hold_lease, renew_l
 from cluster.primitives.group.rows import (
     DELAYED,
     DUE,
+    KEY_SHARED,
     LEASE_TIMER,
+    LEASED,
     NO_SLOT,
     SLOTS_DEFAULT,
     delete_group_name,
@@ -34,7 +36,8 @@ from cluster.primitives.stream.rows import (
     FIRST_ID,
     STREAM_KIND,
     Id,
-    get_record,
+    get_head,
+    is_before,
     previous_id,
     scan_records,
     upset_topic_of,
@@ -61,9 +64,9 @@ if TYPE_CHECKING:
     from cluster.primitives.group.work import GroupWork
     from cluster.state.commands import Result
 
-_DONE: Result = (0,)
-_LOCKED: Result = (GROUP_LOCKED,)
-_NOT_FOUND: Result = (int(Reason.NOT_FOUND), b"no such stream or group")
+_DONE: Final[Result] = (0,)
+_LOCKED: Final[Result] = (GROUP_LOCKED,)
+_NOT_FOUND: Final[Result] = (int(Reason.NOT_FOUND), b"no such stream or group")
 _NOTHING_CLAIMED: Result = (0, b"claimed", 0, b"", None)
 
 
@@ -114,12 +117,12 @@ def drop_group(work: GroupWork) -> None:
         context.timers.remove(txn, group.lease_timer_ms, LEASE_TIMER, work.prefix)
     delete_group_name(txn, work.prefix)
     letters.forget_all(context, group)
-    context.groups.delete(txn, work.full)
+    context.groups.delete(txn, work.opened.full)
     for table in GROUP_TABLES:
         context.garbage.add(txn, table, work.prefix)
     work.stream.groups -= 1
-    context.streams.changed(work.stream_full, work.stream)
-    context.touch(upset_topic_of(work.stream_full), EVERYBODY)
+    context.streams.changed(work.opened.stream_full, work.stream)
+    context.touch(upset_topic_of(work.opened.stream_full), EVERYBODY)
 
 
 def join(context: Context, command: MemberCommand) -> Result:
@@ -156,7 +159,7 @@ def read(context: Context, command: GroupReadCommand) -> Result:
     holds = hold_lease(work, consumer)
     if holds and not work.is_closed(NO_SLOT) and choice.choose_due():
         choice.choose_new()
-    if choice.page.refused is not None:
+    if choice.refused is not None:
         return _refuse(work, choice)
     ids = choice.deliver()
     if ids or choice.unfit is not None:
@@ -177,10 +180,7 @@ def ack(context: Context, command: AckCommand) -> Result:
     if work is None:
         return _NOT_FOUND
     for each in ids:
-        of = (each[0], each[1])
-        entry = work.find(of)
-        if entry is not None:
-            work.drop(of, entry)
+        work.acknowledge(each)
     renew_lease(work, consumer)
     work.finish()
     return _DONE
@@ -218,7 +218,7 @@ def touch(context: Context, command: TouchCommand) -> Result:
         of = (each[0], each[1])
         entry = work.find(of)
         if entry is not None and entry.is_leased_to(consumer):
-            work.extend(of, entry, extend_ms)
+            work.hold(of, entry, LEASED, extend_ms)
     renew_lease(work, consumer)
     work.finish()
     return _DONE
@@ -238,7 +238,7 @@ def claim(context: Context, command: ClaimCommand) -> Result:
     cursor: Id | None = None
     if hold_lease(work, consumer):
         cursor = choice.choose_claimed((start[0], start[1]), min_idle_ms)
-    if choice.page.refused is not None:
+    if choice.refused is not None:
         return _refuse(work, choice)
     ids = choice.deliver()
     work.finish()
@@ -252,18 +252,17 @@ def requeue(context: Context, command: RequeueCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return _NOT_FOUND
-    state = (DELAYED, context.stamp_ms + delay_ms) if delay_ms else (DUE, NEVER_MS)
+    state, due_ms = (DELAYED, context.stamp_ms + delay_ms) if delay_ms else (DUE, NEVER_MS)
     for each in ids:
         of = (each[0], each[1])
         letter = letters.find(context.txn, work.group, of)
         if letter is None or of < work.stream.first:
             continue
         letters.forget(context, work.group, of)
-        slot = work.slot_of(get_record(context.txn, work.stream.stream_id, of))
-        work.restore(
-            of,
-            letter._replace(state=state[0], due_ms=state[1], slot=slot, excused=letter.deliveries),
-        )
+        entry = letter.moved(state, due_ms)
+        entry.slot = work.slot_of(get_head(context.txn, work.stream.stream_id, of).key_hash)
+        entry.excused = entry.deliveries
+        work.restore(of, entry)
     work.finish()
     return _DONE
 
@@ -283,14 +282,14 @@ def purge(context: Context, command: GroupCommand) -> Result:
 def _wake_next(work: GroupWork) -> None:
     """Wakes another blocked read while records are left, as the one that was woken may have ended
     or may not be allowed to take them."""
-    if work.group.free or work.group.cursor < work.stream.last:
+    if work.group.free or is_before(work.group.cursor, work.stream.last):
         work.context.touch(work.topic, 1)
 
 
 def _refuse(work: GroupWork, choice: Choice) -> Result:
     """Refuses a read whose first record does not fit in an answer, and wakes another consumer,
     which may accept larger ones."""
-    refused = choice.page.refused
+    refused = choice.refused
     choice.refuse()
     _wake_next(work)
     work.finish()
@@ -301,7 +300,7 @@ def _nothing(work: GroupWork, command: GroupReadCommand, *, holds: bool) -> Resu
     """The result of a read that found nothing. If the mode or the lease has changed, it has new
     arguments that say what to wait for."""
     waits = WAIT_FOR_RECORDS if holds else WAIT_FOR_LEASE
-    if work.group.mode == GroupMode.KEY_SHARED:
+    if work.group.mode == KEY_SHARED:
         waits = WAIT_FOR_KEYS
     if waits == command[9]:
         return (EMPTY,)

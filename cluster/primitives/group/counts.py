@@ -10,37 +10,53 @@ in a key_shared group each slot is one. While a lane has a paused entry, it is c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.rows import FREE_SLOT, NO_MEMBER, NO_SLOT, Group, Member, Slot
+from cluster.primitives.group.members import FREE_SLOT, Member, Slot, find_slot, write_slot
+from cluster.primitives.group.rows import EXCLUSIVE, NO_SLOT
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
-from flo.wire.group_messages import GroupMode
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
+    from cluster.primitives.group.opened import Opened
 
 LOOKED_MAX = 1_000
 """Due rows reserved for other consumers that one read may scan past, up to level 4."""
 LOOKED_LATER_MAX = 10_000
 """The same from level 5 on: a key whose records fail may have that many waiting."""
-EVERYBODY = 2**32
+EVERYBODY: Final = 2**32
 """More than the number of calls that can be blocked."""
 
 
 class GroupCounts:
     """Keeps the counts consistent. Call `write` last."""
 
-    __slots__ = ("_comes_in_sight", "_free_due", "_members", "_slots", "context", "group", "prefix")
+    __slots__ = (
+        "_comes_in_sight",
+        "_consumer",
+        "_free_due",
+        "_member",
+        "_others",
+        "_slots",
+        "context",
+        "group",
+        "opened",
+        "prefix",
+    )
 
-    def __init__(self, context: Context, group: Group, prefix: bytes) -> None:
+    def __init__(self, context: Context, opened: Opened) -> None:
         self.context = context
-        self.group = group
-        self.prefix = prefix
-        self._members: dict[bytes, tuple[Member | None, Member]] = {}
-        """Members read so far: as stored, and as changed."""
-        self._slots: dict[int, tuple[Slot | None, Slot]] = {}
+        self.opened = opened
+        self.group = opened.group
+        self.prefix = opened.prefix
+        self._consumer = b""
+        self._member: Member | None = None
+        """The first member that was read: most commands need no other, and no slot."""
+        self._others: dict[bytes, Member] | None = None
+        self._slots: dict[int, tuple[Slot, Slot]] | None = None
+        """Slots read so far: as stored, and as changed."""
         self._free_due = 0
         """New due rows that belong to no slot."""
         self._comes_in_sight = False
@@ -49,48 +65,52 @@ class GroupCounts:
     # --- members ---
 
     def member(self, consumer: bytes) -> Member:
-        known = self._members.get(consumer)
-        if known is None:
-            stored = rows.find_member(self.context.txn, self.prefix, consumer)
-            known = self._members[consumer] = (stored, stored or NO_MEMBER)
-        return known[1]
+        member = self._member
+        if member is None:
+            member = self._member = self.opened.member(self.context.txn, consumer)
+            self._consumer = consumer
+        elif consumer != self._consumer:
+            if self._others is None:
+                self._others = {}
+            member = self._others.get(consumer)
+            if member is None:
+                member = self._others[consumer] = self.opened.member(self.context.txn, consumer)
+        return member
 
     def set_joined(self, consumer: bytes, *, joined: bool) -> None:
-        member = self.member(consumer)
-        if member.joined != joined:
-            self._set_member(consumer, member._replace(joined=joined))
+        if self.member(consumer).joined != joined:
+            self._changing(consumer).joined = joined
             self.group.members += 1 if joined else -1
 
     def saw(self, consumer: bytes, at_ms: int | None = None) -> None:
         """Notes when the consumer was last active: now, or at `at_ms`."""
-        member = self.member(consumer)
-        seen_ms = self.context.stamp_ms if at_ms is None else at_ms
-        self._set_member(consumer, member._replace(seen_ms=seen_ms))
+        self._changing(consumer).seen_ms = self.context.stamp_ms if at_ms is None else at_ms
 
     def count_entry(self, consumer: bytes, more: int) -> None:
-        member = self.member(consumer)
-        self._set_member(consumer, member._replace(entries=member.entries + more))
+        self._changing(consumer).entries += more
 
     def _count_due(self, consumer: bytes | None, more: int) -> None:
         if consumer is None:
             return
         if consumer:
-            member = self.member(consumer)
-            self._set_member(consumer, member._replace(due=member.due + more))
+            self._changing(consumer).due += more
         else:
             self.group.free += more
 
-    def _set_member(self, consumer: bytes, member: Member) -> None:
-        self._members[consumer] = (self._members[consumer][0], member)
+    def _changing(self, consumer: bytes) -> Member:
+        member = self.member(consumer)
+        member.is_changed = True
+        return member
 
     # --- slots ---
 
     def slot(self, number: int) -> Slot:
-        known = self._slots.get(number)
-        if known is None:
-            stored = rows.find_slot(self.context.txn, self.prefix, number)
-            known = self._slots[number] = (stored, stored or FREE_SLOT)
-        return known[1]
+        if self._slots is None:
+            self._slots = {}
+        if number not in self._slots:
+            stored = find_slot(self.context.txn, self.prefix, number) or FREE_SLOT
+            self._slots[number] = (stored, stored)
+        return self._slots[number][1]
 
     def may_have(self, number: int, consumer: bytes) -> bool:
         """Whether no other consumer has a leased record in this slot, and it is not closed."""
@@ -103,7 +123,7 @@ class GroupCounts:
         held = self.slot(number)
         if held.consumer not in (b"", consumer):
             raise corrupt(Table.GROUP_MEMBERS, self.prefix, f"slot {number} is another's")
-        self._set_slot(number, held._replace(entries=held.entries + 1, consumer=consumer))
+        self._set_slot(number, Slot(held.entries + 1, held.due, consumer, held.paused))
 
     def free_slot(self, number: int) -> None:
         """Counts one leased entry less in a slot."""
@@ -113,10 +133,11 @@ class GroupCounts:
         if not held.entries:
             raise corrupt(Table.GROUP_MEMBERS, self.prefix, f"slot {number} is held by nobody")
         consumer = held.consumer if held.entries > 1 else b""
-        self._set_slot(number, held._replace(entries=held.entries - 1, consumer=consumer))
+        self._set_slot(number, Slot(held.entries - 1, held.due, consumer, held.paused))
 
     def _set_slot(self, number: int, held: Slot) -> None:
         """Changes a slot, and who may take its due rows."""
+        assert self._slots is not None, "the slot was read"
         stored, before = self._slots[number]
         if before.due:
             self._count_due(before.due_for, -before.due)
@@ -128,7 +149,7 @@ class GroupCounts:
 
     def has_lane(self, slot: int) -> bool:
         """Whether entries with this slot must be delivered in order."""
-        return slot != NO_SLOT or self.group.mode == GroupMode.EXCLUSIVE
+        return slot != NO_SLOT or self.group.mode == EXCLUSIVE
 
     def is_closed(self, slot: int) -> bool:
         """Whether the lane of an entry is closed, as it has a paused one."""
@@ -141,7 +162,7 @@ class GroupCounts:
             self._comes_in_sight |= not self.group.paused
         else:
             held = self.slot(slot)
-            self._set_slot(slot, held._replace(paused=held.paused + more))
+            self._set_slot(slot, Slot(held.entries, held.due, held.consumer, held.paused + more))
 
     # --- what is due ---
 
@@ -167,39 +188,40 @@ class GroupCounts:
             self.group.free += more
             return
         held = self.slot(slot)
-        self._set_slot(slot, held._replace(due=held.due + more))
+        self._set_slot(slot, Slot(held.entries, held.due + more, held.consumer, held.paused))
 
     # --- the end ---
 
-    def write(self, topic: bytes) -> None:
+    def write(self) -> None:
         """Writes changed rows, and wakes blocked reads that may take due entries."""
         context, free = self.context, self._free_due
-        for number, (stored, held) in self._slots.items():
-            if held == (stored or FREE_SLOT):
-                continue
-            before = stored or FREE_SLOT
-            if held.entries or held.due or held.paused:
-                rows.put_slot(context.txn, self.prefix, number, held)
-            elif stored is not None:
-                rows.delete_slot(context.txn, self.prefix, number)
-            if not held.due or held.paused:
-                continue
-            if held.due <= before.due and held.due_for == before.due_for:
-                continue
-            if held.consumer:
-                context.touch(own_topic(topic, held.consumer), 1)
-            else:
-                free += held.due
-        for consumer, (stored_, member) in self._members.items():
-            if member.joined or member.entries:
-                if member != stored_:
-                    rows.put_member(context.txn, self.prefix, consumer, member)
-            elif stored_ is not None:
-                rows.delete_member(context.txn, self.prefix, consumer)
+        if self._slots is not None:
+            for number, (before, held) in self._slots.items():
+                if held is not before:
+                    write_slot(context.txn, self.prefix, number, before, held)
+                    free += self._wake_holder(before, held)
+        if self._member is not None and self._member.is_changed:
+            self._member.write(context.txn)
+        if self._others is not None:
+            for member in self._others.values():
+                if member.is_changed:
+                    member.write(context.txn)
         if self._comes_in_sight:
             free = EVERYBODY
         if free and not self.group.paused:
-            context.touch(topic, free)
+            context.touch(self.opened.topic, free)
+
+    def _wake_holder(self, before: Slot, held: Slot) -> int:
+        """Wakes the consumer of a slot if it may take more due rows now. If the slot is free,
+        returns their number."""
+        if not held.due or held.paused:
+            return 0
+        if held.due <= before.due and held.due_for == before.due_for:
+            return 0
+        if not held.consumer:
+            return held.due
+        self.context.touch(own_topic(self.opened.topic, held.consumer), 1)
+        return 0
 
 
 def own_topic(topic: bytes, consumer: bytes) -> bytes:

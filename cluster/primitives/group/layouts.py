@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 GROUP_CREATE = 0x150
 GROUP_JOIN = 0x151
@@ -19,14 +19,14 @@ GROUP_SET_RETRIES = 0xF022
 GROUP_DLQ_REQUEUE = 0xF024
 GROUP_DLQ_PURGE = 0xF025
 
-IDS_MAX = 10_000
+IDS_MAX: Final = 10_000
 """Maximum ids in one acknowledgement, since a command must stay short."""
 
-WAIT_FOR_RECORDS = 0
+WAIT_FOR_RECORDS: Final = 0
 """What an empty read waits for: records for the group."""
-WAIT_FOR_LEASE = 1
+WAIT_FOR_LEASE: Final = 1
 """The end of the current lease on an exclusive group."""
-WAIT_FOR_KEYS = 2
+WAIT_FOR_KEYS: Final = 2
 """Records in slots that the consumer may take; in a key_shared group each consumer has its own
 topic."""
 

@@ -8,12 +8,12 @@ first; then the next consumer gets all records in order.
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.rows import LEASE_TIMER, LEASED
+from cluster.primitives.group.members import scan_members
+from cluster.primitives.group.rows import EXCLUSIVE, LEASE_TIMER, LEASED
 from cluster.primitives.group.work import group_of_prefix
-from flo.wire.group_messages import GroupMode
 from flo.wire.limits import WAIT_MS_MAX
 
 if TYPE_CHECKING:
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
     from cluster.primitives.group.work import GroupWork
     from cluster.primitives.stream.rows import Id
 
-LEASE_MS = 30_000
+LEASE_MS: Final = 30_000
 """How long the lease lasts without a renewal."""
-RENEW_MS = 10_000
+RENEW_MS: Final = 10_000
 """A blocked read of the holder is woken this long before the lease ends, which renews it."""
 STANDBY_MS = WAIT_MS_MAX + LEASE_MS
 """A standby consumer that was silent for this long can be replaced: a blocked read counts as
 silence."""
-SEEN_EVERY_MS = 60_000
+SEEN_EVERY_MS: Final = 60_000
 """How often reads without a record note that a consumer of a shared group is there."""
 GIVEN_BACK_MAX = 256
 """Maximum entries of a former holder that are returned at once."""
@@ -40,7 +40,7 @@ _GONE_LOOKED_MAX = 16
 def admit(work: GroupWork, consumer: bytes) -> bool:
     """Makes a consumer a member, unless the group has its maximum of standby consumers."""
     group, context = work.group, work.context
-    is_exclusive = group.mode == GroupMode.EXCLUSIVE
+    is_exclusive = group.mode == EXCLUSIVE
     if not work.member(consumer).joined:
         if context.level >= 5:
             _drop_gone(work, consumer)
@@ -56,7 +56,7 @@ def admit(work: GroupWork, consumer: bytes) -> bool:
 def hold_lease(work: GroupWork, consumer: bytes) -> bool:
     """Whether a consumer may get records now, because it holds the lease or can take it."""
     group, context = work.group, work.context
-    if group.mode != GroupMode.EXCLUSIVE:
+    if group.mode != EXCLUSIVE:
         return True
     if group.holder and group.holder != consumer:
         is_over = group.lease_until_ms <= context.stamp_ms
@@ -163,9 +163,7 @@ def _drop_gone(work: GroupWork, joining: bytes) -> None:
     gone: list[bytes] = []
     # Their names often grow or are random: looking from the new one on finds all in time.
     for after in (joining, b""):
-        for name, member in islice(
-            rows.scan_members(context.txn, work.prefix, after), _GONE_LOOKED_MAX
-        ):
+        for name, member in islice(scan_members(context.txn, work.prefix, after), _GONE_LOOKED_MAX):
             if not member.seen_ms:
                 work.saw(name)  # Its time begins now.
             elif member.is_gone(context.stamp_ms) and name != work.group.holder:
@@ -177,7 +175,7 @@ def _drop_gone(work: GroupWork, joining: bytes) -> None:
 def _drop_silent(work: GroupWork) -> bool:
     """Removes one standby consumer that was silent for too long, if there is one."""
     context, holder = work.context, work.group.holder
-    members = rows.scan_members(context.txn, work.prefix)
+    members = scan_members(context.txn, work.prefix)
     for name, member in islice(members, _LOOKED_MAX):
         is_silent = member.seen_ms + STANDBY_MS <= context.stamp_ms
         if is_silent and name != holder and work.member(name).joined:

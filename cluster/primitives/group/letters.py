@@ -13,7 +13,6 @@ from cluster.primitives.group import rows as rows
 from cluster.primitives.group.rows import DEAD
 from cluster.primitives.stream.rows import FIRST_ID
 from cluster.state.store import Table
-from cluster.state.timers import NEVER_MS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,7 +31,7 @@ def add(context: Context, group: Group, of: Id, entry: Entry) -> None:
     if not group.letters_id:
         group.letters_id = context.new_id()
     key = rows.entry_key(_prefix(group), of)
-    rows.put_entry(context.txn, key, entry._replace(state=DEAD, due_ms=NEVER_MS))
+    rows.put_entry(context.txn, key, entry.moved(DEAD))
     group.letters += 1
     if group.letters > LETTERS_MAX:
         oldest, _ = next(scan(context.txn, group, FIRST_ID))

@@ -9,9 +9,8 @@ from cluster.primitives.group.kept import scan_kept
 from cluster.primitives.group.reads import LOOKED_MAX, group_info
 from cluster.primitives.group.rows import decode_group
 from cluster.primitives.objects import object_key, scan_objects
-from cluster.primitives.stream.commands import GROUP_KIND
 from cluster.primitives.stream.reads import find_stream
-from cluster.primitives.stream.rows import STREAM_KIND, records_prefix
+from cluster.primitives.stream.rows import GROUP_KIND, STREAM_KIND, records_prefix
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

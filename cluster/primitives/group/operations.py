@@ -15,7 +15,13 @@ from cluster.primitives.group.layouts import (
 from cluster.primitives.group.reads import expand
 from cluster.primitives.group.settle import set_retries, settle
 from cluster.primitives.stream import queries
-from cluster.primitives.stream.operations import deleted, on_stream, refuse_early
+from cluster.primitives.stream.operations import (
+    deleted,
+    on_stream,
+    records_answer,
+    refuse_early,
+    to_records,
+)
 from cluster.state.fields import (
     ANY_BYTES,
     ANY_INT,
@@ -32,7 +38,7 @@ from flo.wire.group_messages import GroupMode
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, READ_LIMIT_MAX
 from flo.wire.outcomes import Outcome, Retries, Settled
 from flo.wire.queue_messages import Purged
-from flo.wire.stream_messages import Records, StreamId, StreamRecord
+from flo.wire.stream_messages import Records, StreamId
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
@@ -70,8 +76,7 @@ def _configure_arguments(body: wire.GroupConfigure) -> Arguments:
 
 
 def _read_arguments(body: wire.GroupRead) -> Arguments:
-    names = (body.namespace, body.stream, body.group, body.consumer)
-    return *names, body.limit, WAIT_FOR_RECORDS
+    return body.namespace, body.stream, body.group, body.consumer, body.limit, WAIT_FOR_RECORDS
 
 
 def _claim_arguments(body: wire.GroupClaim) -> Arguments:
@@ -80,7 +85,7 @@ def _claim_arguments(body: wire.GroupClaim) -> Arguments:
 
 
 def _ids_arguments(body: _IdsBody) -> Arguments:
-    ids = tuple(tuple(each) for each in body.ids)
+    ids = tuple([(each[0], each[1]) for each in body.ids])
     return body.namespace, body.stream, body.group, body.consumer, ids
 
 
@@ -111,27 +116,9 @@ def _topics(args: Sequence[object]) -> Topics:
     return b"g" + topic, b"s" + home
 
 
-def _delivered(result: Result) -> tuple[StreamRecord, ...]:
-    """The records of a read or claim. Up to level 4 they have no token and no lane."""
-    name, rows = cast(bytes, result[1]), cast("Sequence[Sequence[object]]", result[2])
-    return tuple([_record(name, tuple(row)) for row in rows])
-
-
-def _record(name: bytes, row: tuple[object, ...]) -> StreamRecord:
-    ms, sequence, partition, headers, payload, token, lane = (
-        (*row, 0, None) if len(row) == 5 else row
-    )
-    place = build(StreamId, (ms, sequence))
-    return build(StreamRecord, (place, payload, headers, partition, 0, name, token, lane))
-
-
-def _records(result: Result) -> WireResult:
-    return build(Records, (_delivered(result),))
-
-
 def _claimed(result: Result) -> WireResult:
     cursor = cast("Sequence[int] | None", result[3])
-    records = _delivered(result)
+    records = to_records(cast(bytes, result[1]), result[2])
     return wire.Claimed(records, None if cursor is None else StreamId(*cursor))
 
 
@@ -165,9 +152,8 @@ def _info(result: Result) -> WireResult:
 
 
 def _settle_arguments(body: wire.GroupSettle) -> Arguments:
-    names = (body.namespace, body.stream, body.group, body.consumer)
-    reports = ((*of, token, int(outcome), ms) for of, token, outcome, ms in body.items)
-    return *names, tuple(reports)
+    reports = [(of[0], of[1], token, int(outcome), ms) for of, token, outcome, ms in body.items]
+    return body.namespace, body.stream, body.group, body.consumer, tuple(reports)
 
 
 def _settled(result: Result) -> WireResult:
@@ -183,7 +169,7 @@ def _list_arguments(body: wire.GroupDlqList) -> Arguments:
 
 
 def _requeue_arguments(body: wire.GroupDlqRequeue) -> Arguments:
-    ids = tuple(tuple(each) for each in body.ids)
+    ids = tuple([(each[0], each[1]) for each in body.ids])
     return body.namespace, body.stream, body.group, ids, body.delay_ms
 
 
@@ -243,7 +229,7 @@ GROUP_OPERATIONS = (
         commands.read,
         _read_arguments,
     )._replace(
-        answer=_records,
+        answer=records_answer,
         bounded=True,
         empty=Records(()),
         wait_ms=_wait_ms,

@@ -3,22 +3,23 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, cast
 
 from cluster.levels import FIRST
 from cluster.primitives.group import letters
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.kept import find_kept
+from cluster.primitives.group.members import find_member, scan_members
 from cluster.primitives.group.rows import Group, decode_group
 from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.objects import name_of_id, object_key, read_object
-from cluster.primitives.stream.commands import GROUP_KIND
+from cluster.primitives.stream.pages import Page
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX, find_stream, recorded
 from cluster.primitives.stream.rows import (
+    GROUP_KIND,
     STREAM_KIND,
     Headers,
     Id,
-    Page,
     Stream,
     find_record,
     get_record,
@@ -30,8 +31,6 @@ from flo.wire.group_messages import GroupMode
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
 
@@ -41,6 +40,8 @@ CONSUMERS_MAX = 1_000
 LOOKED_MAX = 10_000
 """Maximum entries that one read scans, including those of other consumers or trimmed records."""
 _ENTRY_BYTES = 22
+_DELIVERY_BYTES: Final[int] = DELIVERY.size
+_unpack_delivery: Final = DELIVERY.unpack_from
 
 Listed: TypeAlias = tuple[int, int, int, bytes]
 """ms, sequence, deliveries, consumer"""
@@ -61,23 +62,32 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
     Records that were trimmed since are left out. The result stored for this sequence number may
     belong to another command; it is returned unchanged.
     """
-    if result[1:2] not in ((b"read",), (b"claimed",), (b"delivered",)):
+    form = result[1] if len(result) > 1 else None
+    if form not in (b"delivered", b"read", b"claimed"):
         return result
-    stream_id, packed = cast("tuple[int, bytes]", result[2:4])
+    stream_id, packed = cast(int, result[2]), cast(bytes, result[3])
     full = name_of_id(txn, stream_id)
     name = b"" if full is None else stream_name(full)
-    if result[1] == b"delivered":
-        records = tuple(_deliveries(txn, stream_id, packed))
-        return 0, name, records, *result[4:]
-    found = (find_record(txn, stream_id, of) for of in unpack_ids(packed))
-    return 0, name, tuple(recorded(row) for row in found if row is not None), *result[4:]
+    if form == b"delivered":
+        answer: Result = (0, name, _deliveries(txn, stream_id, packed))
+    else:
+        found = [find_record(txn, stream_id, of) for of in unpack_ids(packed)]
+        answer = (0, name, tuple([recorded(row) for row in found if row is not None]))
+    return answer if len(result) == 4 else answer + result[4:]
 
 
-def _deliveries(txn: ReadTransaction, stream_id: int, packed: bytes) -> Iterator[Delivered]:
-    for ms, sequence, token, lane in DELIVERY.iter_unpack(packed):
-        row = find_record(txn, stream_id, (ms, sequence))
+def _deliveries(txn: ReadTransaction, stream_id: int, packed: bytes) -> tuple[Delivered, ...]:
+    found: list[Delivered] = []
+    at = 0
+    while at < len(packed):
+        delivery: tuple[int, int, int, int] = _unpack_delivery(packed, at)
+        at += _DELIVERY_BYTES
+        row = find_record(txn, stream_id, (delivery[0], delivery[1]))
         if row is not None:
-            yield *recorded(row), token, None if lane == rows.NO_SLOT else lane
+            ms, sequence, partition, headers, payload = recorded(row)
+            lane = None if delivery[3] == rows.NO_SLOT else delivery[3]
+            found.append((ms, sequence, partition, headers, payload, delivery[2], lane))
+    return tuple(found)
 
 
 def pending(
@@ -95,7 +105,7 @@ def pending(
         return 0, ()
     most = found.group.pending
     if consumer is not None:
-        member = rows.find_member(txn, found.prefix, consumer)
+        member = find_member(txn, found.prefix, consumer)
         most = 0 if member is None else member.entries
     most = min(most, PENDING_MAX)
     listed: list[Listed] = []
@@ -135,7 +145,7 @@ def group_info(
     gone, parked_gone = _trimmed(txn, found)
     consumers: list[tuple[bytes, int, bool]] = []
     has_more = False
-    for name, member in rows.scan_members(txn, prefix):
+    for name, member in scan_members(txn, prefix):
         active = group.mode != GroupMode.EXCLUSIVE or group.holds(name, now_ms)
         if not member.joined or (level >= 5 and member.is_gone(now_ms) and name != group.holder):
             continue

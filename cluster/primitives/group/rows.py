@@ -1,4 +1,4 @@
-"""Table rows of consumer groups: their records, members and entries.
+"""Table rows of groups: their records and entries. For members and slots see `members.py`.
 
 An *entry* is a record that was delivered and not acknowledged. All keys begin with the ids of
 stream and group, so that either can be deleted as a range.
@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from struct import Struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
@@ -38,42 +38,41 @@ ACK_TIMEOUT_MS_DEFAULT = 330_000
 MAX_DELIVER_DEFAULT = 10
 MAX_STANDBYS_DEFAULT = 2**16 - 1
 SLOTS_DEFAULT = 1024
-RETRIES_DEFAULT = Retries()
+RETRIES_DEFAULT: Final = Retries()
 
-GONE_MS = 600_000
-"""A consumer that has nothing pending leaves the group after this time; longer than a read can
-block."""
-
-LEASED, DELAYED, DUE, PAUSED, DEAD = 1, 2, 3, 4, 5
+LEASED: Final = 1
+DELAYED: Final = 2
+DUE: Final = 3
+PAUSED: Final = 4
+DEAD: Final = 5
 """States of an entry: delivered; to be redelivered after a delay; to be redelivered at once;
 delayed after a failure, while nothing else of its lane is delivered; a dead letter, or soon one."""
 
-NO_SLOT = 2**32 - 1
+EXCLUSIVE: Final = int(GroupMode.EXCLUSIVE)
+KEY_SHARED: Final = int(GroupMode.KEY_SHARED)
 
-ENTRY_TIMER = 3
+NO_SLOT: Final = 2**32 - 1
+
+ENTRY_TIMER: Final = 3
 """Timer kind of a leased or delayed entry; the timer holds the entry's key."""
-LEASE_TIMER = 6
+LEASE_TIMER: Final = 6
 """Timer kind of the lease on an exclusive group; the timer holds the group's key prefix."""
 
-_GROUP = Struct("<QQBIBHHQQQQQQQQQQQQQQ")
-_GROUP_MORE = Struct("<IIQQQ")
-_ENTRY = Struct("<BQIQI")
-_EXCUSED = Struct("<I")
-_MEMBER = Struct("<BQQQ")
-_SLOT = Struct("<QQ")
-_PAUSED = Struct("<Q")
-_MORE_IN_BYTE = 1 << 7
+_GROUP: Final = Struct("<QQBIBHHQQQQQQQQQQQQQQ")
+_GROUP_MORE: Final = Struct("<IIQQQ")
+_ENTRY: Final = Struct("<BQIQI")
+_EXCUSED: Final = Struct("<I")
+_MORE_IN_BYTE: Final = 1 << 7
 """Set in the mode of a group or the state of an entry if further fields follow."""
-_MAY_LEAD = 1 << 6
-_MORE_IN_SLOT = 1 << 63
-"""The same in the number of entries of a slot."""
-_DUE = Struct("<I")
-_PREFIX = Struct(">QQ")
-_ENTRY_KEY = Struct(">QQQQ")
-_SLOT_KEY = Struct(">BI")
-PREFIX_BYTES = _PREFIX.size
-_NO_MORE = (*RETRIES_DEFAULT, 0, 0, 0)
-"""Defaults of the fields that a group's record has only if they differ."""
+_MAY_LEAD: Final = 1 << 6
+_DUE: Final = Struct("<I")
+_PREFIX: Final = Struct(">QQ")
+_ENTRY_KEY: Final = Struct(">QQQQ")
+PREFIX_BYTES: Final[int] = _PREFIX.size
+_ENTRY_BYTES: Final[int] = _ENTRY.size
+_pack_entry: Final = _ENTRY.pack
+_unpack_entry: Final = _ENTRY.unpack_from
+_pack_pair: Final = _PREFIX.pack
 
 
 @dataclass(slots=True)
@@ -136,18 +135,34 @@ class Group:
         return self.holder == consumer and self.lease_until_ms > now_ms
 
     def encode(self) -> bytes:
-        more = (*self.retries, self.paused, self.letters_id, self.letters)
-        is_longer = more != _NO_MORE
-        mode = self.mode | _MORE_IN_BYTE * is_longer | _MAY_LEAD * self.may_lead
+        mode, more = self.mode | _MAY_LEAD if self.may_lead else self.mode, b""
+        if self.paused or self.letters_id or self.letters or self.retries != RETRIES_DEFAULT:
+            mode |= _MORE_IN_BYTE
+            more = _GROUP_MORE.pack(*self.retries, self.paused, self.letters_id, self.letters)
         head = _GROUP.pack(
-            *(self.group_id, self.stream_id, mode),
-            *(self.ack_timeout_ms, self.max_deliver, self.max_standbys, self.slots),
-            *(self.cursor_ms, self.cursor_sequence, self.cursor_ordinal),
-            *(self.pending, self.due, self.parked, self.members),
-            *(self.swept_ms, self.swept_sequence, self.lease_until_ms, self.lease_timer_ms),
-            *(self.free, self.given_ms, self.given_sequence),
+            self.group_id,
+            self.stream_id,
+            mode,
+            self.ack_timeout_ms,
+            self.max_deliver,
+            self.max_standbys,
+            self.slots,
+            self.cursor_ms,
+            self.cursor_sequence,
+            self.cursor_ordinal,
+            self.pending,
+            self.due,
+            self.parked,
+            self.members,
+            self.swept_ms,
+            self.swept_sequence,
+            self.lease_until_ms,
+            self.lease_timer_ms,
+            self.free,
+            self.given_ms,
+            self.given_sequence,
         )
-        return head + (_GROUP_MORE.pack(*more) if is_longer else b"") + self.holder
+        return head + more + self.holder
 
 
 def decode_group(body: bytes) -> Group:
@@ -164,19 +179,44 @@ def decode_group(body: bytes) -> Group:
     return group
 
 
-class Entry(NamedTuple):
+class Entry:
     """A record that was delivered and not acknowledged."""
 
-    state: int
-    due_ms: int
-    """When its timer runs; NEVER_MS for none."""
-    deliveries: int
-    """Only grows, so it identifies the latest delivery."""
-    delivered_ms: int
-    slot: int
-    consumer: bytes
-    excused: int = 0
-    """Deliveries that do not count."""
+    __slots__ = ("consumer", "delivered_ms", "deliveries", "due_ms", "excused", "slot", "state")
+
+    def __init__(
+        self,
+        state: int,
+        due_ms: int,
+        deliveries: int,
+        delivered_ms: int,
+        *,
+        slot: int,
+        consumer: bytes,
+        excused: int,
+    ) -> None:
+        self.state = state
+        self.due_ms = due_ms
+        """When its timer runs; NEVER_MS for none."""
+        self.deliveries = deliveries
+        """Only grows, so it identifies the latest delivery."""
+        self.delivered_ms = delivered_ms
+        self.slot = slot
+        self.consumer = consumer
+        self.excused = excused
+        """Deliveries that do not count."""
+
+    def moved(self, state: int, due_ms: int = NEVER_MS) -> Entry:
+        """A copy in another state."""
+        return Entry(
+            state,
+            due_ms,
+            self.deliveries,
+            self.delivered_ms,
+            slot=self.slot,
+            consumer=self.consumer,
+            excused=self.excused,
+        )
 
     @property
     def counted(self) -> int:
@@ -188,48 +228,9 @@ class Entry(NamedTuple):
         return self.state == LEASED and consumer in (b"", self.consumer)
 
 
-class Member(NamedTuple):
-    """A consumer: whether it is a member, and its entries, which stay when it leaves."""
-
-    joined: bool
-    entries: int
-    due: int
-    """Rows of GROUP_DUE in slots that this consumer holds."""
-    seen_ms: int
-    """When it last joined, read or claimed. In groups that are not exclusive, it may be a minute
-    behind, and it is 0 for members that joined below level 5 and did nothing since."""
-
-    def is_gone(self, now_ms: int) -> bool:
-        """Whether a member was idle for so long that it is one no more."""
-        is_idle = self.joined and not self.entries and self.seen_ms > 0
-        return is_idle and self.seen_ms + GONE_MS <= now_ms
-
-
-class Slot(NamedTuple):
-    """Entries whose keys hash to the same slot."""
-
-    entries: int
-    """Leased entries, all of one consumer, which also gets further records of the slot."""
-    due: int
-    """Rows of GROUP_DUE."""
-    consumer: bytes
-    """Empty while nothing is leased: any consumer may take the slot."""
-    paused: int = 0
-    """Paused entries: while there are any, nobody gets records of the slot."""
-
-    @property
-    def due_for(self) -> bytes | None:
-        """The consumer that may take the due rows; empty for any, None for nobody."""
-        return None if self.paused else self.consumer
-
-
-NO_MEMBER = Member(joined=False, entries=0, due=0, seen_ms=0)
-FREE_SLOT = Slot(0, 0, b"")
-
-
 def group_prefix(stream_id: int, group_id: int) -> bytes:
     """Common prefix of all keys of a group."""
-    return _PREFIX.pack(stream_id, group_id)
+    return _pack_pair(stream_id, group_id)
 
 
 def split_prefix(prefix: bytes) -> tuple[int, int]:
@@ -239,7 +240,7 @@ def split_prefix(prefix: bytes) -> tuple[int, int]:
 
 
 def entry_key(prefix: bytes, of: Id) -> bytes:
-    return prefix + _PREFIX.pack(*of)
+    return prefix + _pack_pair(of[0], of[1])
 
 
 def id_of_key(key: bytes) -> Id:
@@ -252,12 +253,12 @@ def id_of_key(key: bytes) -> Id:
 
 
 def put_entry(txn: WriteTransaction, key: bytes, entry: Entry) -> None:
-    state, due_ms, deliveries, delivered_ms, slot, consumer, excused = entry
-    if excused:
-        state |= _MORE_IN_BYTE
-        consumer = _EXCUSED.pack(excused) + consumer
-    head = _ENTRY.pack(state, due_ms, deliveries, delivered_ms, slot)
-    txn.put(Table.GROUP_PENDING, key, seal(key, head + consumer))
+    txn.put(Table.GROUP_PENDING, key, _encode_entry(key, entry))
+
+
+def insert_entry(txn: WriteTransaction, key: bytes, entry: Entry) -> None:
+    """For a record that has no entry. If it is acknowledged soon, the store never sees it."""
+    txn.insert(Table.GROUP_PENDING, key, _encode_entry(key, entry))
 
 
 def find_entry(txn: ReadTransaction, key: bytes) -> Entry | None:
@@ -266,7 +267,7 @@ def find_entry(txn: ReadTransaction, key: bytes) -> Entry | None:
 
 
 def delete_entry(txn: WriteTransaction, key: bytes) -> None:
-    _delete(txn, Table.GROUP_PENDING, key)
+    delete_row(txn, Table.GROUP_PENDING, key)
 
 
 def scan_entries(txn: ReadTransaction, prefix: bytes, start: Id) -> Iterator[tuple[bytes, Entry]]:
@@ -282,15 +283,27 @@ def drop_entry_timer(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     discard_timer(txn, _decode_entry(key, row).due_ms, ENTRY_TIMER, key)
 
 
+def _encode_entry(key: bytes, entry: Entry) -> bytes:
+    state, rest = entry.state, entry.consumer
+    if entry.excused:
+        state |= _MORE_IN_BYTE
+        rest = _EXCUSED.pack(entry.excused) + rest
+    head = _pack_entry(state, entry.due_ms, entry.deliveries, entry.delivered_ms, entry.slot)
+    return seal(key, head + rest)
+
+
 def _decode_entry(key: bytes, row: bytes) -> Entry:
     body = unseal(Table.GROUP_PENDING, key, row)
-    state, due_ms, deliveries, delivered_ms, slot = _ENTRY.unpack_from(body)
-    end, excused = _ENTRY.size, 0
+    fields: tuple[int, int, int, int, int] = _unpack_entry(body)
+    state, due_ms, deliveries, delivered_ms, slot = fields
+    end, excused = _ENTRY_BYTES, 0
     if state & _MORE_IN_BYTE:
         state ^= _MORE_IN_BYTE
         (excused,) = _EXCUSED.unpack_from(body, end)
         end += _EXCUSED.size
-    return Entry(state, due_ms, deliveries, delivered_ms, slot, body[end:], excused)
+    return Entry(
+        state, due_ms, deliveries, delivered_ms, slot=slot, consumer=body[end:], excused=excused
+    )
 
 
 # --- what is due ---
@@ -301,7 +314,7 @@ def put_due(txn: WriteTransaction, key: bytes, slot: int) -> None:
 
 
 def delete_due(txn: WriteTransaction, key: bytes) -> None:
-    _delete(txn, Table.GROUP_DUE, key)
+    delete_row(txn, Table.GROUP_DUE, key)
 
 
 def scan_due(txn: ReadTransaction, prefix: bytes, start: Id) -> Iterator[tuple[bytes, int]]:
@@ -312,7 +325,7 @@ def scan_due(txn: ReadTransaction, prefix: bytes, start: Id) -> Iterator[tuple[b
         yield key, _DUE.unpack(unseal(Table.GROUP_DUE, key, row))[0]
 
 
-# --- members and slots ---
+# --- names ---
 
 
 def put_group_name(txn: WriteTransaction, prefix: bytes, name: bytes) -> None:
@@ -326,67 +339,7 @@ def find_group_name(txn: ReadTransaction, prefix: bytes) -> bytes | None:
 
 
 def delete_group_name(txn: WriteTransaction, prefix: bytes) -> None:
-    _delete(txn, Table.GROUP_MEMBERS, prefix)
-
-
-def find_member(txn: ReadTransaction, prefix: bytes, consumer: bytes) -> Member | None:
-    key = prefix + consumer
-    row = txn.get(Table.GROUP_MEMBERS, key)
-    return None if row is None else _decode_member(key, row)
-
-
-def put_member(txn: WriteTransaction, prefix: bytes, consumer: bytes, member: Member) -> None:
-    key = prefix + consumer
-    txn.put(Table.GROUP_MEMBERS, key, seal(key, _MEMBER.pack(*member)))
-
-
-def delete_member(txn: WriteTransaction, prefix: bytes, consumer: bytes) -> None:
-    _delete(txn, Table.GROUP_MEMBERS, prefix + consumer)
-
-
-def scan_members(
-    txn: ReadTransaction, prefix: bytes, after: bytes = b""
-) -> Iterator[tuple[bytes, Member]]:
-    """Consumers in order of name, including former members that still have entries."""
-    # Names contain no NUL, so they sort after the group's name and the slots.
-    start = after + b"\x00" if after else b"\x01"
-    for key, row in txn.scan(Table.GROUP_MEMBERS, prefix + start):
-        if not key.startswith(prefix):
-            return
-        yield key[PREFIX_BYTES:], _decode_member(key, row)
-
-
-def _decode_member(key: bytes, row: bytes) -> Member:
-    joined, *numbers = _MEMBER.unpack(unseal(Table.GROUP_MEMBERS, key, row))
-    return Member(bool(joined), *numbers)
-
-
-def find_slot(txn: ReadTransaction, prefix: bytes, slot: int) -> Slot | None:
-    key = prefix + _SLOT_KEY.pack(0, slot)
-    row = txn.get(Table.GROUP_MEMBERS, key)
-    if row is None:
-        return None
-    body = unseal(Table.GROUP_MEMBERS, key, row)
-    entries, due = _SLOT.unpack_from(body)
-    end, paused = _SLOT.size, 0
-    if entries & _MORE_IN_SLOT:
-        entries ^= _MORE_IN_SLOT
-        (paused,) = _PAUSED.unpack_from(body, end)
-        end += _PAUSED.size
-    return Slot(entries, due, body[end:], paused)
-
-
-def put_slot(txn: WriteTransaction, prefix: bytes, slot: int, held: Slot) -> None:
-    key = prefix + _SLOT_KEY.pack(0, slot)
-    entries, due, consumer, paused = held
-    if paused:
-        entries |= _MORE_IN_SLOT
-        consumer = _PAUSED.pack(paused) + consumer
-    txn.put(Table.GROUP_MEMBERS, key, seal(key, _SLOT.pack(entries, due) + consumer))
-
-
-def delete_slot(txn: WriteTransaction, prefix: bytes, slot: int) -> None:
-    _delete(txn, Table.GROUP_MEMBERS, prefix + _SLOT_KEY.pack(0, slot))
+    delete_row(txn, Table.GROUP_MEMBERS, prefix)
 
 
 def has_timer(entry: Entry) -> bool:
@@ -394,6 +347,7 @@ def has_timer(entry: Entry) -> bool:
     return entry.state != DUE and entry.due_ms != NEVER_MS
 
 
-def _delete(txn: WriteTransaction, table: Table, key: bytes) -> None:
+def delete_row(txn: WriteTransaction, table: Table, key: bytes) -> None:
+    """Deletes a row that must exist. Raises `CorruptState`."""
     if not txn.delete(table, key):
         raise corrupt(table, key, "a row that should be there is missing")

@@ -7,13 +7,12 @@ about whatever is leased now, as acks, nacks and touches are.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import letters
 from cluster.primitives.group.lease import renew_lease
-from cluster.primitives.group.rows import DUE, LEASED
+from cluster.primitives.group.rows import DUE, EXCLUSIVE, LEASED
 from cluster.primitives.group.work import find_group, open_group
-from flo.wire.group_messages import GroupMode
 from flo.wire.outcomes import Outcome, Retries
 from flo.wire.status import Reason
 
@@ -25,7 +24,8 @@ if TYPE_CHECKING:
     from cluster.primitives.stream.rows import Id
     from cluster.state.commands import Result
 
-_NOT_FOUND: Result = (int(Reason.NOT_FOUND), b"no such stream or group")
+_DONE: Final = int(Outcome.DONE)
+_NOT_FOUND: Final[Result] = (int(Reason.NOT_FOUND), b"no such stream or group")
 
 
 def settle(context: Context, command: SettleCommand) -> Result:
@@ -57,10 +57,10 @@ def _apply(work: GroupWork, consumer: bytes, report: Report) -> bool:
     of = (ms, sequence)
     entry = work.find(of)
     if entry is None:
-        if outcome == Outcome.DONE:
+        if outcome == _DONE:
             _forget_letter(work, of, token)
         return True
-    if outcome == Outcome.DONE:
+    if outcome == _DONE:
         if token not in (0, entry.deliveries) and entry.state == LEASED:
             return False
         work.drop(of, entry)
@@ -80,8 +80,8 @@ def _change(work: GroupWork, of: Id, entry: Entry, report: Report) -> bool:
     elif outcome == Outcome.HELD:
         return _hold(work, of, entry, ms)
     elif outcome == Outcome.UNSEEN:
-        excused = min(entry.excused + 1, entry.deliveries)
-        work.give_back(of, entry._replace(excused=excused))
+        entry.excused = min(entry.excused + 1, entry.deliveries)
+        work.give_back(of, entry)
     elif outcome == Outcome.FAILED:
         work.pause(of, entry, work.pause_ms(of, entry) if ms is None else ms)
     elif outcome == Outcome.DEAD:
@@ -96,13 +96,13 @@ def _hold(work: GroupWork, of: Id, entry: Entry, ms: int | None) -> bool:
     something else, or another consumer has its lane."""
     if entry.state != LEASED:
         group = work.group
-        is_other = group.mode == GroupMode.EXCLUSIVE and not group.holds(
+        is_other = group.mode == EXCLUSIVE and not group.holds(
             entry.consumer, work.context.stamp_ms
         )
         is_free = work.may_have(entry.slot, entry.consumer) and not work.is_closed(entry.slot)
         if entry.state != DUE or is_other or not is_free:
             return False
-    work.extend(of, entry, work.timeout_ms if ms is None else ms)
+    work.hold(of, entry, LEASED, work.timeout_ms if ms is None else ms)
     return True
 
 

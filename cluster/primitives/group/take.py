@@ -17,23 +17,14 @@ from __future__ import annotations
 
 from itertools import islice
 from struct import Struct
-from typing import NamedTuple
+from typing import Final
 
 from cluster.primitives.group import rows as rows
-from cluster.primitives.group.rows import DUE, LEASED, Entry
+from cluster.primitives.group.rows import DUE, EXCLUSIVE, LEASED, Entry
 from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupWork
+from cluster.primitives.stream.pages import Room
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX
-from cluster.primitives.stream.rows import (
-    Id,
-    Page,
-    Row,
-    get_record,
-    next_id,
-    pack_id,
-    scan_records,
-    stream_name,
-)
-from flo.wire.group_messages import GroupMode
+from cluster.primitives.stream.rows import Head, Id, get_head, is_before
 from flo.wire.outcomes import Retries
 
 PARKED_MAX = 1_000
@@ -46,16 +37,20 @@ CLAIM_LOOKED_MAX = 10_000
 UNFIT_MAX = 64
 """Records that one read skips, as they are too large for the client."""
 
-DELIVERY = Struct(">QQII")
+DELIVERY: Final = Struct(">QQII")
 """A delivery in a result: id of the record, token, lane or `NO_SLOT`."""
+_pack_delivery: Final = DELIVERY.pack
 
 
-class Taken(NamedTuple):
+class Taken:
     """A record that is about to be delivered, with its entry if it was delivered before."""
 
-    row: Row
-    slot: int
-    entry: Entry | None
+    __slots__ = ("entry", "head", "slot")
+
+    def __init__(self, head: Head, slot: int, entry: Entry | None) -> None:
+        self.head = head
+        self.slot = slot
+        self.entry = entry
 
 
 class Choice:
@@ -67,25 +62,25 @@ class Choice:
         "_limit",
         "_moved",
         "_parked",
+        "_room",
         "_spent",
         "_unfit",
         "_work",
         "consumer",
-        "page",
         "taken",
     )
 
     def __init__(self, work: GroupWork, consumer: bytes, limit: int, max_bytes: int) -> None:
         self.consumer = consumer
-        self.page = Page(stream_name(work.stream_full), max_bytes, PAGE_BYTES_MAX)
+        self._room = Room(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
         self.taken: list[Taken] = []
         self._work = work
         self._limit = limit
         self._spent: list[tuple[Id, Entry]] = []
         self._unfit: list[Taken] = []
         self._parked: list[tuple[Id, int]] = []
-        self._cursor: Row | None = None
-        self._moved: set[int] = set()
+        self._cursor: Head | None = None
+        self._moved: set[int] | None = None
         """Slots that a claim takes over from another consumer."""
         self._idle: dict[int, list[Id]] | None = None
         """Leased entries that may be claimed, by slot; computed when first needed."""
@@ -111,9 +106,7 @@ class Choice:
             if entry is not None and work.is_spent(entry):
                 if not self._bury(of, entry):
                     return False
-            elif not self._take(
-                get_record(work.context.txn, work.stream.stream_id, of), slot, entry
-            ):
+            elif not self._take(get_head(work.context.txn, work.stream.stream_id, of), slot, entry):
                 return False
             left -= 1
             if not left:
@@ -123,23 +116,27 @@ class Choice:
     def choose_new(self) -> None:
         """Selects records after the group's cursor."""
         work = self._work
-        txn, start = work.context.txn, next_id(work.group.cursor)
-        passed = 0
-        for row in scan_records(txn, work.stream, start):
-            slot = work.slot_of(row)
-            if work.group.may_lead and work.find(row.id) is not None:
+        txn, ahead, may_lead = work.context.txn, work.opened.ahead, work.group.may_lead
+        after, passed = work.group.cursor, 0
+        # Even a full read moves the cursor past records that have entries.
+        while may_lead or len(self.taken) < self._limit:
+            head = ahead.following(txn, after, self._limit - len(self.taken))
+            if head is None:
+                return
+            after, slot = head.id, work.slot_of(head.key_hash)
+            if may_lead and work.find(after) is not None:
                 passed += 1
                 if passed > CLAIM_LOOKED_MAX:
                     work.context.touch(work.topic, 1)
                     return
             elif work.may_have(slot, self.consumer):
-                if not self._take(row, slot, None):
+                if not self._take(head, slot, None):
                     return
             elif len(self.taken) == self._limit or not self._may_park():
                 return
             else:
-                self._parked.append((row.id, slot))
-            self._cursor = row
+                self._parked.append((after, slot))
+            self._cursor = head
 
     def choose_claimed(self, start: Id, min_idle_ms: int) -> Id | None:
         """Selects entries that may be claimed, beginning with record `start`; returns the id to
@@ -165,12 +162,14 @@ class Choice:
                 if not self._bury(of, entry):
                     return of
                 continue
-            row = get_record(work.context.txn, work.stream.stream_id, of)
-            if self._is_unfit(row):
+            head = get_head(work.context.txn, work.stream.stream_id, of)
+            if self._is_unfit(head):
                 continue
-            if not self._take(row, entry.slot, entry):
+            if not self._take(head, entry.slot, entry):
                 return of
             if not work.may_have(entry.slot, self.consumer):
+                if self._moved is None:
+                    self._moved = set()
                 self._moved.add(entry.slot)
         return None
 
@@ -183,14 +182,15 @@ class Choice:
                 work.context.touch(work.topic, 1)
                 break
             work.bury(of, entry)
-        self._release_moved()
+        if self._moved is not None:
+            self._release(self._moved)
         packed = [self._lease(taken) for taken in self.taken]
         for taken in self._unfit:
             self._lease(taken)
             self._fail(taken)
         for of, slot in self._parked:
             work.park(of, slot)
-        if len(self._parked) == PARKED_MAX and not self.taken:
+        if not self.taken and len(self._parked) == PARKED_MAX:
             # Another read continues behind them.
             work.context.touch(work.topic, 1)
         if self._cursor is not None:
@@ -200,38 +200,46 @@ class Choice:
 
     def _lease(self, taken: Taken) -> bytes:
         """Leases a record; returns the delivery as it is in a result."""
-        work, (row, slot, before) = self._work, taken
-        if before is None and row.id <= work.group.cursor:
-            work.unpark(rows.entry_key(work.prefix, row.id), slot)
-        if slot in self._moved:
-            before = work.find(row.id)
-        token = work.lease(row.id, self.consumer, slot, before)
+        work, head, slot, before = self._work, taken.head, taken.slot, taken.entry
+        if before is None and not is_before(work.group.cursor, head.id):
+            work.unpark(work.prefix + head.packed_id, slot)
+        if self._moved is not None and slot in self._moved:
+            before = work.find(head.id)
+        token = work.lease(head, self.consumer, slot, before)
         if work.context.level < 5:
-            return pack_id(row.id)
-        lane = 0 if work.group.mode == GroupMode.EXCLUSIVE else slot
-        return DELIVERY.pack(*row.id, token, lane)
+            return head.packed_id
+        lane = 0 if work.group.mode == EXCLUSIVE else slot
+        return _pack_delivery(head.id[0], head.id[1], token, lane)
+
+    @property
+    def refused(self) -> bytes | None:
+        """The error message when not even the first record fits in an answer."""
+        return self._refusal(self.taken[0].head) if self.taken else None
 
     @property
     def unfit(self) -> bytes | None:
         """The error message if only records were found that are too large for the client."""
         if self.taken or not self._unfit:
             return None
-        return self.page.refusal_of(self._unfit[0].row)
+        return self._refusal(self._unfit[0].head)
+
+    def _refusal(self, head: Head) -> bytes | None:
+        return self._room.refusal(head.id, head.size)
 
     def refuse(self) -> None:
         """Counts a first record that is too large for the client as a failed delivery, so that it
         does not block all others for ever."""
-        work, (row, _, before) = self._work, self.taken[0]
+        work, of, before = self._work, self.taken[0].head.id, self.taken[0].entry
         if before is not None and before.state == LEASED:
             return  # Leased to a consumer already.
         self.deliver()
-        entry = work.find(row.id)
+        entry = work.find(of)
         assert entry is not None, "it was leased"
-        work.give_back(row.id, entry)
+        work.give_back(of, entry)
 
     def _fail(self, taken: Taken) -> None:
         """Returns a record that is too large for the client."""
-        work, of = self._work, taken.row.id
+        work, of = self._work, taken.head.id
         entry = work.find(of)
         assert entry is not None, "it was leased"
         if work.has_lane(taken.slot):
@@ -240,20 +248,20 @@ class Choice:
             # Never at once, or this consumer would try it again and again.
             work.pause(of, entry, max(work.pause_ms(of, entry), Retries().first_ms))
 
-    def _is_unfit(self, row: Row) -> bool:
-        return self._work.context.level >= 5 and not self.page.fits(row)
+    def _is_unfit(self, head: Head) -> bool:
+        return self._work.context.level >= 5 and not self._room.fits(head.size)
 
-    def _take(self, row: Row, slot: int, entry: Entry | None) -> bool:
+    def _take(self, head: Head, slot: int, entry: Entry | None) -> bool:
         if len(self.taken) == self._limit:
             return False
-        if self._is_unfit(row):
+        if self._is_unfit(head):
             if len(self._unfit) == UNFIT_MAX:
                 return False
-            self._unfit.append(Taken(row, slot, entry))
+            self._unfit.append(Taken(head, slot, entry))
             return True
-        if not self.page.add(row):
+        if not self._room.take(head.size):
             return False
-        self.taken.append(Taken(row, slot, entry))
+        self.taken.append(Taken(head, slot, entry))
         return True
 
     def _may_park(self) -> bool:
@@ -296,9 +304,9 @@ class Choice:
                 idle.setdefault(entry.slot, []).append(rows.id_of_key(key))
         return idle
 
-    def _release_moved(self) -> None:
+    def _release(self, slots: set[int]) -> None:
         work = self._work
-        for slot in sorted(self._moved):
+        for slot in sorted(slots):
             for of in (self._idle or {})[slot]:
                 entry = work.find(of)
                 if entry is not None:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import letters
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.counts import GroupCounts
 from cluster.primitives.group.kept import take_kept
+from cluster.primitives.group.opened import Opened, find_opened, group_key
 from cluster.primitives.group.rows import (
     DEAD,
     DELAYED,
     DUE,
     ENTRY_TIMER,
+    KEY_SHARED,
     LEASED,
     NO_SLOT,
     PAUSED,
@@ -21,101 +23,85 @@ from cluster.primitives.group.rows import (
 )
 from cluster.primitives.objects import name_of_id, object_key
 from cluster.primitives.pauses import pause_ms
-from cluster.primitives.stream.commands import GROUP_KIND, add_records, open_stream
+from cluster.primitives.stream.commands import add_records, open_stream
 from cluster.primitives.stream.keys import live_stream
 from cluster.primitives.stream.rows import (
     STREAM_KIND,
+    Head,
     Id,
-    Row,
     Stream,
     encode_headers,
     get_record,
-    records_prefix,
-    stream_name,
+    is_before,
 )
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS
-from flo.wire.group_messages import GroupMode
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
 
-DEAD_LETTERS_MAX = 64
+DEAD_LETTERS_MAX: Final = 64
 """Dead letters that one command copies to their stream; timers handle the rest."""
 TRIMMED_MAX = 256
 """Entries of trimmed records that one command deletes."""
 
-_DEAD_LETTER_SUFFIX = b".dlq"
+_DEAD_LETTER_SUFFIX: Final = b".dlq"
 
 
 class GroupWork(GroupCounts):
     """A group that is being changed. Call `finish` last, even if nothing has changed."""
 
-    __slots__ = (
-        "_can_copy",
-        "_letters",
-        "full",
-        "is_kept",
-        "is_new",
-        "name",
-        "stream",
-        "stream_full",
-    )
+    __slots__ = ("_letters", "is_kept", "is_new", "stream")
 
-    def __init__(
-        self,
-        context: Context,
-        stream_full: bytes,
-        stream: Stream,
-        full: bytes,
-        group: Group,
-        *,
-        is_new: bool = False,
-        is_kept: bool = False,
-    ) -> None:
-        super().__init__(context, group, rows.group_prefix(stream.stream_id, group.group_id))
-        self.stream = stream
-        self.full = full
-        self.name = full[len(object_key(GROUP_KIND, records_prefix(stream.stream_id), b"")) :]
-        self.stream_full = stream_full
+    def __init__(self, context: Context, opened: Opened) -> None:
+        super().__init__(context, opened)
+        self.stream = opened.stream
         self._letters = DEAD_LETTERS_MAX
-        letters_bytes = len(stream_full) + len(_DEAD_LETTER_SUFFIX)
-        names_bytes = letters_bytes - len(object_key(STREAM_KIND, b"", b""))
-        self._can_copy = names_bytes <= KEY_WITH_NAMESPACE_BYTES_MAX
-        """False if the name of the dead letter stream would be too long. Up to level 4 the group
-        then has no dead letters; later it only remembers them."""
-        self.is_new = is_new
+        self.is_new = False
         """Whether this command has created the group."""
-        self.is_kept = is_kept
+        self.is_kept = False
         """Whether it was created with the settings that it had in a deleted stream."""
 
     @property
     def topic(self) -> bytes:
         """The topic of this group's blocked reads."""
-        return GROUP_KIND + self.stream_full[2:] + b"\x00" + self.name
+        return self.opened.topic
+
+    @property
+    def _can_copy(self) -> bool:
+        """False if the name of the dead letter stream would be too long. Up to level 4 the group
+        then has no dead letters; later it only remembers them."""
+        letters_bytes = len(self.opened.stream_full) + len(_DEAD_LETTER_SUFFIX)
+        return (
+            letters_bytes - len(object_key(STREAM_KIND, b"", b"")) <= KEY_WITH_NAMESPACE_BYTES_MAX
+        )
 
     # --- entries ---
 
     def find(self, of: Id) -> Entry | None:
         return rows.find_entry(self.context.txn, rows.entry_key(self.prefix, of))
 
-    def lease(self, of: Id, consumer: bytes, slot: int, entry: Entry | None) -> int:
+    def lease(self, head: Head, consumer: bytes, slot: int, before: Entry | None) -> int:
         """Delivers a record: for the first time, or again if it has an entry. Returns the token of
         the delivery."""
-        deliveries = excused = 0
-        if entry is None:
-            letters.forget_any(self.context, self.group, of)
+        context, key = self.context, self.prefix + head.packed_id
+        entry = Entry(LEASED, 0, 1, 0, slot=slot, consumer=consumer, excused=0)
+        if before is None:
+            letters.forget_any(context, self.group, head.id)
             self.group.pending += 1
         else:
-            self._free(of, entry)
-            self.count_entry(entry.consumer, -1)
-            deliveries, excused = entry.deliveries, entry.excused
+            self._free(key, before)
+            self.count_entry(before.consumer, -1)
+            entry.deliveries, entry.excused = before.deliveries + 1, before.excused
         self.count_entry(consumer, 1)
-        token = deliveries + 1
-        self.hold(of, Entry(LEASED, 0, token, 0, slot, consumer, excused), self.timeout_ms)
-        return token
+        self._begin(key, entry, self.timeout_ms)
+        if before is None:
+            rows.insert_entry(context.txn, key, entry)
+        else:
+            rows.put_entry(context.txn, key, entry)
+        return entry.deliveries
 
     @property
     def timeout_ms(self) -> int:
@@ -127,7 +113,7 @@ class GroupWork(GroupCounts):
         consumer holds the slot."""
         context, key = self.context, rows.entry_key(self.prefix, of)
         if entry.state == LEASED and not self.may_have(entry.slot, entry.consumer):
-            entry = entry._replace(state=DUE, due_ms=NEVER_MS)
+            entry = entry.moved(DUE)
         self.group.pending += 1
         self.count_entry(entry.consumer, 1)
         if entry.state == LEASED:
@@ -135,37 +121,28 @@ class GroupWork(GroupCounts):
         if entry.state == PAUSED:
             self.count_paused(entry.slot, 1)
         if rows.has_timer(entry):
-            context.timers.add(context.txn, entry.due_ms, ENTRY_TIMER, key)
-        rows.put_entry(context.txn, key, entry)
+            context.timers.insert(context.txn, entry.due_ms, ENTRY_TIMER, key)
+        rows.insert_entry(context.txn, key, entry)
         if entry.state == DUE:
             self.add_due(key, entry.slot)
 
-    def hold(self, of: Id, entry: Entry, ms: int) -> None:
-        """Writes an entry that is leased, delayed or paused for `ms`, after `_free`."""
-        context, key = self.context, rows.entry_key(self.prefix, of)
-        due_ms, delivered_ms = NEVER_MS, entry.delivered_ms
-        if ms != NEVER_MS:
-            due_ms = context.stamp_ms + ms
-            context.timers.add(context.txn, due_ms, ENTRY_TIMER, key)
-        if entry.state == LEASED:
-            delivered_ms = context.stamp_ms
-            self.take_slot(entry.slot, entry.consumer)
-        elif entry.state == PAUSED:
-            self.count_paused(entry.slot, 1)
-        entry = entry._replace(due_ms=due_ms, delivered_ms=delivered_ms)
-        rows.put_entry(context.txn, key, entry)
+    def hold(self, of: Id, entry: Entry, state: int, ms: int) -> None:
+        """Makes an entry leased, delayed or paused for `ms` from now."""
+        key, held = rows.entry_key(self.prefix, of), entry.moved(state)
+        self._free(key, entry)
+        self._begin(key, held, ms)
+        rows.put_entry(self.context.txn, key, held)
 
-    def extend(self, of: Id, entry: Entry, ms: int) -> None:
-        """Moves the end of a lease, or begins it again."""
-        self._free(of, entry)
-        self.hold(of, entry._replace(state=LEASED), ms)
+    def acknowledge(self, of: Id) -> None:
+        """Deletes the entry of a record, if it has one."""
+        key = rows.entry_key(self.prefix, of)
+        entry = rows.find_entry(self.context.txn, key)
+        if entry is not None:
+            self._drop(key, entry)
 
     def drop(self, of: Id, entry: Entry) -> None:
         """Deletes the entry of a record that is done."""
-        self._free(of, entry)
-        rows.delete_entry(self.context.txn, rows.entry_key(self.prefix, of))
-        self.group.pending -= 1
-        self.count_entry(entry.consumer, -1)
+        self._drop(rows.entry_key(self.prefix, of), entry)
 
     def give_back(self, of: Id, entry: Entry, delay_ms: int = 0) -> None:
         """Returns the record for redelivery, or makes it a dead letter after its last allowed
@@ -174,12 +151,12 @@ class GroupWork(GroupCounts):
             # If it has to wait for that, the maximum may be raised meanwhile.
             self.condemn(of, entry, DEAD if entry.state == DEAD else DELAYED)
             return
-        self._free(of, entry)
         if delay_ms:
-            self.hold(of, entry._replace(state=DELAYED), delay_ms)
+            self.hold(of, entry, DELAYED, delay_ms)
             return
         key = rows.entry_key(self.prefix, of)
-        rows.put_entry(self.context.txn, key, entry._replace(state=DUE, due_ms=NEVER_MS))
+        self._free(key, entry)
+        rows.put_entry(self.context.txn, key, entry.moved(DUE))
         self.add_due(key, entry.slot)
 
     def pause(self, of: Id, entry: Entry, ms: int) -> None:
@@ -187,8 +164,7 @@ class GroupWork(GroupCounts):
         if not ms or self.is_spent(entry) or not self.has_lane(entry.slot):
             self.give_back(of, entry, ms)
             return
-        self._free(of, entry)
-        self.hold(of, entry._replace(state=PAUSED), ms)
+        self.hold(of, entry, PAUSED, ms)
 
     def pause_ms(self, of: Id, entry: Entry) -> int:
         """How long the record waits if its latest delivery has failed."""
@@ -200,8 +176,7 @@ class GroupWork(GroupCounts):
         if self.may_bury():
             self.bury(of, entry)
         else:
-            self._free(of, entry)
-            self.hold(of, entry._replace(state=waiting), 0)
+            self.hold(of, entry, waiting, 0)
 
     def is_spent(self, entry: Entry) -> bool:
         """Whether a record has reached the group's maximum number of deliveries."""
@@ -226,12 +201,12 @@ class GroupWork(GroupCounts):
 
     def _copy(self, of: Id, entry: Entry) -> None:
         """Appends the record to the dead letter stream, with headers that tell its origin."""
-        full, context = self.stream_full + _DEAD_LETTER_SUFFIX, self.context
+        full, context = self.opened.stream_full + _DEAD_LETTER_SUFFIX, self.context
         row = get_record(context.txn, self.stream.stream_id, of)
         context.letters_room -= len(row.headers) + len(row.payload)
         origin = (
-            (b"flo-dlq-stream", _readable(stream_name(self.stream_full))),
-            (b"flo-dlq-group", self.name),
+            (b"flo-dlq-stream", _readable(self.opened.stream_name)),
+            (b"flo-dlq-group", self.opened.name),
             (b"flo-dlq-id", b"%d-%d" % of),
             (b"flo-dlq-deliveries", b"%d" % entry.counted),
         )
@@ -243,7 +218,7 @@ class GroupWork(GroupCounts):
     def pass_trimmed(self) -> None:
         """Deletes entries of trimmed records, a limited number at a time."""
         group, txn, first = self.group, self.context.txn, self.stream.first
-        if group.swept >= first:
+        if not is_before(group.swept, first):
             return
         trimmed: list[tuple[Id, Entry]] = []
         for key, entry in rows.scan_entries(txn, self.prefix, group.swept):
@@ -282,21 +257,41 @@ class GroupWork(GroupCounts):
         self.remove_due(key, slot)
         self.group.parked -= 1
 
-    def slot_of(self, row: Row) -> int:
+    def slot_of(self, key_hash: int) -> int:
         """The slot of a record's key; `NO_SLOT` unless the group is key_shared."""
-        if self.group.mode != GroupMode.KEY_SHARED or not row.key_hash:
+        if self.group.mode != KEY_SHARED or not key_hash:
             return NO_SLOT
-        return row.key_hash % self.group.slots
+        return key_hash % self.group.slots
 
     def finish(self) -> None:
         """Writes changed rows, and wakes blocked reads."""
-        self.write(self.topic)
-        self.context.groups.changed(self.full, self.group)
+        self.write()
+        self.context.groups.changed(self.opened.full, self.group)
 
-    def _free(self, of: Id, entry: Entry) -> None:
+    def _drop(self, key: bytes, entry: Entry) -> None:
+        self._free(key, entry)
+        rows.delete_entry(self.context.txn, key)
+        self.group.pending -= 1
+        self.count_entry(entry.consumer, -1)
+
+    def _begin(self, key: bytes, entry: Entry, ms: int) -> None:
+        """Sets an entry's times and its timer, and counts it in its slot; the caller writes it."""
+        context = self.context
+        if ms == NEVER_MS:
+            entry.due_ms = NEVER_MS
+        else:
+            entry.due_ms = context.stamp_ms + ms
+            context.timers.insert(context.txn, entry.due_ms, ENTRY_TIMER, key)
+        if entry.state == LEASED:
+            entry.delivered_ms = context.stamp_ms
+            self.take_slot(entry.slot, entry.consumer)
+        elif entry.state == PAUSED:
+            self.count_paused(entry.slot, 1)
+
+    def _free(self, key: bytes, entry: Entry) -> None:
         """Removes an entry's timer and its due row, and its lease from the slot; the caller writes
         or deletes the entry's own row."""
-        context, key = self.context, rows.entry_key(self.prefix, of)
+        context = self.context
         if entry.state == DUE:
             self.remove_due(key, entry.slot)
         elif rows.has_timer(entry):
@@ -336,11 +331,9 @@ def _create(
 ) -> GroupWork:
     group = kept or Group(0, 0)
     group.group_id, group.stream_id = context.new_id(), stream.stream_id
-    group_full = object_key(GROUP_KIND, records_prefix(stream.stream_id), name)
-    context.groups.create(context.txn, group_full, group)
-    work = GroupWork(
-        context, full, stream, group_full, group, is_new=True, is_kept=kept is not None
-    )
+    context.groups.create(context.txn, group_key(stream, name), group)
+    work = GroupWork(context, Opened(full, stream, name, group))
+    work.is_new, work.is_kept = True, kept is not None
     rows.put_group_name(context.txn, work.prefix, name)
     stream.groups += 1
     context.streams.changed(full, stream)
@@ -370,7 +363,7 @@ def entry_due(context: Context, what: bytes) -> None:
     if entry is None:
         raise corrupt(Table.GROUP_PENDING, what, "a timer without its entry")
     of = rows.id_of_key(what)
-    entry = entry._replace(due_ms=NEVER_MS)  # This timer has run.
+    entry.due_ms = NEVER_MS  # This timer has run.
     if of < work.stream.first:
         work.drop(of, entry)
     else:
@@ -379,9 +372,8 @@ def entry_due(context: Context, what: bytes) -> None:
 
 
 def _find(context: Context, full: bytes, stream: Stream, name: bytes) -> GroupWork | None:
-    group_full = object_key(GROUP_KIND, records_prefix(stream.stream_id), name)
-    group = context.groups.get(context.txn, group_full)
-    return None if group is None else GroupWork(context, full, stream, group_full, group)
+    opened = find_opened(context, full, stream, name)
+    return None if opened is None else GroupWork(context, opened)
 
 
 def _readable(name: bytes) -> bytes:

@@ -15,7 +15,8 @@ from cluster.primitives.objects import forget_id, name_id, object_key
 from cluster.primitives.stream.keys import live_stream, remove_key, renew_key
 from cluster.primitives.stream.rows import (
     FIRST_ID,
-    LAST_ID,
+    GROUP_KIND,
+    SEQUENCE_MAX,
     STREAM_KIND,
     Id,
     Row,
@@ -58,15 +59,14 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction, WriteTransaction
 
-GROUP_KIND: Final = b"g"
 GROUP_TABLES: Final = (Table.GROUP_PENDING, Table.GROUP_DUE, Table.GROUP_MEMBERS)
 """Tables whose keys begin with the ids of stream and group."""
 
 _LAST_OF_DELETED: Final = b"deleted stream"
 """META key of the last id of any stream that was deleted at the time in that id."""
 
-_DONE: Result = (0,)
-_NOT_FOUND: Result = (int(Reason.NOT_FOUND), b"no such stream")
+_DONE: Final[Result] = (0,)
+_NOT_FOUND: Final[Result] = (int(Reason.NOT_FOUND), b"no such stream")
 
 
 def append(context: Context, command: AppendCommand) -> Result:
@@ -137,7 +137,7 @@ def _new_id(context: Context, stream: Stream, count: int) -> Id:
     ms, sequence = next_id(stream.last if stream.appended else _last_of_deleted(context.txn))
     if ms < context.stamp_ms:
         return context.stamp_ms, 0
-    return (ms, sequence) if sequence + count - 1 <= LAST_ID[1] else (ms + 1, 0)
+    return (ms, sequence) if sequence + count - 1 <= SEQUENCE_MAX else (ms + 1, 0)
 
 
 def trim(context: Context, command: TrimCommand) -> Result:

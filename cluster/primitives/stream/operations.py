@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range, reserved
 from cluster.levels import FIRST, HISTORY
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from cluster.primitives.operation import Arguments, Effect, Topics
-    from cluster.primitives.stream.rows import Headers
     from cluster.primitives.view import Result
     from cluster.state.fields import Layout
     from flo.wire.messages import Result as WireResult
@@ -48,6 +47,9 @@ NamedBody: TypeAlias = (
     | wire.StreamDelete
     | GroupBody
 )
+
+
+_DONE: Final = Done()
 
 
 def home(body: NamedBody) -> bytes:
@@ -71,14 +73,21 @@ def _refuse_append_early(body: wire.StreamAppend) -> Refusal | None:
 
 def to_records(name: bytes, rows: object) -> tuple[wire.StreamRecord, ...]:
     """Converts records into the protocol's form."""
-    records = cast("Iterable[tuple[int, int, int, Headers, bytes]]", rows)
-    found = []
-    for ms, sequence, partition, headers, payload in records:
-        place = build(wire.StreamId, (ms, sequence))
-        found.append(
-            build(wire.StreamRecord, (place, payload, headers, partition, 0, name, 0, None))
-        )
-    return tuple(found)
+    return tuple([_to_record(name, row) for row in cast("Iterable[tuple[object, ...]]", rows)])
+
+
+def _to_record(name: bytes, row: tuple[object, ...]) -> wire.StreamRecord:
+    """Converts ms, sequence, partition, headers, payload; for a delivery also token and lane."""
+    token, lane = (row[5], row[6]) if len(row) > 5 else (0, None)
+    of = build(wire.StreamId, (row[0], row[1]))
+    fields = (of, row[4], row[3], row[2], 0, name, token, lane)
+    return build(wire.StreamRecord, fields)
+
+
+def records_answer(result: Result) -> WireResult:
+    """The answer of a read, also of a group."""
+    records = to_records(cast(bytes, result[1]), result[2])
+    return build(wire.Records, (records,))
 
 
 def to_summary(listed: tuple[bytes, int, int, int, int, int]) -> wire.StreamSummary:
@@ -139,12 +148,8 @@ def _topics(args: Sequence[object]) -> Topics:
 
 
 def _appended(result: Result) -> WireResult:
-    _, ms, sequence = cast("tuple[int, int, int]", result)
-    return build(wire.Appended, (build(wire.StreamId, (ms, sequence)),))
-
-
-def _records(result: Result) -> WireResult:
-    return wire.Records(to_records(cast(bytes, result[1]), result[2]))
+    of = build(wire.StreamId, (result[1], result[2]))
+    return build(wire.Appended, (of,))
 
 
 def _info(result: Result) -> WireResult:
@@ -161,7 +166,7 @@ def _trimmed(result: Result) -> WireResult:
 
 def done(_result: Result) -> WireResult:
     """The answer of operations that return nothing."""
-    return build(Done, ())
+    return _DONE
 
 
 def deleted(result: Result) -> WireResult:
@@ -226,10 +231,10 @@ STREAM_OPERATIONS = (
         answer=deleted
     ),
     on_stream("read", queries.STREAM_READ, _READ, queries.read, _read_arguments)._replace(
-        answer=_records, bounded=True, wait_ms=_wait_ms, waiting=queries.WAIT_STREAM_READ
+        answer=records_answer, bounded=True, wait_ms=_wait_ms, waiting=queries.WAIT_STREAM_READ
     ),
     on_stream("read", queries.WAIT_STREAM_READ, _READ, queries.wait_read, _read_arguments)._replace(
-        answer=_records, requests=(), bounded=True, empty=wire.Records(()), waits_for=_topics
+        answer=records_answer, requests=(), bounded=True, empty=wire.Records(()), waits_for=_topics
     ),
     on_stream(
         "read", queries.STREAM_INFO, (ANY_BYTES, ANY_BYTES), queries.info, _info_arguments

@@ -6,16 +6,16 @@ A record of an answer is `(ms, sequence, partition, headers, payload)`.
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.stream.keys import is_hidden
+from cluster.primitives.stream.pages import Page
 from cluster.primitives.stream.rows import (
     FIRST_ID,
     STREAM_KIND,
     Headers,
     Id,
-    Page,
     Row,
     Stream,
     decode_headers,
@@ -34,7 +34,7 @@ Recorded: TypeAlias = tuple[int, int, int, Headers, bytes]
 Listed: TypeAlias = tuple[bytes, int, int, int, int, int]
 """name, records, bytes of their payloads, partitions, ms and sequence of the last id"""
 
-PAGE_BYTES_MAX = 1 << 20
+PAGE_BYTES_MAX: Final = 1 << 20
 """Maximum bytes of one answer, unless its first record is larger."""
 
 
@@ -130,10 +130,13 @@ def list_streams(
 
 def recorded(row: Row) -> Recorded:
     """Converts a record into the form of an answer."""
+    ms, sequence = row.id
+    if not row.headers:
+        return ms, sequence, row.partition, (), row.payload
     headers = decode_headers(row.headers)
     if not row.headers.isascii():
         headers = tuple([(_as_text(name), _as_text(value)) for name, value in headers])
-    return *row.id, row.partition, headers, row.payload
+    return ms, sequence, row.partition, headers, row.payload
 
 
 def _as_text(field: bytes) -> bytes:

@@ -24,13 +24,14 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 STREAM_KIND: Final = b"s"
+GROUP_KIND: Final = b"g"
 
 Id: TypeAlias = tuple[int, int]
 """Milliseconds and sequence number, which order the records of a stream."""
 Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 
-FIRST_ID: Id = (0, 0)
-LAST_ID: Id = (2**64 - 1, 2**64 - 1)
+FIRST_ID: Final[Id] = (0, 0)
+LAST_ID: Final[Id] = (2**64 - 1, 2**64 - 1)
 
 _STREAM: Final = Struct("<QQQQQQQQQQIIQQQQ")
 # ordinal, bytes_before, partition, key_hash, bytes of the headers
@@ -42,7 +43,12 @@ _ID: Final = Struct(">QQ")
 _TEXT: Final = Struct("<I")
 _pack_record: Final = _RECORD.pack
 _record_key: Final = _KEY.pack
+_unpack_record: Final = _RECORD.unpack_from
+_unpack_key: Final = _KEY.unpack
+_pack_id: Final = _ID.pack
+_RECORD_BYTES: Final[int] = _RECORD.size
 _WORD: Final = 64
+SEQUENCE_MAX: Final = 2**64 - 1
 
 
 @dataclass(slots=True)
@@ -98,11 +104,22 @@ class Stream:
 
     def encode(self) -> bytes:
         packed = _STREAM.pack(
-            *(self.stream_id, self.created_ms),
-            *(self.last_ms, self.last_sequence, self.first_ms, self.first_sequence),
-            *(self.appended, self.appended_bytes, self.removed, self.removed_bytes),
-            *(self.partitions, self.groups),
-            *(self.max_len, self.max_age_ms, self.max_bytes, self.age_timer_ms),
+            self.stream_id,
+            self.created_ms,
+            self.last_ms,
+            self.last_sequence,
+            self.first_ms,
+            self.first_sequence,
+            self.appended,
+            self.appended_bytes,
+            self.removed,
+            self.removed_bytes,
+            self.partitions,
+            self.groups,
+            self.max_len,
+            self.max_age_ms,
+            self.max_bytes,
+            self.age_timer_ms,
         )
         return packed + b"k" if self.has_key else packed
 
@@ -146,6 +163,23 @@ class Row:
         self.payload = payload
 
 
+class Head:
+    """What a group needs to deliver a record. Only the leader reads the rest, for its answer."""
+
+    __slots__ = ("id", "key_hash", "ordinal", "packed_id", "size")
+
+    def __init__(self, key: bytes, row: bytes) -> None:
+        body = unseal(Table.STREAM_RECORDS, key, row)
+        ids: tuple[int, int, int] = _unpack_key(key)
+        fields: tuple[int, int, int, int, int] = _unpack_record(body)
+        self.id: Id = (ids[1], ids[2])
+        self.packed_id = key[8:]
+        self.ordinal = fields[0]
+        self.key_hash = fields[3]
+        self.size = len(body) - _RECORD_BYTES
+        """Bytes of headers and payload."""
+
+
 def stream_name(full: bytes) -> bytes:
     """The name in a full key, which follows the namespace and a NUL."""
     return full[full.index(b"\x00", 2) + 1 :]
@@ -170,7 +204,12 @@ def key_hash_of(key: bytes) -> int:
 def next_id(of: Id) -> Id:
     """The next possible id."""
     ms, sequence = of
-    return (ms + 1, 0) if sequence == LAST_ID[1] else (ms, sequence + 1)
+    return (ms + 1, 0) if sequence == SEQUENCE_MAX else (ms, sequence + 1)
+
+
+def is_before(one: Id, other: Id) -> bool:
+    """`one < other`, for which compiled code would create two tuples."""
+    return one[0] < other[0] or (one[0] == other[0] and one[1] < other[1])
 
 
 def previous_id(of: Id) -> Id:
@@ -180,7 +219,7 @@ def previous_id(of: Id) -> Id:
 
 
 def pack_id(of: Id) -> bytes:
-    return _ID.pack(*of)
+    return _pack_id(of[0], of[1])
 
 
 def unpack_ids(packed: bytes) -> list[Id]:
@@ -194,7 +233,7 @@ def records_prefix(stream_id: int) -> bytes:
 
 
 def record_key(stream_id: int, of: Id) -> bytes:
-    return _record_key(stream_id, *of)
+    return _record_key(stream_id, of[0], of[1])
 
 
 # --- records ---
@@ -214,7 +253,7 @@ def put_record(txn: WriteTransaction, stream: Stream, row: Row) -> None:
 
 def find_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row | None:
     """A record by its id, even a trimmed one whose row still exists."""
-    key = _record_key(stream_id, *of)
+    key = _record_key(stream_id, of[0], of[1])
     row = txn.get(Table.STREAM_RECORDS, key)
     return None if row is None else _decode(key, row)
 
@@ -223,9 +262,18 @@ def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row:
     """A record that must exist. Raises `CorruptState`."""
     row = find_record(txn, stream_id, of)
     if row is None:
-        key = _record_key(stream_id, *of)
+        key = _record_key(stream_id, of[0], of[1])
         raise corrupt(Table.STREAM_RECORDS, key, "a live record is missing")
     return row
+
+
+def get_head(txn: ReadTransaction, stream_id: int, of: Id) -> Head:
+    """The head of a record that must exist. Raises `CorruptState`."""
+    key = _record_key(stream_id, of[0], of[1])
+    row = txn.get(Table.STREAM_RECORDS, key)
+    if row is None:
+        raise corrupt(Table.STREAM_RECORDS, key, "a live record is missing")
+    return Head(key, row)
 
 
 def scan_records(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Row]:
@@ -284,12 +332,13 @@ def drop_part(txn: WriteTransaction, key: bytes, row: bytes) -> None:
 
 def _decode(key: bytes, row: bytes) -> Row:
     body = unseal(Table.STREAM_RECORDS, key, row)
-    _, ms, sequence = _KEY.unpack(key)
-    ordinal, bytes_before, partition, key_hash, headers_bytes = _RECORD.unpack_from(body)
-    end = _RECORD.size + headers_bytes
-    headers = body[_RECORD.size : end]
+    ids: tuple[int, int, int] = _unpack_key(key)
+    fields: tuple[int, int, int, int, int] = _unpack_record(body)
+    ordinal, bytes_before, partition, key_hash, headers_bytes = fields
+    end = _RECORD_BYTES + headers_bytes
+    headers = body[_RECORD_BYTES:end]
     return Row(
-        (ms, sequence),
+        (ids[1], ids[2]),
         ordinal,
         bytes_before,
         partition,
@@ -318,57 +367,3 @@ def decode_headers(packed: bytes) -> Headers:
         texts.append(packed[at + _TEXT.size : end])
         at = end
     return tuple(zip(texts[::2], texts[1::2], strict=True))
-
-
-# --- answers ---
-
-_COUNT_BYTES: Final = 4
-_OVERHEAD_BYTES: Final = 34
-"""Bytes of a record in an answer, beside its headers, payload and the name of its stream."""
-
-
-def answer_bytes(name: bytes, row: Row) -> int:
-    """The size of a record in an answer."""
-    return _OVERHEAD_BYTES + len(name) + len(row.headers) + len(row.payload)
-
-
-class Page:
-    """The records of one answer: as many as fit, but at least one.
-
-    If the first record alone is too large for the client, `refused` has the error message.
-    """
-
-    __slots__ = ("_max_bytes", "_name", "_room", "rows")
-
-    def __init__(self, name: bytes, max_bytes: int, page_bytes: int) -> None:
-        self._name = name
-        self._max_bytes = max_bytes - _COUNT_BYTES
-        self._room = min(max_bytes, page_bytes) - _COUNT_BYTES
-        self.rows: list[Row] = []
-
-    def fits(self, row: Row) -> bool:
-        """Whether a record fits in an answer to this client at all."""
-        return answer_bytes(self._name, row) <= self._max_bytes
-
-    def add(self, row: Row) -> bool:
-        """Adds a record; false when it does not fit."""
-        self._room -= answer_bytes(self._name, row)
-        if self.rows and self._room < 0:
-            return False
-        self.rows.append(row)
-        return True
-
-    @property
-    def refused(self) -> bytes | None:
-        """The error message when not even the first record fits; else None."""
-        if not self.rows or self.fits(self.rows[0]):
-            return None
-        return self.refusal_of(self.rows[0])
-
-    def refusal_of(self, row: Row) -> bytes:
-        """The error message for a record that does not fit."""
-        return (
-            f"record {row.id[0]}-{row.id[1]} has {len(row.headers) + len(row.payload)} bytes, more"
-            f" than an answer to this client holds ({self._max_bytes}): read it with a client of"
-            " protocol version 1"
-        ).encode()

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.primitives.group import letters
 from cluster.primitives.group import rows as groups
+from cluster.primitives.group.members import scan_members
 from cluster.primitives.group.rows import DEAD, DELAYED, DUE, LEASED, PAUSED, Group, decode_group
 from cluster.primitives.objects import object_key, read_object, scan_objects
-from cluster.primitives.stream.commands import GROUP_KIND
 from cluster.primitives.stream.keys import is_hidden, key_of
 from cluster.primitives.stream.rows import (
     FIRST_ID,
+    GROUP_KIND,
     STREAM_KIND,
     Id,
     Stream,
@@ -121,7 +122,7 @@ def _scan_group(
     begun = after[0] if after else 0
     if begun != Kind.PENDING:
         last = cast(bytes, after[4]) if begun == Kind.CONSUMER else b""
-        for consumer, member in groups.scan_members(txn, prefix, last):
+        for consumer, member in scan_members(txn, prefix, last):
             place = (Kind.CONSUMER, *names, consumer)
             yield place, (*place, member.seen_ms) if member.joined else None
     start = next_id(cast("Id", after[4])) if begun == Kind.PENDING else FIRST_ID

@@ -239,7 +239,7 @@ class _StreamImport:
         if work.find(of) is not None or letters.find(self._context.txn, work.group, of):
             return REFUSED
         work.group.may_lead = work.group.may_lead or of > work.group.cursor
-        slot = work.slot_of(record)
+        slot = work.slot_of(record.key_hash)
         if state == ENTRY_PARKED:
             if slot == NO_SLOT:
                 return REFUSED
@@ -253,7 +253,9 @@ class _StreamImport:
         held = _STATES.get(state, DUE)
         if held == DELAYED and is_paused and work.has_lane(slot):
             held = PAUSED
-        entry = Entry(held, due_ms, deliveries, delivered_ms, slot, consumer, excused)
+        entry = Entry(
+            held, due_ms, deliveries, delivered_ms, slot=slot, consumer=consumer, excused=excused
+        )
         if is_dead:
             letters.add(self._context, work.group, of, entry)
         else:

@@ -3,6 +3,7 @@
 from collections import Counter
 
 from cluster.primitives.group import letters, rows
+from cluster.primitives.group.members import scan_members
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.kept import STREAM
 from cluster.primitives.objects import name_of_id, object_key, scan_objects
@@ -69,7 +70,7 @@ def _audit_group(txn, stream, group, prefix, expected):
     due = [rows.id_of_key(key) for key, _ in rows.scan_due(txn, prefix, FIRST_ID)]
     assert due == [of for of, each in entries.items() if each.state == rows.DUE]
     assert len(due) == group.due == group.free
-    members = dict(rows.scan_members(txn, prefix))
+    members = dict(scan_members(txn, prefix))
     assert sum(each.joined for each in members.values()) == group.members
     assert {name: each.entries for name, each in members.items() if each.entries} == Counter(
         each.consumer for each in entries.values()

@@ -10,9 +10,8 @@ from cluster.primitives.group.rows import decode_group
 from cluster.primitives.objects import object_key, read_object
 from cluster.primitives.stream import layouts as stream_codes
 from cluster.primitives.stream import reads as stream_reads
-from cluster.primitives.stream.commands import GROUP_KIND
 from cluster.primitives.stream.reads import Range
-from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, records_prefix
+from cluster.primitives.stream.rows import FIRST_ID, GROUP_KIND, LAST_ID, Id, records_prefix
 from cluster.state.store import Table
 from flo.wire.outcomes import Outcome
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench

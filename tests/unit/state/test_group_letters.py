@@ -8,7 +8,7 @@ import pytest
 
 from cluster.levels import NEWEST
 from cluster.primitives.group import letters
-from cluster.primitives.group.rows import GONE_MS
+from cluster.primitives.group.members import GONE_MS
 from cluster.state.store import Table
 from flo.wire.outcomes import Outcome
 from flo.wire.status import Reason

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 from cluster.primitives.group import letters
 from cluster.primitives.group import rows as rows
+from cluster.primitives.group.members import Member, find_member, scan_members
 from cluster.primitives.group.rows import LEASED, NO_SLOT, Entry
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.streams.named import find_stream, quoted
-from cluster.primitives.stream.rows import Id, get_record, next_id
+from cluster.primitives.stream.rows import Id, get_record, is_before, next_id
 from cluster.state.timers import NEVER_MS
 from flo.wire.export_messages import IMPORT_DELIVERIES_MAX
 from flo.wire.group_messages import GroupMode
@@ -22,7 +23,7 @@ from flo.wire.limits import GROUP_NAME_BYTES_MAX
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.primitives.group.rows import Group, Member
+    from cluster.primitives.group.rows import Group
     from cluster.primitives.group.work import GroupWork
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.named import Named
@@ -68,12 +69,12 @@ def check_shared(group: Group) -> None:
 def member_of(named: Named, group: Group, consumer: bytes) -> Member | None:
     if not is_name(consumer):
         return None
-    return rows.find_member(named.db.txn, named.prefix(group), consumer)
+    return find_member(named.db.txn, named.prefix(group), consumer)
 
 
 def members(named: Named, group: Group) -> list[tuple[bytes, Member]]:
     found: list[tuple[bytes, Member]] = []
-    for each in rows.scan_members(named.db.txn, named.prefix(group)):
+    for each in scan_members(named.db.txn, named.prefix(group)):
         named.db.spend(1, 0)
         found.append(each)
     return found
@@ -111,17 +112,21 @@ def greet(work: GroupWork, consumer: bytes) -> None:
 
 def assign(work: GroupWork, of: Id, consumer: bytes, count: int, delivered_ms: int) -> None:
     """Leases a record to a consumer, whoever has it, and sets its number of deliveries."""
-    old = work.find(of)
+    group = work.group
+    old = work.find(of) if group.may_lead or not is_before(group.cursor, of) else None
     if old is None:
-        letters.forget_any(work.context, work.group, of)
+        letters.forget_any(work.context, group, of)
     else:
         work.drop(of, old)
     count = min(count, IMPORT_DELIVERIES_MAX)
     # The token of a delivery grows even if the count does not.
     token = min(max(count, 1 if old is None else old.deliveries + 1), IMPORT_DELIVERIES_MAX)
-    timeout_ms = work.group.ack_timeout_ms
+    timeout_ms = group.ack_timeout_ms
     due_ms = work.context.stamp_ms + timeout_ms if timeout_ms else NEVER_MS
-    work.restore(of, Entry(LEASED, due_ms, token, delivered_ms, NO_SLOT, consumer, token - count))
+    entry = Entry(
+        LEASED, due_ms, token, delivered_ms, slot=NO_SLOT, consumer=consumer, excused=token - count
+    )
+    work.restore(of, entry)
 
 
 def move_cursor(named: Named, group: Group, to: Id) -> None:

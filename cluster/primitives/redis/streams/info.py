@@ -16,7 +16,8 @@ from cluster.primitives.redis.streams.records import in_range
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, next_id
 
 if TYPE_CHECKING:
-    from cluster.primitives.group.rows import Group, Member
+    from cluster.primitives.group.members import Member
+    from cluster.primitives.group.rows import Group
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.named import Named

@@ -24,7 +24,8 @@ from cluster.primitives.stream.rows import (
 from cluster.primitives.stream.trim import set_age_timer
 
 if TYPE_CHECKING:
-    from cluster.primitives.group.rows import Entry, Group, Member
+    from cluster.primitives.group.members import Member
+    from cluster.primitives.group.rows import Entry, Group
     from cluster.primitives.group.work import GroupWork
     from cluster.primitives.redis.database import Database
     from cluster.primitives.stream.rows import Id, Row

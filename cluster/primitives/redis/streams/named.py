@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group.kept import scan_kept, take_kept
+from cluster.primitives.group.opened import Opened, find_opened, group_key
 from cluster.primitives.group.rows import decode_group, group_prefix
 from cluster.primitives.group.work import GroupWork
 from cluster.primitives.kv.kept import STREAM
-from cluster.primitives.objects import object_key, read_object, scan_objects
+from cluster.primitives.objects import read_object, scan_objects
 from cluster.primitives.redis.command import KEY_BYTES_MAX
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
-from cluster.primitives.stream.commands import GROUP_KIND, open_stream
+from cluster.primitives.stream.commands import open_stream
 from cluster.primitives.stream.keys import live_stream, put_key
 from cluster.primitives.stream.rows import (
     STREAM_KIND,
     decode_stream,
-    records_prefix,
     scan_records,
 )
 from flo.wire.engine_terms import EVENTS, TOPICS
@@ -66,13 +66,14 @@ class Named:
     def group(self, name: bytes) -> Group | None:
         if len(name) > GROUP_NAME_BYTES_MAX:
             return None
-        full, context = self._group_key(name), self.db.context
+        context = self.db.context
         if context is None:
-            return read_object(self.db.txn, full, decode_group)
-        return context.groups.get(context.txn, full)
+            return read_object(self.db.txn, group_key(self.stream, name), decode_group)
+        opened = find_opened(context, self.full, self.stream, name)
+        return None if opened is None else opened.group
 
     def groups(self) -> list[tuple[bytes, Group]]:
-        head = self._group_key(b"")
+        head = group_key(self.stream, b"")
         self.db.spend(self.stream.groups, 0)
         # A stored record may be older than the one in memory.
         stored = list(scan_objects(self.db.txn, head, b"", decode_group))
@@ -85,10 +86,10 @@ class Named:
         context = self.db.writing()
         if self.db.is_tagged and not self.stream.has_key:
             self.change()
-        return GroupWork(context, self.full, self.stream, self._group_key(name), group)
-
-    def _group_key(self, name: bytes) -> bytes:
-        return object_key(GROUP_KIND, records_prefix(self.stream.stream_id), name)
+        opened = context.opened_groups.get((self.full, name))
+        if opened is None or opened.stream is not self.stream or opened.group is not group:
+            opened = Opened(self.full, self.stream, name, group)
+        return GroupWork(context, opened)
 
 
 def find_stream(db: Database, key: bytes) -> Named | None:
