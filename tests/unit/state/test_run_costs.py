@@ -33,7 +33,7 @@ def watch(monkeypatch, module, name):
     return calls
 
 
-@interpreted_only
+@interpreted_only("it counts the calls of functions of the server")
 def test_a_call_packs_each_record_once_and_scans_for_no_caller(monkeypatch):
     bench = Bench()
     bench.rise()
