@@ -12,16 +12,22 @@ if TYPE_CHECKING:
 
 
 def check_inserts(patch: "pytest.MonkeyPatch") -> None:
-    """An `Overlay` believes who inserts that there is no such row: a wrong claim fails from now on.
+    """An `Overlay` believes who inserts that there is no such row, and who calls `delete_known`
+    that there is one: a wrong claim fails from now on.
 
     Looking at each time would cost what the claim spares. Compiled code would not notice it.
     """
     if IS_COMPILED:
         return
-    insert = Overlay.insert
+    insert, delete_known = Overlay.insert, Overlay.delete_known
 
     def checked(txn: Overlay, table: "Table", key: bytes, value: bytes) -> None:
         assert txn.get(table, key) is None, f"{table.name} {key.hex()} is there already"
         insert(txn, table, key, value)
 
+    def checked_delete(txn: Overlay, table: "Table", key: bytes) -> None:
+        assert txn.get(table, key) is not None, f"{table.name} {key.hex()} is not there"
+        delete_known(txn, table, key)
+
     patch.setattr(Overlay, "insert", checked)
+    patch.setattr(Overlay, "delete_known", checked_delete)

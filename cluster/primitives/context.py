@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
+from cluster.primitives.kv.databases import Ledger
 from cluster.primitives.kv.expiry import ExpiryIndex
 from cluster.primitives.kv.flushes import first_mark
 from cluster.primitives.kv.history import Graves
 from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import Objects
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
+from cluster.primitives.queue.leases import Leases
 from cluster.primitives.queue.rows import Queue, decode_queue
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.posts import Posts
@@ -27,6 +29,7 @@ from cluster.state.store import Table
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Sequence
 
+    from cluster.primitives.group.opened import Opened
     from cluster.state.commands import DecodedCommand
     from cluster.state.store import ReadTransaction, WriteTransaction
 
@@ -49,8 +52,11 @@ class Context(BaseContext):
         "graves",
         "groups",
         "is_sweeping",
+        "leases",
+        "ledger",
         "letters_room",
         "one_revision",
+        "opened_groups",
         "outcomes",
         "posts",
         "queues",
@@ -72,10 +78,14 @@ class Context(BaseContext):
         self.expiry = ExpiryIndex()
         self.bounds = Bounds()
         self.graves = Graves()
+        self.ledger = Ledger()
         self.outcomes = Outcomes()
         self.queues: Objects[Queue] = Objects(decode_queue)
+        self.leases = Leases()
         self.streams: Objects[Stream] = Objects(decode_stream)
         self.groups: Objects[Group] = Objects(decode_group)
+        self.opened_groups: dict[tuple[bytes, bytes], Opened] = {}
+        """By full key of the stream and name of the group."""
         self.functions: Objects[Function] = Objects(decode_function)
         self.posts = Posts(partition, partition_count)
         self.quiet: set[bytes] = set()
@@ -107,7 +117,9 @@ class Context(BaseContext):
     def load(self, txn: ReadTransaction, last_session: int, buried: int) -> None:
         super().load(txn, last_session, buried)
         self.expiry.load(txn)
+        self.ledger = Ledger()
         self.queues.load()
+        self.leases.load()
         self.streams.load()
         self.groups.load()
         self.functions.load()
@@ -146,6 +158,7 @@ class Context(BaseContext):
 
     def flush(self, txn: WriteTransaction) -> None:
         self.graves.flush(txn)
+        self.ledger.flush(txn)
         self.queues.flush(txn)
         self.streams.flush(txn)
         self.groups.flush(txn)
@@ -180,6 +193,7 @@ class Context(BaseContext):
     def as_one(self, txn: WriteTransaction) -> Generator[None]:
         """Makes the changes of the block in `txn`, under one new revision; `changed` starts
         empty."""
+        self.ledger.flush(self.txn)
         outer, self.txn = self.txn, txn
         self.revision += 1
         self.one_revision = True
@@ -187,6 +201,7 @@ class Context(BaseContext):
         try:
             yield
         finally:
+            self.ledger.flush(txn)  # Into the overlay, which may be dropped.
             self.txn = outer
             self.one_revision = False
             self.changed = {}

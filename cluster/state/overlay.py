@@ -7,7 +7,7 @@ so that rows which change often are rarely written to the store.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.state.checksum import seal
 from cluster.state.packing import pack
@@ -32,6 +32,16 @@ _bisect_left: Final = bisect_left
 _insort: Final = insort
 
 
+class LateRows(Protocol):
+    """New rows that their owner keeps decoded, since most are deleted before anybody reads them."""
+
+    __slots__ = ()
+
+    def write(self, txn: WriteTransaction) -> None:
+        """Inserts them, and forgets them."""
+        ...
+
+
 class _Changes:
     """The changes of one table."""
 
@@ -40,6 +50,7 @@ class _Changes:
         "gap_end",
         "gap_start",
         "keys",
+        "late",
         "new",
         "old",
         "skips",
@@ -55,6 +66,8 @@ class _Changes:
         deleted again, no trace is left."""
         self.drafts: dict[bytes, tuple[object, ...]] = {}
         """The fields of the rows that are `_DRAFTED` in `old`."""
+        self.late: list[LateRows] | None = None
+        """Who may have further rows; see `Overlay.insert_later`."""
         self.keys: list[bytes] | None = None
         """Sorted keys of all rows here; created by the first scan."""
         self.unscanned = 0
@@ -133,6 +146,7 @@ class Overlay(WriteTransaction):
         copy = Overlay(self._below)
         for number, changes in enumerate(self._tables):
             if changes is not None:
+                self._write_late(changes)
                 copied = copy._change(number)
                 copied.old, copied.new = changes.old.copy(), changes.new.copy()
                 copied.drafts = changes.drafts.copy()
@@ -144,6 +158,9 @@ class Overlay(WriteTransaction):
             value = changes.new.get(key) if changes.new else None
             if value is not None:
                 return value
+            if changes.late is not None and self._lacks(table, changes, key):
+                self._write_late(changes)
+                return changes.new.get(key)
             if key in changes.old:
                 value = changes.old[key]
                 return changes.value_of(key) if value is _DRAFTED else value
@@ -153,6 +170,7 @@ class Overlay(WriteTransaction):
         changes = self._changes_of(table)
         if changes is None:
             return self._below.scan(table, start)
+        self._write_late(changes)
         keys = changes.sorted_keys()
         at = 0 if not keys or start <= keys[0] else _bisect_left(keys, start)
         return self._forwards(table, changes, start, keys, at)
@@ -161,6 +179,7 @@ class Overlay(WriteTransaction):
         changes = self._changes_of(table)
         if changes is None:
             return self._below.scan_back(table, start)
+        self._write_late(changes)
         return self._backwards(table, changes, start, changes.sorted_keys())
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:
@@ -203,6 +222,17 @@ class Overlay(WriteTransaction):
             return None
         return changes.drafts[key]
 
+    def insert_later(self, rows: LateRows, tables: tuple[Table, ...]) -> None:
+        """Has `rows` written before anybody could miss them in these tables: at a scan, a `get`
+        that finds nothing, a copy or `write_to`. Only their owner changes or deletes one without
+        reading it."""
+        for table in tables:
+            changes = self._change(table)
+            if changes.late is None:
+                changes.late = [rows]
+            elif rows not in changes.late:
+                changes.late.append(rows)
+
     def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in rows:
             self.put(table, key, value)
@@ -231,12 +261,22 @@ class Overlay(WriteTransaction):
         old[key] = None
         return True
 
+    def delete_known(self, table: Table, key: bytes) -> None:
+        """Deletes a row that exists, without looking it up below."""
+        changes = self._change(table)
+        if key in changes.new or key in changes.old:
+            self.delete(table, key)
+        else:
+            changes.old[key] = None
+            self.nbytes += len(key) + _ROW_BYTES
+
     def write_to(self, txn: WriteTransaction) -> None:
         """Applies the changes to `txn`. Raises `StoreFull`."""
         for number, changes in enumerate(self._tables):
             if changes is None:
                 continue
             table = _TABLES[number]
+            self._write_late(changes)
             for key, value in changes.old.items():
                 if value is None:
                     txn.delete(table, key)
@@ -258,6 +298,16 @@ class Overlay(WriteTransaction):
         if changes is None:
             changes = self._tables[table] = _Changes()
         return changes
+
+    def _lacks(self, table: Table, changes: _Changes, key: bytes) -> bool:
+        return (changes.old[key] if key in changes.old else self._below.get(table, key)) is None
+
+    def _write_late(self, changes: _Changes) -> None:
+        late = changes.late
+        if late is not None:
+            changes.late = None
+            for rows in late:
+                rows.write(self)
 
     def _forwards(
         self, table: Table, changes: _Changes, start: bytes, keys: list[bytes], at: int
@@ -320,3 +370,11 @@ class Overlay(WriteTransaction):
                     break
         while run:
             skips[run.pop()] = None
+
+
+def delete_known(txn: WriteTransaction, table: Table, key: bytes) -> None:
+    """Deletes a row that the caller knows to exist, which spares an overlay a read of the store."""
+    if isinstance(txn, Overlay):
+        txn.delete_known(table, key)
+    else:
+        txn.delete(table, key)

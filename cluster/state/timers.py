@@ -74,6 +74,11 @@ class Timers:
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
 
+    def expect(self, at_ms: int) -> None:
+        """Notes the time of a timer whose row `insert_timer` writes later, as one of `LateRows`."""
+        if at_ms < self._earliest_ms:
+            self._earliest_ms = at_ms
+
     def remove(self, txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
         """Deletes a timer. Raises `CorruptState` when it does not exist."""
         key = _key_of(at_ms, kind, what)
@@ -110,6 +115,12 @@ class Timers:
         for key in due:
             txn.delete(Table.TIMERS, key)
         return due
+
+
+def insert_timer(txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
+    """Writes the row of a timer that was announced with `Timers.expect`."""
+    key = _key_of(at_ms, kind, what)
+    txn.insert(Table.TIMERS, key, seal(key, b""))
 
 
 def discard_timer(txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:

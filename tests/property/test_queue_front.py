@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from itertools import islice
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.primitives.queue.front import LOADED, Front
-from cluster.primitives.queue.rows import Ready
+from cluster.primitives.queue.messages import READY, Message
 from tests.cases import examples
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 numbers = st.integers(0, 4 * LOADED)
 steps = st.one_of(
@@ -24,8 +20,10 @@ steps = st.one_of(
 )
 
 
-def message(number: int) -> Ready:
-    return Ready(b"%04d" % number, 0, number, 0, 0)
+def message(number: int) -> Message:
+    ready = Message(READY, number, 0, 0)
+    ready.key = b"%04d" % number
+    return ready
 
 
 class Queue:
@@ -38,26 +36,24 @@ class Queue:
 
     def look(self, count: int) -> list[int]:
         expected = sorted(self.content)[:count]
-        found = [each.sequence for each in islice(self.front.look(self._scan(), count), count)]
-        assert found == expected
+        if wanted := self.front.lacks(count):
+            self.scans += 1
+            rest = [
+                each for each in map(message, sorted(self.content)) if each.key >= self.front.end
+            ]
+            self.front.extend(rest[:wanted], is_whole=len(rest) < wanted)
+        assert [each.sequence for each in self.front.first[:count]] == expected
         return expected
 
     def add(self, number: int) -> None:
         if number not in self.content:
             self.content.add(number)
-            ready = message(number)
-            if self.front.reaches(ready.key):
-                self.front.added(ready)
+            self.front.added(message(number))
 
     def remove(self, number: int) -> None:
         if number in self.content:
             self.content.remove(number)
             self.front.removed(message(number))
-
-    def _scan(self) -> Iterator[Ready]:
-        self.scans += 1
-        for number in sorted(self.content):
-            yield message(number)
 
 
 @settings(max_examples=examples(300))

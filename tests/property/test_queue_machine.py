@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from cluster.primitives.queue.layouts import BatchItem
-    from cluster.primitives.queue.reads import Message
+    from cluster.primitives.queue.reads import Answered
     from cluster.state.commands import Command, Result
 
 READY, DELAYED, LEASED, DEAD = "ready", "delayed", "leased", "dead"
@@ -59,7 +59,7 @@ class ModelMessage:
     def attempts(self) -> int:
         return self.deliveries - self.excused
 
-    def shown(self) -> Message:
+    def shown(self) -> Answered:
         return self.sequence, self.payload, self.enqueued_at_ms, self.attempts, self.priority
 
     def size(self) -> int:
@@ -343,7 +343,7 @@ class Model:
             ready[0].deliveries += 1
             queue.give_back(ready[0])
             return (Reason.FIELD_TOO_LONG,)
-        taken: list[Message] = []
+        taken: list[Answered] = []
         tokens: list[int] = []
         for message in ready[:count]:
             room -= message.size()
@@ -460,7 +460,7 @@ class QueuesAgainstModel(RuleBasedStateMachine):
             assert _comparable(got) == _shortened(want)
             if got[1:2] in ((b"leased",), (b"consumed",)):
                 # An answer leaves out what has gone since.
-                wanted = cast("tuple[Message, ...]", want[1])
+                wanted = cast("tuple[Answered, ...]", want[1])
                 assert set(self.bench.messages(got)) <= {message[:5] for message in wanted}
         self.last_batch = batch
 
@@ -479,7 +479,7 @@ def _comparable(result: Result) -> Result:
 def _shortened(result: Result) -> Result:
     """Of messages the sequence, the token if there is one, and the number of deliveries."""
     if len(result) == 2 and isinstance(result[1], tuple):
-        taken = cast("tuple[Message | int, ...]", result[1])
+        taken = cast("tuple[Answered | int, ...]", result[1])
         return 0, tuple(
             each if isinstance(each, int) else (each[0], *each[5:], each[3]) for each in taken
         )

@@ -9,32 +9,25 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.objects import name_id, object_key
+from cluster.primitives.objects import name_id
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.dedup import DEDUP_MS, Dedup
 from cluster.primitives.queue.deletion import take_last
+from cluster.primitives.queue.messages import LEASED, READY, Body, Message
 from cluster.primitives.queue.moves import (
     bury,
     finish,
     give_back,
     hold,
+    lease,
     release,
     take_leased,
-    to_pending,
     topic_of,
     withdraw,
 )
 from cluster.primitives.queue.reads import PAGE_BYTES_MAX, choose, only_fitting, refuse_large
-from cluster.primitives.queue.rows import (
-    DELAYED,
-    LEASED,
-    QUEUE_KIND,
-    Body,
-    Pending,
-    Queue,
-    attempts_of,
-)
+from cluster.primitives.queue.rows import Queue, queue_key
 from cluster.state.commands import CONSUMED, EMPTY
 from flo.wire.outcomes import Retries
 from flo.wire.queue_messages import DELIVERY_CONSUME
@@ -52,7 +45,6 @@ if TYPE_CHECKING:
         SetRetriesCommand,
         TouchCommand,
     )
-    from cluster.primitives.queue.rows import Ready
     from cluster.state.commands import Result
 
 CONSUMED_BYTES_MAX: Final = 256 << 10
@@ -62,16 +54,17 @@ them."""
 LARGE_MAX: Final = 256
 """How many messages a dequeue examines to find one that is not too large for the client."""
 
-_EMPTY: Result = (EMPTY,)
-_DONE: Result = (0,)
+_EMPTY: Final[Result] = (EMPTY,)
+_DONE: Final[Result] = (0,)
 
 
 def enqueue(context: Context, command: EnqueueCommand) -> Result:
     """`(0, sequence)`: adds a message. If its deduplication key was used recently, the result is
     the existing one, followed by 1 from level 5 on."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    _, _, _, _, namespace, name, payload, priority, delay_ms, dedup_name = command
+    full = queue_key(namespace, name)
     queue = open_queue(context, full)
-    sequence, repeated = _add(context, full, queue, command[6:])
+    sequence, repeated = _add(context, full, queue, (payload, priority, delay_ms, dedup_name))
     context.queues.changed(full, queue)
     return (0, sequence, 1) if repeated and context.level >= 5 else (0, sequence)
 
@@ -79,7 +72,7 @@ def enqueue(context: Context, command: EnqueueCommand) -> Result:
 def enqueue_batch(context: Context, command: EnqueueBatchCommand) -> Result:
     """`(0, sequences)`: adds messages in their order. From level 5 on, a flag for each follows if
     any existed already."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    full = queue_key(command[4], command[5])
     queue = open_queue(context, full)
     added = [_add(context, full, queue, item) for item in command[6]]
     context.queues.changed(full, queue)
@@ -97,14 +90,13 @@ def dequeue(context: Context, command: DequeueCommand) -> Result:
     only if there is nothing else. A refusal counts as a failed delivery.
     """
     _, _, _, _, namespace, name, count, visibility_ms, max_bytes = command
-    full = object_key(QUEUE_KIND, namespace, name)
+    full = queue_key(namespace, name)
     queue = context.queues.get(context.txn, full)
     if queue is None or not queue.ready:
         return _EMPTY
     consumes = queue.delivery == DELIVERY_CONSUME
     page_bytes = min(max_bytes, CONSUMED_BYTES_MAX if consumes else PAGE_BYTES_MAX)
-    ready = rows.scan_ready(context.txn, queue.live_id)
-    chosen = choose(queue.front.look(ready, count), count, page_bytes)
+    chosen = choose(rows.first_ready(context.txn, queue, count), count, page_bytes)
     refusal = refuse_large(chosen, max_bytes)
     if refusal is not None and context.level >= 5:
         first = islice(rows.scan_ready(context.txn, queue.live_id), LARGE_MAX)
@@ -124,14 +116,14 @@ def dequeue(context: Context, command: DequeueCommand) -> Result:
 
 def ack(context: Context, command: SequencesCommand) -> Result:
     """Deletes leased messages. Those not leased are ignored."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    full = queue_key(command[4], command[5])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return _DONE
     for sequence in command[6]:
         message = take_leased(context, queue, sequence)
         if message is not None:
-            finish(context, queue, sequence, message.dedup)
+            finish(context, queue, message)
     context.queues.changed(full, queue)
     return _DONE
 
@@ -139,7 +131,7 @@ def ack(context: Context, command: SequencesCommand) -> Result:
 def nack(context: Context, command: NackCommand) -> Result:
     """Returns leased messages to the queue. Those not leased are ignored."""
     _, _, _, _, namespace, name, sequences, to_dead_letter = command
-    full = object_key(QUEUE_KIND, namespace, name)
+    full = queue_key(namespace, name)
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return _DONE
@@ -148,9 +140,9 @@ def nack(context: Context, command: NackCommand) -> Result:
         if message is None:
             continue
         if to_dead_letter:
-            bury(context, queue, sequence, message)
+            bury(context, queue, message)
         else:
-            give_back(context, full, queue, sequence, message._replace(at_ms=0))
+            give_back(context, full, queue, message, 0)
     context.queues.changed(full, queue)
     return _DONE
 
@@ -158,7 +150,7 @@ def nack(context: Context, command: NackCommand) -> Result:
 def touch(context: Context, command: TouchCommand) -> Result:
     """Extends or shortens leases. Messages that are not leased are ignored."""
     _, _, _, _, namespace, name, sequences, extend_ms = command
-    full = object_key(QUEUE_KIND, namespace, name)
+    full = queue_key(namespace, name)
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return _DONE
@@ -166,7 +158,7 @@ def touch(context: Context, command: TouchCommand) -> Result:
     for sequence in sequences:
         message = take_leased(context, queue, sequence)
         if message is not None:
-            hold(context, queue, sequence, message._replace(at_ms=at_ms))
+            hold(context, queue, message, LEASED, at_ms)
     context.queues.changed(full, queue)
     return _DONE
 
@@ -174,7 +166,7 @@ def touch(context: Context, command: TouchCommand) -> Result:
 def configure(context: Context, command: ConfigureCommand) -> Result:
     """Changes settings. They apply from now on, not to existing leases."""
     _, _, _, _, namespace, name, delivery, visibility_ms, max_attempts = command
-    full = object_key(QUEUE_KIND, namespace, name)
+    full = queue_key(namespace, name)
     queue = open_queue(context, full)
     if delivery is not None:
         queue.delivery = delivery
@@ -188,7 +180,7 @@ def configure(context: Context, command: ConfigureCommand) -> Result:
 
 def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     """Sets the pauses after failures. They apply to later failures."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    full = queue_key(command[4], command[5])
     queue = open_queue(context, full)
     queue.retries = Retries(*command[6:])
     context.queues.changed(full, queue)
@@ -227,9 +219,9 @@ def _add(context: Context, full: bytes, queue: Queue, item: BatchItem) -> tuple[
     queue.last_sequence = sequence
     body = Body(context.stamp_ms, priority, payload)
     rows.insert_body(context.txn, queue.queue_id, sequence, body)
-    at_ms = context.stamp_ms + delay_ms
-    message = Pending(DELAYED, at_ms, 0, priority, len(payload), 0, key)
-    release(context, full, queue, sequence, message)
+    message = Message(READY, sequence, priority, len(payload))
+    message.dedup = key
+    release(context, full, queue, message, delay_ms)
     return sequence, False
 
 
@@ -240,39 +232,41 @@ def _wake_next(context: Context, full: bytes, queue: Queue) -> None:
     context.touched[topic] = min(max(context.touched.get(topic, 0), 1), queue.ready)
 
 
-def _count_refusal(context: Context, full: bytes, queue: Queue, ready: Ready) -> None:
+def _count_refusal(context: Context, full: bytes, queue: Queue, ready: Message) -> None:
     """Counts a message that is too large for the client as a failed delivery, so that it does not
     block all others for ever."""
     _deliver(context, queue, ready)
-    message = to_pending(ready)._replace(deliveries=ready.deliveries + 1)
-    give_back(context, full, queue, ready.sequence, message)
+    give_back(context, full, queue, ready, 0)
 
 
-def _deliver(context: Context, queue: Queue, ready: Ready) -> None:
-    """Removes a message from the ready ones for its next delivery."""
+def _deliver(context: Context, queue: Queue, ready: Message) -> None:
+    """Removes a message from the ready ones, and counts its next delivery."""
     withdraw(context, queue, ready)
     if ready.dedup and not ready.deliveries:
         dedup.keep(context, ready.dedup, ready.sequence, queue.live_id)
+    ready.deliveries += 1
 
 
-def _lease(context: Context, queue: Queue, chosen: list[Ready], visibility_ms: int) -> Result:
+def _lease(context: Context, queue: Queue, chosen: list[Message], visibility_ms: int) -> Result:
     at_ms = context.stamp_ms + visibility_ms
-    for ready in chosen:
-        _deliver(context, queue, ready)
-        pending = Pending(LEASED, at_ms, ready.deliveries + 1, ready.priority, *ready[4:])
-        hold(context, queue, ready.sequence, pending)
-    if context.level < 5:
-        pairs = tuple((ready.sequence, ready.deliveries + 1) for ready in chosen)
-        return 0, b"leased", queue.queue_id, pairs
-    taken = tuple((each.sequence, each.deliveries + 1, attempts_of(each) + 1) for each in chosen)
-    return 0, b"leased", queue.queue_id, taken
+    taken: list[Result] = []
+    for message in chosen:
+        _deliver(context, queue, message)
+        lease(context, queue, message, at_ms)
+        if context.level < 5:
+            taken.append((message.sequence, message.deliveries))
+        else:
+            taken.append((message.sequence, message.deliveries, message.attempts))
+    return 0, b"leased", queue.queue_id, tuple(taken)
 
 
-def _consume(context: Context, queue: Queue, chosen: list[Ready]) -> Result:
-    messages: list[tuple[int, bytes, int, int, int]] = []
+def _consume(context: Context, queue: Queue, chosen: list[Message]) -> Result:
+    messages: list[Result] = []
     for ready in chosen:
-        at_ms, priority, payload = rows.get_body(context.txn, queue.queue_id, ready.sequence)
+        body = rows.get_body(context.txn, queue.queue_id, ready.sequence)
         withdraw(context, queue, ready)
-        finish(context, queue, ready.sequence, ready.dedup)
-        messages.append((ready.sequence, payload, at_ms, attempts_of(ready) + 1, priority))
+        finish(context, queue, ready)
+        messages.append(
+            (ready.sequence, body.payload, body.enqueued_at_ms, ready.attempts + 1, body.priority)
+        )
     return 0, CONSUMED, tuple(messages)

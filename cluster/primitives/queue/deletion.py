@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.objects import forget_id, object_key
+from cluster.primitives.objects import forget_id
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue.purge import dlq_purge, purge
-from cluster.primitives.queue.rows import QUEUE_KIND, id_prefix
+from cluster.primitives.queue.rows import id_prefix, queue_key
 from cluster.state.store import Table
 from flo.wire.status import Reason
 
@@ -29,7 +29,7 @@ _NO_QUEUE = 0
 def delete(context: Context, command: DeleteCommand) -> Result:
     """`(0, existed)`: deletes a queue and its settings; without force, only if it holds nothing."""
     _, _, _, _, namespace, name, force = command
-    full = object_key(QUEUE_KIND, namespace, name)
+    full = queue_key(namespace, name)
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, False

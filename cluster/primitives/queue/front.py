@@ -6,20 +6,17 @@ It is only a cache of rows, and may be dropped at any time.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from cluster.primitives.queue.messages import Message
 
-    from cluster.primitives.queue.rows import Ready
+LOADED: Final = 32
+"""Messages that one scan loads at least. Each takes about 180 bytes."""
+_KEPT_MAX: Final = 2 * LOADED
 
-LOADED = 16
-"""Messages that one scan loads. Each takes about 180 bytes."""
-_KEPT_MAX = 2 * LOADED
-
-_key_of = attrgetter("key")
+_key_of: Final = attrgetter("key")
 
 
 class Front:
@@ -28,41 +25,47 @@ class Front:
     It must be told of all changes to the rows of QUEUE_READY.
     """
 
-    __slots__ = ("_first", "_whole")
+    __slots__ = ("_is_whole", "end", "first")
 
     def __init__(self) -> None:
-        self._first: list[Ready] = []
-        self._whole = False  # true if the queue has no others
+        self.first: list[Message] = []
+        self.end = b""
+        """`first` has all messages with a lower key. The next scan begins here, so it does not pass
+        the deleted rows of those that were delivered."""
+        self._is_whole = False  # true if the queue has no others
 
-    def look(self, ready: Iterator[Ready], count: int) -> Iterable[Ready]:
-        """The next messages to deliver: at least `count`, if there are so many.
+    def lacks(self, count: int) -> int:
+        """How many messages to load from `end` on, so that it has the first `count`."""
+        if count <= len(self.first) or self._is_whole:
+            return 0
+        return max(count - len(self.first), LOADED)
 
-        `ready` is a scan over all of them.
-        """
-        if count <= len(self._first) or self._whole:
-            return self._first
-        if count > LOADED:
-            return ready
-        self._first = list(islice(ready, LOADED))
-        self._whole = len(self._first) < LOADED
-        return self._first
+    def extend(self, loaded: list[Message], *, is_whole: bool) -> None:
+        """Adds the messages from `end` on; `is_whole` if no others follow."""
+        self.first.extend(loaded)
+        self._is_whole = is_whole
+        if loaded:
+            self.end = loaded[-1].key + b"\x00"
 
-    def reaches(self, key: bytes) -> bool:
-        """Whether a new ready message with this key belongs in the cache: then call `added`."""
-        return self._whole or bool(self._first and key < self._first[-1].key)
+    def added(self, ready: Message) -> None:
+        """Notes a new ready message."""
+        if not self._is_whole and ready.key >= self.end:
+            return
+        first = self.first
+        if not first or first[-1].key < ready.key:
+            first.append(ready)
+        else:
+            insort(first, ready, key=_key_of)
+        if len(first) > _KEPT_MAX:
+            self.end = first[LOADED].key
+            del first[LOADED:]
+            self._is_whole = False
 
-    def added(self, ready: Ready) -> None:
-        """Adds a new ready message, for which `reaches` was true."""
-        insort(self._first, ready, key=_key_of)
-        if len(self._first) > _KEPT_MAX:
-            del self._first[LOADED:]
-            self._whole = False
-
-    def removed(self, ready: Ready) -> None:
+    def removed(self, ready: Message) -> None:
         """Removes a message that is no longer ready."""
-        first = self._first
-        if first and first[0].key == ready.key:
-            del first[0]
+        first = self.first
+        if first and first[0] is ready:
+            first.pop(0)
             return
         at = bisect_left(first, ready.key, key=_key_of)
         if at < len(first) and first[at].key == ready.key:
@@ -70,5 +73,5 @@ class Front:
 
     def cleared(self) -> None:
         """Empties the cache after a purge."""
-        self._first = []
-        self._whole = True
+        self.first = []
+        self._is_whole = True

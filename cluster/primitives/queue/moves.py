@@ -11,21 +11,15 @@ from cluster.primitives.objects import name_of_id
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as rows
-from cluster.primitives.queue.rows import (
-    DELAYED,
-    LEASED,
-    MESSAGE_TIMER,
-    Dead,
-    Pending,
-    Ready,
-    attempts_of,
-)
+from cluster.primitives.queue.messages import DEAD, DELAYED, LEASED, READY
+from cluster.primitives.queue.rows import MESSAGE_TIMER
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.queue.rows import Found, Queue
+    from cluster.primitives.queue.messages import Message
+    from cluster.primitives.queue.rows import Queue
     from cluster.state.store import ReadTransaction
 
 DEAD_MAX = 10_000
@@ -37,47 +31,63 @@ def topic_of(full: bytes) -> bytes:
     return full[1:]
 
 
-def hold(context: Context, queue: Queue, sequence: int, pending: Pending) -> None:
-    """Makes a message delayed or leased, with a timer."""
-    rows.insert_pending(context.txn, queue.live_id, sequence, pending)
-    what = rows.message_key(queue.live_id, sequence)
-    context.timers.insert(context.txn, pending.at_ms, MESSAGE_TIMER, what)
-    if pending.state == DELAYED:
+def hold(context: Context, queue: Queue, message: Message, state: int, at_ms: int) -> None:
+    """Makes a message delayed or leased until `at_ms`, with a timer."""
+    message.state = state
+    message.at_ms = at_ms
+    what = rows.insert_pending(context.txn, queue.live_id, message)
+    context.timers.insert(context.txn, at_ms, MESSAGE_TIMER, what)
+    if state == DELAYED:
         queue.delayed += 1
     else:
         queue.leased += 1
 
 
-def take_leased(context: Context, queue: Queue, sequence: int) -> Pending | None:
+def lease(context: Context, queue: Queue, message: Message, at_ms: int) -> None:
+    """Like `hold`, for a lease that will most likely end soon; see `leases.py`."""
+    message.state = LEASED
+    message.at_ms = at_ms
+    context.leases.add(context, queue.live_id, message)
+    queue.leased += 1
+
+
+def take_leased(context: Context, queue: Queue, sequence: int) -> Message | None:
     """Ends the lease of a message, and returns it; None when it is not leased. The caller must give
     it a new state."""
-    pending = rows.get_pending(context.txn, queue.live_id, sequence)
-    if pending is None or pending.state != LEASED:
+    message = context.leases.take(queue.live_id, sequence)
+    if message is not None:
+        queue.leased -= 1
+        return message
+    message = rows.get_pending(context.txn, queue.live_id, sequence)
+    if message is None or message.state != LEASED:
         return None
-    _take_pending(context, queue, sequence, pending)
-    return pending
+    _take_pending(context, queue, message)
+    return message
 
 
-def _take_pending(context: Context, queue: Queue, sequence: int, pending: Pending) -> None:
-    rows.delete_pending(context.txn, queue.live_id, sequence)
-    what = rows.message_key(queue.live_id, sequence)
-    context.timers.remove(context.txn, pending.at_ms, MESSAGE_TIMER, what)
-    if pending.state == DELAYED:
+def _take_pending(context: Context, queue: Queue, message: Message) -> None:
+    if context.leases.take(queue.live_id, message.sequence) is None:
+        what = rows.delete_pending(context.txn, queue.live_id, message.sequence)
+        context.timers.remove(context.txn, message.at_ms, MESSAGE_TIMER, what)
+    if message.state == DELAYED:
         queue.delayed -= 1
     else:
         queue.leased -= 1
 
 
-def find(txn: ReadTransaction, queue: Queue, sequence: int) -> Found | None:
+def find(context: Context, queue: Queue, sequence: int) -> Message | None:
     """A message in any state; None when it was acknowledged, purged or discarded."""
-    pending = rows.get_pending(txn, queue.live_id, sequence)
+    txn = context.txn
+    pending = context.leases.get(queue.live_id, sequence)
+    if pending is None:
+        pending = rows.get_pending(txn, queue.live_id, sequence)
     if pending is not None:
         return pending
     body = rows.find_body(txn, queue.queue_id, sequence)
     return None if body is None else find_with(txn, queue, sequence, body.priority)
 
 
-def find_with(txn: ReadTransaction, queue: Queue, sequence: int, priority: int) -> Found | None:
+def find_with(txn: ReadTransaction, queue: Queue, sequence: int, priority: int) -> Message | None:
     """Like `find`, for a message whose priority is known."""
     return (
         rows.find_ready(txn, queue.live_id, priority, sequence)
@@ -86,83 +96,68 @@ def find_with(txn: ReadTransaction, queue: Queue, sequence: int, priority: int) 
     )
 
 
-def take(context: Context, queue: Queue, sequence: int, found: Found) -> Pending:
+def take(context: Context, queue: Queue, message: Message) -> None:
     """Takes a message out of any state. The caller must give it a new one or delete it."""
-    if isinstance(found, Pending):
-        _take_pending(context, queue, sequence, found)
-        return found
-    if isinstance(found, Ready):
-        withdraw(context, queue, found)
-    else:
-        take_dead(context, queue, found)
-        if found.dedup:
+    if message.state == READY:
+        withdraw(context, queue, message)
+    elif message.state == DEAD:
+        take_dead(context, queue, message)
+        if message.dedup:
             # The queue may have been purged since it died.
-            dedup.keep(context, found.dedup, sequence, queue.live_id)
-    return to_pending(found)
+            dedup.keep(context, message.dedup, message.sequence, queue.live_id)
+    else:
+        _take_pending(context, queue, message)
 
 
-def to_pending(message: Ready | Dead) -> Pending:
-    """The same message without a state."""
-    return Pending(
-        DELAYED,
-        0,
-        message.deliveries,
-        message.priority,
-        message.size,
-        message.excused,
-        message.dedup,
-    )
-
-
-def withdraw(context: Context, queue: Queue, ready: Ready) -> None:
+def withdraw(context: Context, queue: Queue, ready: Message) -> None:
     """Removes a message from the ready ones. The caller must give it a new state."""
     rows.delete_ready(context.txn, ready)
     queue.front.removed(ready)
     queue.ready -= 1
 
 
-def offer(context: Context, full: bytes, queue: Queue, sequence: int, message: Pending) -> None:
+def offer(context: Context, full: bytes, queue: Queue, message: Message) -> None:
     """Makes a message ready. Its delivery count stays."""
-    key = rows.insert_ready(context.txn, queue.live_id, sequence, message)
-    if queue.front.reaches(key):
-        queue.front.added(Ready(key, message.priority, sequence, message.deliveries, *message[4:]))
+    message.state = READY
+    rows.insert_ready(context.txn, queue.live_id, message)
+    queue.front.added(message)
     queue.ready += 1
     context.touch(topic_of(full), 1)
 
 
-def release(context: Context, full: bytes, queue: Queue, sequence: int, message: Pending) -> None:
-    """Makes a message ready at its time, `at_ms`, which may have passed."""
-    if message.at_ms > context.stamp_ms:
-        hold(context, queue, sequence, message._replace(state=DELAYED))
+def release(context: Context, full: bytes, queue: Queue, message: Message, delay_ms: int) -> None:
+    """Makes a message ready after a delay, which may be 0."""
+    if delay_ms > 0:
+        hold(context, queue, message, DELAYED, context.stamp_ms + delay_ms)
     else:
-        offer(context, full, queue, sequence, message)
+        offer(context, full, queue, message)
 
 
-def give_back(context: Context, full: bytes, queue: Queue, sequence: int, message: Pending) -> None:
+def give_back(context: Context, full: bytes, queue: Queue, message: Message, delay_ms: int) -> None:
     """Like `release`, but makes it a dead letter after its last allowed delivery."""
-    if attempts_of(message) < queue.max_attempts:
-        release(context, full, queue, sequence, message)
+    if message.attempts < queue.max_attempts:
+        release(context, full, queue, message, delay_ms)
     else:
-        bury(context, queue, sequence, message)
+        bury(context, queue, message)
 
 
-def after_pause(context: Context, queue: Queue, sequence: int, message: Pending) -> Pending:
-    """The same message, whose time comes after the pause for its latest failure."""
-    pause = pause_ms(queue.retries, attempts_of(message), sequence, message.deliveries)
-    return message._replace(at_ms=context.stamp_ms + pause)
+def pause_after(queue: Queue, message: Message) -> int:
+    """The pause after the latest failure of a message, in milliseconds."""
+    return pause_ms(queue.retries, message.attempts, message.sequence, message.deliveries)
 
 
-def bury(context: Context, queue: Queue, sequence: int, message: Pending) -> None:
+def bury(context: Context, queue: Queue, message: Message) -> None:
     """Makes a message a dead letter, and discards the oldest one if there are too many."""
     queue.last_death += 1
-    dead = Dead(queue.last_death, sequence, message.deliveries, *message[3:])
-    rows.put_dead(context.txn, queue.queue_id, dead)
+    message.state = DEAD
+    message.death = queue.last_death
+    rows.put_dead(context.txn, queue.queue_id, message)
     queue.dead += 1
     if queue.dead > DEAD_MAX:
         discard_dead(context, queue, next(rows.scan_dead(context.txn, queue.queue_id)))
 
 
-def discard_dead(context: Context, queue: Queue, dead: Dead) -> None:
+def discard_dead(context: Context, queue: Queue, dead: Message) -> None:
     """Deletes a dead letter. Its deduplication key is free."""
     take_dead(context, queue, dead)
     rows.delete_body(context.txn, queue.queue_id, dead.sequence)
@@ -170,15 +165,15 @@ def discard_dead(context: Context, queue: Queue, dead: Dead) -> None:
         dedup.free(context, dead.dedup, dead.sequence)
 
 
-def finish(context: Context, queue: Queue, sequence: int, key: bytes) -> None:
+def finish(context: Context, queue: Queue, message: Message) -> None:
     """Deletes a message whose work is done, which was taken out of its state. It keeps its
-    deduplication key `key`, if it has one, for the rest of the time."""
-    rows.delete_body(context.txn, queue.queue_id, sequence)
-    if key:
-        dedup.keep(context, key, sequence, 0)
+    deduplication key, if it has one, for the rest of the time."""
+    rows.delete_body(context.txn, queue.queue_id, message.sequence)
+    if message.dedup:
+        dedup.keep(context, message.dedup, message.sequence, 0)
 
 
-def take_dead(context: Context, queue: Queue, dead: Dead) -> None:
+def take_dead(context: Context, queue: Queue, dead: Message) -> None:
     """Removes a dead letter. The caller must give the message a new state or delete it."""
     rows.delete_dead(context.txn, queue.queue_id, dead)
     queue.dead -= 1
@@ -197,8 +192,8 @@ def message_due(context: Context, what: bytes) -> None:
     rows.delete_pending(context.txn, live_id, sequence)
     if pending.state == DELAYED:
         queue.delayed -= 1
-        offer(context, full, queue, sequence, pending)
+        offer(context, full, queue, pending)
     else:
         queue.leased -= 1
-        give_back(context, full, queue, sequence, pending)
+        give_back(context, full, queue, pending, 0)
     context.queues.changed(full, queue)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.objects import forget_id, name_id, object_key
+from cluster.primitives.objects import forget_id, name_id
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.moves import discard_dead, release, take
-from cluster.primitives.queue.rows import QUEUE_KIND
+from cluster.primitives.queue.rows import queue_key
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
@@ -17,14 +17,15 @@ if TYPE_CHECKING:
         RequeueAfterCommand,
         SequencesCommand,
     )
-    from cluster.primitives.queue.rows import Dead, Queue
+    from cluster.primitives.queue.messages import Message
+    from cluster.primitives.queue.rows import Queue
     from cluster.state.commands import Result
 
 
 def purge(context: Context, command: PurgeCommand) -> Result:
     """Removes all messages but the dead letters. Their rows are deleted later, a few per log
     entry."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    full = queue_key(command[4], command[5])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, 0
@@ -45,7 +46,7 @@ def purge(context: Context, command: PurgeCommand) -> Result:
 
 def dlq_purge(context: Context, command: PurgeCommand) -> Result:
     """Deletes all dead letters at once, as their number is limited."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    full = queue_key(command[4], command[5])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, 0
@@ -58,7 +59,7 @@ def dlq_purge(context: Context, command: PurgeCommand) -> Result:
 
 def dlq_requeue(context: Context, command: SequencesCommand) -> Result:
     """Makes dead letters ready again, with a delivery count of 0. Other messages are ignored."""
-    full = object_key(QUEUE_KIND, command[4], command[5])
+    full = queue_key(command[4], command[5])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return (0,)
@@ -73,7 +74,7 @@ def dlq_requeue(context: Context, command: SequencesCommand) -> Result:
 def dlq_requeue_after(context: Context, command: RequeueAfterCommand) -> Result:
     """`(0, count)`: like `dlq_requeue`, after a delay, and also for all dead letters."""
     _, _, _, _, namespace, name, delay_ms, takes_all, sequences = command
-    full = object_key(QUEUE_KIND, namespace, name)
+    full = queue_key(namespace, name)
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, 0
@@ -90,14 +91,13 @@ def dlq_requeue_after(context: Context, command: RequeueAfterCommand) -> Result:
     return 0, before - queue.dead
 
 
-def _requeue(context: Context, full: bytes, queue: Queue, dead: Dead, delay_ms: int) -> None:
-    message = take(context, queue, dead.sequence, dead)
-    message = message._replace(at_ms=context.stamp_ms + delay_ms)
+def _requeue(context: Context, full: bytes, queue: Queue, dead: Message, delay_ms: int) -> None:
+    take(context, queue, dead)
     if context.level >= 5:
-        message = message._replace(excused=dead.deliveries)
+        dead.excused = dead.deliveries
     else:
-        message = message._replace(deliveries=0)
-    release(context, full, queue, dead.sequence, message)
+        dead.deliveries = 0
+    release(context, full, queue, dead, delay_ms)
 
 
 def _give_up_bodies(context: Context, queue: Queue) -> None:

@@ -8,64 +8,50 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from cluster.primitives.objects import object_key, read_object, scan_objects
+from cluster.primitives.objects import read_object, scan_objects
 from cluster.primitives.queue import rows as rows
-from cluster.primitives.queue.rows import QUEUE_KIND, Queue, attempts_of, decode_queue
+from cluster.primitives.queue.rows import Queue, decode_queue, queue_key
 from cluster.state.commands import CONSUMED
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from cluster.primitives.queue.rows import Dead, Ready
+    from cluster.primitives.queue.messages import Message
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
 
-Message: TypeAlias = tuple[int, bytes, int, int, int]
+Answered: TypeAlias = tuple[int, bytes, int, int, int]
 """sequence, payload, enqueued_at_ms, attempts, priority"""
 Listed: TypeAlias = tuple[bytes, int, int, int, int, int]
 """name, ready, delayed, leased, dead, delivery"""
 
-PAGE_BYTES_MAX = 1 << 20
+PAGE_BYTES_MAX: Final = 1 << 20
 """Maximum bytes of one answer, unless its first message is larger."""
 LOOKED_MAX = 10_000
 """Messages that a look examines if they are too large for the client."""
-_COUNT_BYTES = 4
-_MESSAGE_OVERHEAD_BYTES = 25
+_COUNT_BYTES: Final = 4
+_MESSAGE_OVERHEAD_BYTES: Final = 25
 """Bytes of an answer beside the payloads: once, and for each message."""
 
 
-class Sized(Protocol):
-    """A message whose body is not loaded yet."""
-
-    @property
-    def size(self) -> int: ...
-    @property
-    def sequence(self) -> int: ...
-
-
-M = TypeVar("M", bound=Sized)
-
-
-def choose(messages: Iterable[M], count: int, page_bytes: int) -> list[M]:
+def choose(messages: Iterable[Message], count: int, page_bytes: int) -> list[Message]:
     """The first messages, as many as fit in an answer, but at least one."""
-    chosen: list[M] = []
+    chosen: list[Message] = []
     room = page_bytes - _COUNT_BYTES
-    for message in islice(messages, count):
+    for message in messages:
         room -= message.size + _MESSAGE_OVERHEAD_BYTES
-        if chosen and room < 0:
+        if len(chosen) >= count or (chosen and room < 0):
             break
         chosen.append(message)
     return chosen
 
 
-def refuse_large(chosen: list[M], max_bytes: int) -> Result | None:
+def refuse_large(chosen: list[Message], max_bytes: int) -> Result | None:
     """The refusal when not even the first message fits; else None."""
-    if not chosen:
-        return None
-    if any(only_fitting(chosen[:1], max_bytes)):
+    if not chosen or _fits(chosen[0], max_bytes):
         return None
     text = (
         f"message {chosen[0].sequence} has {chosen[0].size} bytes, more than an answer to this"
@@ -74,34 +60,38 @@ def refuse_large(chosen: list[M], max_bytes: int) -> Result | None:
     return int(Reason.FIELD_TOO_LONG), text.encode()
 
 
-def only_fitting(messages: Iterable[M], max_bytes: int) -> Iterator[M]:
+def only_fitting(messages: Iterable[Message], max_bytes: int) -> Iterator[Message]:
     """Without those that are too large for an answer to the client."""
-    room = max_bytes - _MESSAGE_OVERHEAD_BYTES - _COUNT_BYTES
     for each in messages:
-        if each.size <= room:
+        if _fits(each, max_bytes):
             yield each
 
 
-def expand(txn: ReadTransaction, result: Result) -> Result:
+def _fits(message: Message, max_bytes: int) -> bool:
+    return message.size + _MESSAGE_OVERHEAD_BYTES + _COUNT_BYTES <= max_bytes
+
+
+def expand(txn: ReadTransaction, result: tuple[Any, ...]) -> Result:
     """The answer to a successful dequeue: `(0, messages)`.
 
     Messages that were acknowledged or purged since are left out. The result stored for this
     sequence number may belong to another command; it is returned unchanged.
     """
-    if result[1:2] == (CONSUMED,):
-        return 0, result[2]
-    if result[1:2] != (b"leased",):
-        return result
-    queue_id, taken = cast("tuple[int, tuple[tuple[int, ...], ...]]", result[2:])
-    messages: list[tuple[int | bytes, ...]] = []
-    for sequence, token, *attempts in taken:
+    if len(result) != 4 or result[1] != b"leased":
+        return (0, result[2]) if result[1:2] == (CONSUMED,) else result
+    queue_id: int = result[2]
+    taken: tuple[tuple[int, ...], ...] = result[3]
+    messages: list[Result] = []
+    for each in taken:
+        sequence, token = each[0], each[1]
         body = rows.find_body(txn, queue_id, sequence)
-        if body is not None:
-            at_ms, priority, payload = body
-            if attempts:
-                messages.append((sequence, payload, at_ms, attempts[0], priority, token))
-            else:  # taken below level 5
-                messages.append((sequence, payload, at_ms, token, priority))
+        if body is None:
+            continue
+        payload, at_ms, priority = body.payload, body.enqueued_at_ms, body.priority
+        if len(each) > 2:
+            messages.append((sequence, payload, at_ms, each[2], priority, token))
+        else:  # taken below level 5
+            messages.append((sequence, payload, at_ms, token, priority))
     return 0, tuple(messages)
 
 
@@ -137,7 +127,7 @@ def list_queues(
     txn: ReadTransaction, namespace: bytes, prefix: bytes, after: bytes, *, limit: int
 ) -> tuple[list[Listed], bool]:
     """Queues whose name starts with `prefix` and sorts after `after`; whether more follow."""
-    head = object_key(QUEUE_KIND, namespace, b"")
+    head = queue_key(namespace, b"")
     start = head + after if after else b""
     found: list[Listed] = []
     for full, queue in scan_objects(txn, head + prefix, start, decode_queue):
@@ -148,13 +138,13 @@ def list_queues(
 
 
 def _find(txn: ReadTransaction, namespace: bytes, name: bytes) -> Queue | None:
-    return read_object(txn, object_key(QUEUE_KIND, namespace, name), decode_queue)
+    return read_object(txn, queue_key(namespace, name), decode_queue)
 
 
 def _page(
     txn: ReadTransaction,
     queue: Queue,
-    scan: Callable[[], Iterator[Ready | Dead]],
+    scan: Callable[[], Iterator[Message]],
     *,
     count: int,
     max_bytes: int,
@@ -164,10 +154,12 @@ def _page(
     chosen = choose(fitting, count, min(max_bytes, PAGE_BYTES_MAX))
     if not chosen:
         return refuse_large(list(islice(scan(), 1)), max_bytes) or (0, ())
-    messages: list[Message] = []
+    messages: list[Answered] = []
     for each in chosen:
-        at_ms, priority, payload = rows.get_body(txn, queue.queue_id, each.sequence)
-        messages.append((each.sequence, payload, at_ms, attempts_of(each), priority))
+        body = rows.get_body(txn, queue.queue_id, each.sequence)
+        messages.append(
+            (each.sequence, body.payload, body.enqueued_at_ms, each.attempts, body.priority)
+        )
     return 0, tuple(messages)
 
 

@@ -19,10 +19,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from struct import Struct
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.front import Front
+from cluster.primitives.queue.messages import DEAD, READY, Body, Message
 from cluster.state.checksum import corrupt, seal, unseal
+from cluster.state.overlay import delete_known
 from cluster.state.store import Table
 from flo.wire.outcomes import Retries
 
@@ -35,9 +37,6 @@ QUEUE_KIND: Final = b"q"
 VISIBILITY_MS_DEFAULT: Final = 30_000
 MAX_ATTEMPTS_DEFAULT: Final = 5
 RETRIES_DEFAULT: Final = Retries()
-
-DELAYED: Final = 1
-LEASED: Final = 2
 
 MESSAGE_TIMER: Final = 1
 """Timer kind of a delayed or leased message; the timer holds its live id and sequence number."""
@@ -56,6 +55,15 @@ _NUMBER: Final = Struct("<Q")
 _PAIR: Final = Struct(">QQ")
 _pair: Final = _PAIR.pack
 _pack_id: Final = Struct(">Q").pack
+# Every message passes these, so their methods are looked up once.
+_pack_body: Final = _BODY.pack
+_unpack_body: Final = _BODY.unpack_from
+_pack_ready_key: Final = _READY_KEY.pack
+_unpack_ready_key: Final = _READY_KEY.unpack
+_pack_ready: Final = _READY.pack
+_unpack_ready: Final = _READY.unpack_from
+_BODY_BYTES: Final[int] = _BODY.size
+_READY_BYTES: Final[int] = _READY.size
 DIGEST_BYTES: Final = 16
 DEDUP_KEY_BYTES: Final = 8 + DIGEST_BYTES
 
@@ -107,61 +115,9 @@ def decode_queue(body: bytes) -> Queue:
     return queue
 
 
-class Body(NamedTuple):
-    """A message as it was enqueued."""
-
-    enqueued_at_ms: int
-    priority: int
-    payload: bytes
-
-
-class Ready(NamedTuple):
-    """A message that can be dequeued. `size` is that of its payload.
-
-    `deliveries` only grows from level 5 on, so it is the token of the latest delivery. The
-    `excused` ones do not count. `dedup` is the key of its row in QUEUE_DEDUP, if it has one.
-    """
-
-    key: bytes
-    priority: int
-    sequence: int
-    deliveries: int
-    size: int
-    excused: int = 0
-    dedup: bytes = b""
-
-
-class Pending(NamedTuple):
-    """A message that becomes ready at `at_ms`: delayed or leased."""
-
-    state: int
-    at_ms: int
-    deliveries: int
-    priority: int
-    size: int
-    excused: int = 0
-    dedup: bytes = b""
-
-
-class Dead(NamedTuple):
-    """A dead letter; `death` numbers them in order."""
-
-    death: int
-    sequence: int
-    deliveries: int
-    priority: int
-    size: int
-    excused: int = 0
-    dedup: bytes = b""
-
-
-Found: TypeAlias = Ready | Pending | Dead
-"""A message in any state."""
-
-
-def attempts_of(message: Found) -> int:
-    """The deliveries that count."""
-    return message.deliveries - message.excused
+def queue_key(namespace: bytes, name: bytes) -> bytes:
+    """The `object_key` of a queue, made in one step."""
+    return b"".join((b"\x00q", namespace, b"\x00", name))
 
 
 message_key: Final = _pair
@@ -172,17 +128,18 @@ id_prefix: Final = _pack_id
 """Common prefix of all keys of an id."""
 
 
-def _pack_more(excused: int, dedup: bytes) -> bytes:
-    return _EXCUSED.pack(excused) + dedup if excused else dedup
+def _pack_more(message: Message) -> bytes:
+    return _EXCUSED.pack(message.excused) + message.dedup if message.excused else message.dedup
 
 
-def _more(row: bytes, start: int) -> tuple[int, bytes]:
-    """The excused deliveries and the deduplication key, from the end of a row."""
+def _read_more(message: Message, row: bytes, start: int) -> None:
+    """Reads the excused deliveries and the deduplication key from the end of a row."""
     if len(row) == start:
-        return 0, b""
-    if (len(row) - start) % DEDUP_KEY_BYTES == 0:
-        return 0, row[start:]
-    return _EXCUSED.unpack_from(row, start)[0], row[start + _EXCUSED.size :]
+        return
+    if (len(row) - start) % DEDUP_KEY_BYTES:
+        message.excused = _EXCUSED.unpack_from(row, start)[0]
+        start += _EXCUSED.size
+    message.dedup = row[start:]
 
 
 # --- bodies ---
@@ -190,7 +147,7 @@ def _more(row: bytes, start: int) -> tuple[int, bytes]:
 
 def insert_body(txn: WriteTransaction, queue_id: int, sequence: int, body: Body) -> None:
     key = _pair(queue_id, sequence)
-    head = _BODY.pack(body.enqueued_at_ms, body.priority)
+    head = _pack_body(body.enqueued_at_ms, body.priority)
     txn.insert(Table.QUEUE_BODY, key, seal(key, head + body.payload))
 
 
@@ -222,33 +179,31 @@ def scan_bodies(txn: ReadTransaction, queue_id: int, after: int) -> Iterator[tup
 
 def _decode_body(key: bytes, row: bytes) -> Body:
     stored = unseal(Table.QUEUE_BODY, key, row)
-    enqueued_at_ms, priority = _BODY.unpack_from(stored)
-    return Body(enqueued_at_ms, priority, stored[_BODY.size :])
+    enqueued_at_ms, priority = _unpack_body(stored)
+    return Body(enqueued_at_ms, priority, stored[_BODY_BYTES:])
 
 
 def delete_body(txn: WriteTransaction, queue_id: int, sequence: int) -> None:
-    delete_row(txn, Table.QUEUE_BODY, _pair(queue_id, sequence))
+    delete_known(txn, Table.QUEUE_BODY, _pair(queue_id, sequence))
 
 
 # --- ready ---
 
 
-def insert_ready(txn: WriteTransaction, live_id: int, sequence: int, message: Pending) -> bytes:
-    """Makes a message ready; returns its key. The state and time in `message` are ignored."""
-    _, _, deliveries, priority, size, excused, dedup = message
-    key = _READY_KEY.pack(live_id, priority, sequence)
-    row = _READY.pack(deliveries, size) + _pack_more(excused, dedup)
+def insert_ready(txn: WriteTransaction, live_id: int, message: Message) -> None:
+    """Also sets the `key` of the message."""
+    key = message.key = _pack_ready_key(live_id, message.priority, message.sequence)
+    row = _pack_ready(message.deliveries, message.size) + _pack_more(message)
     txn.insert(Table.QUEUE_READY, key, seal(key, row))
-    return key
 
 
-def find_ready(txn: ReadTransaction, live_id: int, priority: int, sequence: int) -> Ready | None:
-    key = _READY_KEY.pack(live_id, priority, sequence)
+def find_ready(txn: ReadTransaction, live_id: int, priority: int, sequence: int) -> Message | None:
+    key = _pack_ready_key(live_id, priority, sequence)
     row = txn.get(Table.QUEUE_READY, key)
     return None if row is None else decode_ready(key, row)
 
 
-def scan_ready(txn: ReadTransaction, live_id: int) -> Iterator[Ready]:
+def scan_ready(txn: ReadTransaction, live_id: int) -> Iterator[Message]:
     """Ready messages in order of delivery."""
     prefix = _pack_id(live_id)
     for key, row in txn.scan(Table.QUEUE_READY, prefix):
@@ -257,54 +212,87 @@ def scan_ready(txn: ReadTransaction, live_id: int) -> Iterator[Ready]:
         yield decode_ready(key, row)
 
 
-def decode_ready(key: bytes, row: bytes) -> Ready:
-    _, priority, sequence = _READY_KEY.unpack(key)
+def first_ready(txn: ReadTransaction, queue: Queue, count: int) -> list[Message]:
+    """The next messages to deliver: at least `count`, if there are so many. The list is the front
+    of the queue itself, and changes with it."""
+    front = queue.front
+    wanted = front.lacks(count)
+    if wanted:
+        prefix = _pack_id(queue.live_id)
+        loaded: list[Message] = []
+        for key, row in txn.scan(Table.QUEUE_READY, front.end or prefix):
+            if not key.startswith(prefix):
+                break
+            loaded.append(decode_ready(key, row))
+            if len(loaded) == wanted:
+                break
+        front.extend(loaded, is_whole=len(loaded) < wanted)
+    return front.first
+
+
+def decode_ready(key: bytes, row: bytes) -> Message:
+    _, priority, sequence = _unpack_ready_key(key)
     stored = unseal(Table.QUEUE_READY, key, row)
-    deliveries, size = _READY.unpack_from(stored)
-    return Ready(key, priority, sequence, deliveries, size, *_more(stored, _READY.size))
+    deliveries, size = _unpack_ready(stored)
+    message = Message(READY, sequence, priority, size)
+    message.key = key
+    message.deliveries = deliveries
+    _read_more(message, stored, _READY_BYTES)
+    return message
 
 
-def delete_ready(txn: WriteTransaction, ready: Ready) -> None:
-    delete_row(txn, Table.QUEUE_READY, ready.key)
+def delete_ready(txn: WriteTransaction, ready: Message) -> None:
+    delete_known(txn, Table.QUEUE_READY, ready.key)
 
 
 # --- delayed and leased ---
 
 
-def insert_pending(txn: WriteTransaction, live_id: int, sequence: int, pending: Pending) -> None:
-    key = _pair(live_id, sequence)
-    row = _PENDING.pack(*pending[:5]) + _pack_more(*pending[5:])
-    txn.insert(Table.QUEUE_STATE, key, seal(key, row))
+def insert_pending(txn: WriteTransaction, live_id: int, message: Message) -> bytes:
+    """Returns the key of the row, which its timer holds."""
+    key = _pair(live_id, message.sequence)
+    row = _PENDING.pack(
+        message.state, message.at_ms, message.deliveries, message.priority, message.size
+    )
+    txn.insert(Table.QUEUE_STATE, key, seal(key, row + _pack_more(message)))
+    return key
 
 
-def get_pending(txn: ReadTransaction, live_id: int, sequence: int) -> Pending | None:
+def get_pending(txn: ReadTransaction, live_id: int, sequence: int) -> Message | None:
     key = _pair(live_id, sequence)
     row = txn.get(Table.QUEUE_STATE, key)
     return None if row is None else decode_pending(key, row)
 
 
-def decode_pending(key: bytes, row: bytes) -> Pending:
+def decode_pending(key: bytes, row: bytes) -> Message:
     stored = unseal(Table.QUEUE_STATE, key, row)
     state, at_ms, deliveries, priority, size = _PENDING.unpack_from(stored)
-    return Pending(state, at_ms, deliveries, priority, size, *_more(stored, _PENDING.size))
+    message = Message(state, split_message_key(key)[1], priority, size)
+    message.at_ms = at_ms
+    message.deliveries = deliveries
+    _read_more(message, stored, _PENDING.size)
+    return message
 
 
-def delete_pending(txn: WriteTransaction, live_id: int, sequence: int) -> None:
-    delete_row(txn, Table.QUEUE_STATE, _pair(live_id, sequence))
+def delete_pending(txn: WriteTransaction, live_id: int, sequence: int) -> bytes:
+    """Deletes a row that was just read. Returns its key, which its timer holds."""
+    key = _pair(live_id, sequence)
+    delete_known(txn, Table.QUEUE_STATE, key)
+    return key
 
 
 # --- dead ---
 
 
-def put_dead(txn: WriteTransaction, queue_id: int, dead: Dead) -> None:
+def put_dead(txn: WriteTransaction, queue_id: int, dead: Message) -> None:
     key = _pair(queue_id, dead.death)
-    row = _DEAD.pack(*dead[1:5]) + _pack_more(*dead[5:])
+    row = _DEAD.pack(dead.sequence, dead.deliveries, dead.priority, dead.size) + _pack_more(dead)
     txn.put(Table.QUEUE_DEAD, key, seal(key, row))
     key = _pair(queue_id, dead.sequence)
     txn.put(Table.QUEUE_STATE, key, seal(key, _NUMBER.pack(dead.death)))
 
 
-def find_dead(txn: ReadTransaction, queue_id: int, sequence: int) -> Dead | None:
+def find_dead(txn: ReadTransaction, queue_id: int, sequence: int) -> Message | None:
     key = _pair(queue_id, sequence)
     row = txn.get(Table.QUEUE_STATE, key)
     if row is None:
@@ -322,7 +310,7 @@ def has_dead(txn: ReadTransaction, queue_id: int, death: int) -> bool:
     return txn.get(Table.QUEUE_DEAD, _pair(queue_id, death)) is not None
 
 
-def scan_dead(txn: ReadTransaction, queue_id: int) -> Iterator[Dead]:
+def scan_dead(txn: ReadTransaction, queue_id: int) -> Iterator[Message]:
     """Dead letters, oldest first."""
     prefix = _pack_id(queue_id)
     for key, row in txn.scan(Table.QUEUE_DEAD, prefix):
@@ -331,13 +319,17 @@ def scan_dead(txn: ReadTransaction, queue_id: int) -> Iterator[Dead]:
         yield _decode_dead(_PAIR.unpack(key)[1], key, row)
 
 
-def _decode_dead(death: int, key: bytes, row: bytes) -> Dead:
+def _decode_dead(death: int, key: bytes, row: bytes) -> Message:
     stored = unseal(Table.QUEUE_DEAD, key, row)
     sequence, deliveries, priority, size = _DEAD.unpack_from(stored)
-    return Dead(death, sequence, deliveries, priority, size, *_more(stored, _DEAD.size))
+    message = Message(DEAD, sequence, priority, size)
+    message.death = death
+    message.deliveries = deliveries
+    _read_more(message, stored, _DEAD.size)
+    return message
 
 
-def delete_dead(txn: WriteTransaction, queue_id: int, dead: Dead) -> None:
+def delete_dead(txn: WriteTransaction, queue_id: int, dead: Message) -> None:
     delete_row(txn, Table.QUEUE_DEAD, _pair(queue_id, dead.death))
     delete_row(txn, Table.QUEUE_STATE, _pair(queue_id, dead.sequence))
 

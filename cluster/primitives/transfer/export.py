@@ -14,16 +14,13 @@ from cluster.primitives.kv.commands import live
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as queues
+from cluster.primitives.queue.messages import DEAD, DELAYED, READY, Body
 from cluster.primitives.queue.moves import find_with
 from cluster.primitives.queue.rows import (
-    DELAYED,
     DIGEST_BYTES,
     QUEUE_KIND,
     RETRIES_DEFAULT,
-    Body,
-    Dead,
     Queue,
-    Ready,
     decode_queue,
 )
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
@@ -210,9 +207,9 @@ def _message_row(txn: ReadTransaction, queue: Queue, place: Place, body: Body) -
     found = find_with(txn, queue, sequence, body.priority)
     if found is None:
         return None
-    if isinstance(found, Ready):
+    if found.state == READY:
         state = (MESSAGE_READY, 0, 0)
-    elif isinstance(found, Dead):
+    elif found.state == DEAD:
         state = (MESSAGE_DEAD, 0, found.death)
     else:
         held = MESSAGE_DELAYED if found.state == DELAYED else MESSAGE_LEASED

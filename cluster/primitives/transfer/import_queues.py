@@ -8,17 +8,10 @@ from cluster.primitives.objects import forget_id, object_key
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.commands import make_queue
 from cluster.primitives.queue.dedup import Dedup, get_dedup, remember
+from cluster.primitives.queue.messages import DELAYED, LEASED, READY, Body, Message
 from cluster.primitives.queue.moves import DEAD_MAX, find, hold, offer
 from cluster.primitives.queue.purge import dlq_purge, purge
-from cluster.primitives.queue.rows import (
-    DELAYED,
-    LEASED,
-    QUEUE_KIND,
-    Body,
-    Dead,
-    Pending,
-    Queue,
-)
+from cluster.primitives.queue.rows import QUEUE_KIND, Queue
 from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
 from flo.wire.export_messages import (
     EXISTS,
@@ -98,19 +91,19 @@ def _import_message(context: Context, full: bytes, queue: Queue, row: Row) -> in
         return REFUSED
     if excused > deliveries or len(digest) not in (0, rows.DIGEST_BYTES):
         return REFUSED
-    key = rows.id_prefix(queue.queue_id) + digest if digest else b""
-    facts = (deliveries, priority, len(payload), excused, key)
+    message = Message(READY, sequence, priority, len(payload))
+    message.deliveries, message.excused, message.death = deliveries, excused, death
+    message.dedup = rows.id_prefix(queue.queue_id) + digest if digest else b""
     if state == MESSAGE_DEAD:
         if queue.dead >= DEAD_MAX or rows.has_dead(context.txn, queue.queue_id, death):
             return REFUSED
-        rows.put_dead(context.txn, queue.queue_id, Dead(death, sequence, *facts))
+        rows.put_dead(context.txn, queue.queue_id, message)
         queue.dead += 1
         queue.last_death = max(queue.last_death, death)
     elif state == MESSAGE_READY:
-        offer(context, full, queue, sequence, Pending(DELAYED, 0, *facts))
+        offer(context, full, queue, message)
     else:
-        held = LEASED if state == MESSAGE_LEASED else DELAYED
-        hold(context, queue, sequence, Pending(held, until_ms, *facts))
+        hold(context, queue, message, LEASED if state == MESSAGE_LEASED else DELAYED, until_ms)
     rows.insert_body(context.txn, queue.queue_id, sequence, Body(enqueued_at_ms, priority, payload))
     queue.last_sequence = max(queue.last_sequence, sequence)
     return WRITTEN
@@ -121,7 +114,7 @@ def _import_dedup(context: Context, queue: Queue, row: Row) -> int:
     digest, sequence, until_ms = cast("tuple[bytes, int, int]", row[3:6])
     key = rows.id_prefix(queue.queue_id) + digest
     known = Dedup(sequence, until_ms)
-    message = find(context.txn, queue, sequence) if context.level >= 5 else None
+    message = find(context, queue, sequence) if context.level >= 5 else None
     if message is not None and message.dedup == key:
         waits = len(row) > 6 and not message.deliveries
         known = known._replace(home=queue.live_id, waits=int(waits))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.primitives.queue import layouts as codes
-from cluster.primitives.queue.reads import Message, expand, list_dead, list_queues, peek, stats
+from cluster.primitives.queue.reads import Answered, expand, list_dead, list_queues, peek, stats
 from cluster.state.store import Table
 from flo.wire.outcomes import Outcome, Retries
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench
@@ -143,9 +143,9 @@ class QueueBench(Bench):
         result = self.one(dequeue(count, queue=queue), at_ms=at_ms)
         return [message[0] for message in self.messages(result)]
 
-    def messages(self, result: Result) -> tuple[Message, ...]:
+    def messages(self, result: Result) -> tuple[Answered, ...]:
         """What the answer to a dequeue holds, without tokens."""
-        return tuple(cast("Message", message[:5]) for message in self._answered(result))
+        return tuple(cast("Answered", message[:5]) for message in self._answered(result))
 
     def taken(
         self,
@@ -166,10 +166,10 @@ class QueueBench(Bench):
         with self.read() as txn:
             return cast("tuple[tuple[int, ...], ...]", expand(txn, result)[1])
 
-    def peek(self, count: int = 100, *, queue: bytes = QUEUE) -> tuple[Message, ...]:
+    def peek(self, count: int = 100, *, queue: bytes = QUEUE) -> tuple[Answered, ...]:
         with self.read() as txn:
             result = peek(txn, NAMESPACE, queue, count=count, max_bytes=MANY_BYTES)
-        return cast("tuple[Message, ...]", result[1])
+        return cast("tuple[Answered, ...]", result[1])
 
     def peeked(self, *, queue: bytes = QUEUE) -> list[int]:
         """Sequences in the order in which they would be taken."""
@@ -179,14 +179,14 @@ class QueueBench(Bench):
         """Sequences of the dead letters."""
         with self.read() as txn:
             result = list_dead(txn, NAMESPACE, queue, count=count, max_bytes=MANY_BYTES)
-        return [message[0] for message in cast("tuple[Message, ...]", result[1])]
+        return [message[0] for message in cast("tuple[Answered, ...]", result[1])]
 
     def seen(self, *, max_bytes: int, dead: bool = False) -> list[int]:
         """Sequences that a client with short answers sees."""
         with self.read() as txn:
             look = list_dead if dead else peek
             result = look(txn, NAMESPACE, QUEUE, count=100, max_bytes=max_bytes)
-        return [message[0] for message in cast("tuple[Message, ...]", result[1])]
+        return [message[0] for message in cast("tuple[Answered, ...]", result[1])]
 
     def counts(self, *, queue: bytes = QUEUE) -> Counts:
         with self.read() as txn:

@@ -1,0 +1,74 @@
+"""Leases whose rows are not written yet.
+
+Most leases end within milliseconds. So a dequeue only keeps the decoded message, and an
+acknowledgement takes it from here. Its row of QUEUE_STATE and its timer are written if somebody
+could miss them: see `Overlay.insert_later`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.primitives.queue.rows import MESSAGE_TIMER, insert_pending
+from cluster.state.overlay import LateRows, Overlay
+from cluster.state.store import Table
+from cluster.state.timers import insert_timer
+
+if TYPE_CHECKING:
+    from cluster.primitives.queue.messages import Message
+    from cluster.state.context import BaseContext
+    from cluster.state.store import WriteTransaction
+
+UNWRITTEN_MAX: Final = 2048
+"""Limit for a partition, as `unstored_bytes` counts a lease only when it is written."""
+
+
+class Leases(LateRows):
+    """The unwritten leases of a partition."""
+
+    __slots__ = ("_by_queue", "_count")
+
+    def __init__(self) -> None:
+        self._by_queue: dict[int, dict[int, Message]] = {}
+        """By live id and sequence number."""
+        self._count = 0
+
+    def load(self) -> None:
+        """Forgets them: the store has all leases."""
+        self._by_queue = {}
+        self._count = 0
+
+    def add(self, context: BaseContext, live_id: int, message: Message) -> None:
+        """Keeps a message that was just leased."""
+        leased = self._by_queue.get(live_id)
+        if leased is None:
+            leased = {}
+            self._by_queue[live_id] = leased
+        leased[message.sequence] = message
+        self._count += 1
+        context.timers.expect(message.at_ms)
+        txn = context.txn
+        if not isinstance(txn, Overlay) or self._count > UNWRITTEN_MAX:
+            self.write(txn)
+        elif self._count == 1:
+            txn.insert_later(self, (Table.QUEUE_STATE, Table.TIMERS))
+
+    def get(self, live_id: int, sequence: int) -> Message | None:
+        leased = self._by_queue.get(live_id)
+        return None if leased is None else leased.get(sequence)
+
+    def take(self, live_id: int, sequence: int) -> Message | None:
+        """Removes a lease without a trace; None if it is not here."""
+        leased = self._by_queue.get(live_id)
+        message = None if leased is None else leased.pop(sequence, None)
+        if message is not None:
+            self._count -= 1
+        return message
+
+    def write(self, txn: WriteTransaction) -> None:
+        by_queue = self._by_queue
+        self.load()
+        for live_id, leased in by_queue.items():
+            for message in leased.values():
+                what = insert_pending(txn, live_id, message)
+                insert_timer(txn, message.at_ms, MESSAGE_TIMER, what)
