@@ -12,7 +12,7 @@ from cluster.levels import REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.kept import STREAM
-from cluster.primitives.kv.traces import leave_trace
+from cluster.primitives.kv.traces import Traces
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -26,6 +26,46 @@ ID_BYTES: Final = 8
 
 _ROW: Final = b"database\x00"
 _COUNTS: Final = Struct("<QQ")
+_TRACES_HELD_MAX: Final = 1024
+
+
+class _Counts:
+    __slots__ = ("expiring", "keys")
+
+    def __init__(self, keys: int, expiring: int) -> None:
+        self.keys = keys
+        self.expiring = expiring
+
+
+class Ledger:
+    """Keeps changes of counts and traces until `flush`, which precedes each read of their rows."""
+
+    __slots__ = ("_counts", "_traces")
+
+    def __init__(self) -> None:
+        self._counts: dict[bytes, _Counts] = {}
+        self._traces = Traces()
+
+    def add(self, txn: ReadTransaction, database: bytes, keys: int, expiring: int) -> None:
+        counts = self._counts.get(database)
+        if counts is None:
+            stored = counts_of(txn, database)
+            counts = self._counts[database] = _Counts(stored[0], stored[1])
+        counts.keys += keys
+        counts.expiring += expiring
+
+    def leave_trace(self, txn: WriteTransaction, full: bytes, version: int) -> None:
+        self._traces.leave(full, version)
+        if self._traces.count >= _TRACES_HELD_MAX:
+            self._traces.flush(txn)
+
+    def flush(self, txn: WriteTransaction) -> None:
+        if self._counts:
+            for database, counts in self._counts.items():
+                put_counts(txn, database, counts.keys, counts.expiring)
+            self._counts.clear()
+        if self._traces.count:
+            self._traces.flush(txn)
 
 
 def account(context: Context, full: bytes, old: Record | None, new: Record | None) -> None:
@@ -42,12 +82,11 @@ def account(context: Context, full: bytes, old: Record | None, new: Record | Non
     if new is not None:
         keys, expiring = 1, 1 if new.expires_at_ms else 0
     elif old is not None:
-        leave_trace(context.txn, full, old.version)
+        context.ledger.leave_trace(context.txn, full, old.version)
     if old is not None and not old.flushed:
         keys, expiring = keys - 1, expiring - (1 if old.expires_at_ms else 0)
     if keys or expiring:
-        before = counts_of(context.txn, database)
-        put_counts(context.txn, database, before[0] + keys, before[1] + expiring)
+        context.ledger.add(context.txn, database, keys, expiring)
 
 
 def counts_of(txn: ReadTransaction, database: bytes) -> tuple[int, int]:

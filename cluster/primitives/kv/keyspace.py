@@ -108,6 +108,12 @@ def get(txn: ReadTransaction, full: bytes) -> Record | None:
     return None if row is None else _read(txn, full, row)
 
 
+def get_unflushed(txn: ReadTransaction, full: bytes) -> Record | None:
+    """As `get`, for a caller who knows that the key's database has no mark of a flush."""
+    row = txn.get(_KV, full) if len(full) < PIECE_BYTES else _get_long(txn, full)
+    return None if row is None else _decode(full, row)
+
+
 def put(txn: WriteTransaction, full: bytes, record: Record) -> None:
     """Sets the record of a full key."""
     writes, value = record.writes, record.value

@@ -20,37 +20,83 @@ _VERSION_BYTES: Final = 8
 _HASH_BYTES: Final = 6
 _TRACE_BYTES: Final = _VERSION_BYTES + _HASH_BYTES
 _TRACES_MAX: Final = 8
+_KEYS: Final = [b"trace" + bytes((number >> 2, number & 3)) for number in range(1024)]
+_META: Final = Table.META
 
 
-def leave_trace(txn: WriteTransaction, full: bytes, version: int) -> None:
-    key, hashed, dropped, traces = _read(txn, full)
-    at = _find(traces, hashed)
+class _Deletion:
+    __slots__ = ("hashed", "row", "version")
+
+    def __init__(self, hashed: bytes, version: int, row: list[_Deletion]) -> None:
+        self.hashed = hashed
+        self.version = version
+        self.row = row
+        """The unwritten deletions of its row, in order."""
+
+
+class Traces:
+    """Deletions that are not in their rows yet. A lock or a queue's list is deleted again and
+    again, which only replaces a version."""
+
+    __slots__ = ("_latest", "_rows", "count")
+
+    def __init__(self) -> None:
+        self._latest: dict[bytes, _Deletion] = {}
+        self._rows: dict[bytes, list[_Deletion]] = {}
+        self.count = 0
+
+    def leave(self, full: bytes, version: int) -> None:
+        latest = self._latest.get(full)
+        if latest is not None and latest.row[-1] is latest:
+            latest.version = version
+            return
+        digest = digest_of(full)
+        row = self._rows.setdefault(_key_of(digest), [])
+        self._latest[full] = deletion = _Deletion(digest[:_HASH_BYTES], version, row)
+        row.append(deletion)
+        self.count += 1
+
+    def flush(self, txn: WriteTransaction) -> None:
+        for key, row in self._rows.items():
+            body = _read(txn, key)
+            for deletion in row:
+                body = _with_trace(body, deletion.hashed, deletion.version)
+            txn.put(_META, key, seal(key, body))
+            row.clear()  # It is a cycle of references.
+        self._latest, self._rows, self.count = {}, {}, 0
+
+
+def _with_trace(body: bytes, hashed: bytes, version: int) -> bytes:
+    at = _find(body, hashed)
     if at >= 0:
-        traces = traces[:at] + traces[at + _TRACE_BYTES :]
-    elif len(traces) == _TRACES_MAX * _TRACE_BYTES:
-        dropped, traces = max(dropped, traces[_HASH_BYTES:_TRACE_BYTES]), traces[_TRACE_BYTES:]
-    body = dropped + traces + hashed + version.to_bytes(_VERSION_BYTES, "big")
-    txn.put(Table.META, key, seal(key, body))
+        body = body[:at] + body[at + _TRACE_BYTES :]
+    elif len(body) == _VERSION_BYTES + _TRACES_MAX * _TRACE_BYTES:
+        end = _VERSION_BYTES + _TRACE_BYTES
+        body = max(body[:_VERSION_BYTES], body[end - _VERSION_BYTES : end]) + body[end:]
+    return body + hashed + version.to_bytes(_VERSION_BYTES, "big")
 
 
 def may_have_lived(txn: ReadTransaction, full: bytes, revision: int) -> bool:
     """Whether a key without a record may have been written after `revision`."""
-    _, hashed, dropped, traces = _read(txn, full)
-    at = _find(traces, hashed)
-    version = dropped if at < 0 else traces[at + _HASH_BYTES : at + _TRACE_BYTES]
+    digest = digest_of(full)
+    body = _read(txn, _key_of(digest))
+    at = _find(body, digest[:_HASH_BYTES])
+    version = body[:_VERSION_BYTES] if at < 0 else body[at + _HASH_BYTES : at + _TRACE_BYTES]
     return int.from_bytes(version, "big") > revision
 
 
-def _read(txn: ReadTransaction, full: bytes) -> tuple[bytes, bytes, bytes, bytes]:
-    digest = digest_of(full)
-    key = b"trace" + bytes((digest[-1], digest[-2] & 3))
-    row = txn.get(Table.META, key)
-    body = bytes(_VERSION_BYTES) if row is None else unseal(Table.META, key, row)
-    return key, digest[:_HASH_BYTES], body[:_VERSION_BYTES], body[_VERSION_BYTES:]
+def _key_of(digest: bytes) -> bytes:
+    return _KEYS[digest[-1] << 2 | digest[-2] & 3]
 
 
-def _find(traces: bytes, hashed: bytes) -> int:
-    at = traces.find(hashed)
-    while at > 0 and at % _TRACE_BYTES:
-        at = traces.find(hashed, at + 1)
+def _read(txn: ReadTransaction, key: bytes) -> bytes:
+    """The highest dropped version, then the traces."""
+    row = txn.get(_META, key)
+    return bytes(_VERSION_BYTES) if row is None else unseal(_META, key, row)
+
+
+def _find(body: bytes, hashed: bytes) -> int:
+    at = body.find(hashed, _VERSION_BYTES)
+    while at > 0 and at % _TRACE_BYTES != _VERSION_BYTES:
+        at = body.find(hashed, at + 1)
     return at

@@ -9,7 +9,7 @@ from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.kv.kept import STRING
-from cluster.primitives.kv.traces import leave_trace, may_have_lived
+from cluster.primitives.kv.traces import may_have_lived
 from cluster.primitives.redis import replies
 from cluster.primitives.redis.dice import Dice
 from cluster.primitives.redis.patterns import Pattern
@@ -63,6 +63,7 @@ class Database:
         "is_atomic",
         "is_tagged",
         "known_script",
+        "may_be_flushed",
         "may_hold",
         "namespace",
         "nbytes",
@@ -100,6 +101,8 @@ class Database:
         """Set where scripts may run, which is never in a log entry."""
         self.known_script = b""
         """The SHA that was last found in the store of scripts, until that changes."""
+        self.may_be_flushed = True
+        """False if the database has no mark of a flush, which spares each key a read."""
         self.may_hold = False
         """See `put_head`. Whoever sets it calls `settle` before anything else reads the keys."""
         self._is_held = False
@@ -113,6 +116,7 @@ class Database:
     def write_in(self, context: Context, value_bytes_max: int) -> None:
         self._context = context
         self.txn = context.txn
+        self.may_be_flushed = context.is_sweeping
         self.value_bytes_max = value_bytes_max
 
     def writing(self) -> Context:
@@ -227,9 +231,10 @@ class Database:
         if not with_elements:
             record.head = b""
         self.forget()
-        kv.remove(self.writing(), self._last_full, record)
+        context = self.writing()
+        kv.remove(context, self._last_full, record)
         if not self.is_tagged:  # In a database every deletion leaves one.
-            leave_trace(self.writing().txn, self._last_full, record.version)
+            context.ledger.leave_trace(context.txn, self._last_full, record.version)
         return True
 
     def watch(self, key: bytes) -> int:
@@ -246,7 +251,13 @@ class Database:
             return watched != (0 if record is None else record.version)
         if stored is not None:
             return stored.version > watched - _MISSING
+        self.flush_ledger()
         return may_have_lived(self.txn, self.prefix + key, watched - _MISSING)
+
+    def flush_ledger(self) -> None:
+        """Call this before a look at the rows of counts or traces."""
+        if self._context is not None:
+            self._context.ledger.flush(self._context.txn)
 
     def forget(self) -> None:
         """Drops the record that was read last, which most commands need twice."""
@@ -256,8 +267,12 @@ class Database:
     def _record_of(self, key: bytes) -> Record | None:
         if key is not self._last_key and not (self._is_held and key == self._last_key):
             self.settle()
-            self._last_full = self.prefix + key
-            self._last_key, self._last_stored = key, keyspace.get(self.txn, self._last_full)
+            full = self.prefix + key
+            if self.may_be_flushed:
+                self._last_stored = keyspace.get(self.txn, full)
+            else:
+                self._last_stored = keyspace.get_unflushed(self.txn, full)
+            self._last_key, self._last_full = key, full
         return self._last_stored
 
     def _stored(self, key: bytes) -> Record | None:

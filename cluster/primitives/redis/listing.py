@@ -69,7 +69,7 @@ def check_flush(words: Words) -> None:
 
 def _rows(db: Database, prefix: bytes, after: bytes = b"") -> Iterator[tuple[bytes, Record]]:
     """Keys after a full key, also expired and flushed ones."""
-    if db.is_tagged and not databases.counts_of(db.txn, db.prefix)[0]:
+    if db.is_tagged and not _counts_in(db)[0]:
         return
     for full, stored in keyspace.scan(db.txn, db.prefix + prefix, after):
         db.spend(1, len(full) + len(stored.value))
@@ -112,6 +112,7 @@ def _keys(db: Database, words: Words) -> bytes:
 def _counts_in(db: Database) -> tuple[int, int]:
     if not db.is_tagged:
         raise CommandError("ERR only numbered databases keep a count of their keys")
+    db.flush_ledger()
     return databases.counts_of(db.txn, db.prefix)
 
 
@@ -161,9 +162,10 @@ def _flush(db: Database, words: Words) -> bytes:
         )
     context = db.writing()
     flushes.put_mark(context.txn, db.prefix, context.revision, b"")
+    db.flush_ledger()
     databases.put_counts(context.txn, db.prefix, 0, 0)
     context.revision += 1  # What the same transaction writes next is newer than the mark.
-    context.is_sweeping = True
+    context.is_sweeping = db.may_be_flushed = True
     db.forget()
     return OK
 

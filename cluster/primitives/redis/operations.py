@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.levels import REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.flushes import flushed_at
 from cluster.primitives.operation import Operation
 from cluster.primitives.redis import running, waits
 from cluster.primitives.redis.database import Database
@@ -53,6 +54,8 @@ def _read(view: View, args: Sequence[object]) -> ReadResult:
         return running.MALFORMED
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
     db.revision = view.recent.last
+    if db.is_tagged and len(commands) > 1:
+        db.may_be_flushed = flushed_at(view.txn, db.prefix) >= 0
     if flags & SCRIPTED:
         db.scripting = ScriptCalls(
             Stopwatch(READ_SECONDS_MAX), view.partition, view.partition_count

@@ -77,6 +77,7 @@ class Round:
         context.stamp_ms = max(stamp_ms, applied.stamp_ms)
         context.level = applied.level
         context.revision = applied.revision
+        context.is_sweeping = applied.is_sweeping
         context.last_id = applied.last_id
         context.one_revision = True  # No script sees the history of a key.
         self._place = 0

@@ -96,6 +96,8 @@ class Sandbox:
             unpack_returned_tuples=True,
             max_memory=0,
         )
+        self._memory_used: Callable[[], int] = self._lua.get_memory_used
+        self._set_max_memory: Callable[[int], None] = self._lua.set_max_memory
         self.compiled: dict[bytes, Compiled] = {}
         """By SHA. It is a cache for all namespaces, and says nothing about their stores."""
         self._cache_bytes = 0
@@ -162,12 +164,14 @@ class Sandbox:
     ) -> bytes:
         """Runs a compiled script with its keys and arguments; see `Script.run`."""
         keys, arguments = words
-        pushed: tuple[object, ...] = (sha, self.compiled[sha].text_kb, resp3)
-        if len(keys) + len(arguments) <= _PUSHED_WORDS_MAX:
-            pushed += (len(keys), *keys, *arguments)
+        given, nbytes = keys + arguments, 0
+        for word in given:
+            nbytes += len(word) + _WORD_BYTES
+        pushed: tuple[object, ...] = (sha, self.compiled[sha].text_kb, resp3, len(keys))
+        if len(given) <= _PUSHED_WORDS_MAX:
+            pushed += given
         else:
-            pushed += (False, bulks(list(keys)), bulks(list(arguments)))
-        nbytes = sum(map(len, keys + arguments)) + _WORD_BYTES * (len(keys) + len(arguments))
+            pushed = (*pushed[:3], False, bulks(list(keys)), bulks(list(arguments)))
         self._call, self._dice = call, dice
         try:
             reply, limit = self._limited(self._run, watch, pushed, nbytes)
@@ -183,10 +187,9 @@ class Sandbox:
         self, function: _Function, watch: Stopwatch, pushed: tuple[object, ...], nbytes: int
     ) -> tuple[bytes | None, bytes | None]:
         """The function's result, or its problem."""
-        lua = self._lua
         self._watch, self.is_busy = watch, True
-        self._memory_end = lua.get_memory_used() + self.memory_bytes_max
-        lua.set_max_memory(self._memory_end)
+        self._memory_end = self._memory_used() + self.memory_bytes_max
+        self._set_max_memory(self._memory_end)
         try:
             is_ready = not self._is_late() and self._has_room(nbytes)
             results = function(*pushed) if is_ready else (None, b"memory")
@@ -195,7 +198,7 @@ class Sandbox:
             self.is_broken = True
             results = None, b"memory" if isinstance(escaped, MemoryError) else b"time"
         finally:
-            lua.set_max_memory(0)
+            self._set_max_memory(0)
             self._watch, self.is_busy = _NO_WATCH, False
         failure, self._failure = self._failure, None
         if failure is not None:
@@ -215,13 +218,13 @@ class Sandbox:
         return is_late
 
     def _has_room(self, nbytes: int) -> bool:
-        used: int = self._lua.get_memory_used()
+        used = self._memory_used()
         # A new string may double the table of all strings, which has under half of their bytes.
         needed = used + used // 2 + nbytes + _SPARE_BYTES
         if needed > self._memory_end:
             if used + nbytes > self._memory_end:
                 return False
-            self._lua.set_max_memory(needed)
+            self._set_max_memory(needed)
         return True
 
     def _run_command(self, resp3: bool, *words: bytes) -> object:
