@@ -116,7 +116,7 @@ class NodeCalls(CallOwner):
 
     def forget(self, call: Call) -> None:
         if call.bucket is not None:
-            call.bucket.pop(call, None)
+            call.bucket.remove(call)
         self._forwarding.forget(call)
 
     def stop_elsewhere(self, call: Call) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.given import Given, give_back, is_repeatable
@@ -49,8 +48,8 @@ class _Slot:
         self.is_next = False
         """Whether no earlier answer keeps this one back."""
 
-    def done(self, answer: "Answer") -> None:
-        """Takes the answer from the router."""
+    def __call__(self, answer: "Answer") -> None:
+        """Takes the answer from the router; a bound method would be one more object."""
         answers, received = self.answers, self.received
         assert received is not None, "the door has answered itself"
         if type(received.body) in TAKES:
@@ -63,7 +62,7 @@ class _Slot:
             # The partition is calling: an answer that cannot be encoded must not stop it.
             logger.exception("an answer cannot be encoded: %s", type(answer).__name__)
             frame = received.encode(ANSWER_UNUSABLE)
-        if _may_be_refused(received, answer) and not answers.has_room(len(frame)):
+        if not answers.has_room(len(frame)) and _may_be_refused(received, answer):
             frame = received.encode(UNREAD_FULL)
         self.frame = frame
         if self.call is not None:
@@ -102,6 +101,7 @@ class ClientAnswers:
         "_taken_bytes",
         "_transport",
         "_unread",
+        "_unread_max",
         "_written_bytes",
         "blocked",
         "caller",
@@ -123,10 +123,11 @@ class ClientAnswers:
         self._gateway = gateway
         self.caller = caller
         self._unread = gateway.unread
+        self._unread_max: int = gateway.limits.connection_unsent_bytes_max
         self._transport: asyncio.Transport | None = transport
         self._on_flush = on_flush
         self._on_stall = on_stall
-        self._slots: deque[_Slot] = deque()
+        self._slots: list[_Slot] = []
         self._out_of_order = 0
         """Unanswered requests whose answers may leave in any order; they are not in `_slots`."""
         self._ready: list[bytes] = []
@@ -173,20 +174,21 @@ class ClientAnswers:
         received.caller = caller = self.caller
         refusal = caller.refuse(body)
         if refusal is not None:
-            slot.done(refusal)
+            slot(refusal)
             return
-        if type(body) is CancelWait:
+        if isinstance(body, CancelWait):
             self.stop_blocking(body.request_id)
-            slot.done(wire.Done())
+            slot(wire.Done())
             return
-        for held in self._given.held.values():
-            held.settled(body)
+        if self._given.held:
+            for held in self._given.held.values():
+                held.settled(body)
         if not pings and self.blocked and received.in_order and type(body) in REPORTS:
             # The answer to this one must follow that of the blocked request.
             self._stop_taking()
         elif self.blocked and type(body) is Auth:
             self.stop_blocking()  # Or they would outlast a withdrawal of the former key.
-        call = router.run(received, slot.done)
+        call = router.run(received, slot)
         if call is not None and slot.frame is None:
             slot.call = call
             self.blocked.add(slot)
@@ -246,13 +248,21 @@ class ClientAnswers:
         """See `Link.send`."""
         if needs_room and not self._has_share(len(frame)):
             return False
-        slots = self._slots
-        while slots and (made := slots[0].frame) is not None:
-            self._ready.append(made)
-            slots.popleft().is_next = True
+        self._take_made()
         self._out_of_order += 1
         self.add(frame, in_order=False)
         return True
+
+    def _take_made(self) -> None:
+        """Moves the answers that no earlier one keeps back to those that are ready."""
+        count = 0
+        for slot in self._slots:
+            if slot.frame is None:
+                break
+            self._ready.append(slot.frame)
+            slot.is_next = True
+            count += 1
+        del self._slots[:count]
 
     def _has_share(self, nbytes: int) -> bool:
         """A client may leave as much unread as all still have room for. So the slowest are refused
@@ -266,7 +276,7 @@ class ClientAnswers:
 
     def has_room(self, nbytes: int) -> bool:
         """Whether an answer of this length may be buffered until the client reads it."""
-        most = self._gateway.limits.connection_unsent_bytes_max
+        most = self._unread_max
         if self._counted_bytes + nbytes > most:
             self.count()
             if self._counted_bytes + nbytes > most:
@@ -274,7 +284,7 @@ class ClientAnswers:
         return self._unread.has(nbytes) or self._gateway.has_room(nbytes)
 
     def add(self, frame: bytes, *, in_order: bool) -> None:
-        """Adds an answer; it is written at the end of this pass of the event loop."""
+        """Adds an answer; it is written at the end of the turn, or of the event loop's pass."""
         if self._transport is None:
             return
         if not in_order:
@@ -294,14 +304,8 @@ class ClientAnswers:
         transport = self._transport
         if transport is None or transport.is_closing():
             return
-        slots = self._slots
+        self._take_made()
         frames, self._ready = self._ready, []
-        while slots:
-            frame = slots[0].frame
-            if frame is None:
-                break
-            frames.append(frame)
-            slots.popleft().is_next = True
         if frames:
             data = b"".join(frames)
             self._written_bytes += len(data)
@@ -310,8 +314,10 @@ class ClientAnswers:
             self.count()
             if self._given.unsure:
                 self._given.written(self._written_bytes)
-                # uvloop writes at the end of this pass.
-                self._gateway.loop.call_soon(self._note_sent)
+                if self._unsent_bytes():  # uvloop may write at the end of this pass.
+                    self._gateway.loop.call_soon(self._note_sent)
+                else:
+                    self._note_sent()
         self._on_flush()
 
     def count(self) -> bool:

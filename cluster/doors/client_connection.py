@@ -243,10 +243,10 @@ class ClientConnection(asyncio.BufferedProtocol):
         while held and room > 0:
             room -= 1
             item = held.popleft()
-            if type(item) is Received:
+            if isinstance(item, Received):
                 answers.run(item, router)
             else:
-                self._reply(cast(Replied, item))
+                self._reply(item)
 
     def _reply(self, item: Replied) -> None:
         self._answers.reply(item.answer)

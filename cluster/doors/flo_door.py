@@ -105,11 +105,11 @@ class FloDoor:
             if self._library is None:
                 self._library = "flo" if extended else f"Flo SDK, protocol v{revision}"
             if revision == 1 and not extended:
-                if self._unwraps and type(body) is StreamAppend:
+                if self._unwraps and isinstance(body, StreamAppend):
                     body = unwrapped(body)
-                elif type(body) is ActionInvoke and body.is_plain:
+                elif isinstance(body, ActionInvoke) and body.is_plain:
                     op, self._is_plain = PLAIN_INVOKE, True
-                elif self._is_plain and type(body) is ActionAwait:
+                elif self._is_plain and isinstance(body, ActionAwait):
                     op = PLAIN_AWAIT
             encode = _Encoder(revision, request_id, op, extended, detailed)
             asker = self._v1 if revision == 1 else self._v2

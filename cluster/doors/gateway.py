@@ -200,11 +200,13 @@ class Gateway:
     def flush_later(self, answers: "ClientAnswers") -> None:
         """Schedules a flush, so that all answers of one pass of the event loop share a write."""
         if not self._to_flush:
-            self.loop.call_soon(self._flush)
+            self.loop.call_soon(self.flush)
         self._to_flush.append(answers)
         self._unsent.add(answers)
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
+        """Writes the answers that are ready. A turn calls it, so that its answers wait for no
+        poll."""
         self._has_counted = False
         to_flush, self._to_flush = self._to_flush, []
         for answers in to_flush:

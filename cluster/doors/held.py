@@ -65,14 +65,14 @@ class Held:
         if isinstance(request, QueueSettle):
             ended = (item.sequence for item in request.items if self._is_end(item.outcome))
             self._size -= _forget(self._messages, (request.namespace, request.queue), ended)
-        elif isinstance(request, QueueAck | QueueNack):
+        elif isinstance(request, (QueueAck, QueueNack)):
             queue = (request.namespace, request.queue)
             self._size -= _forget(self._messages, queue, request.sequences)
         elif isinstance(request, GroupSettle):
             done = (item.id for item in request.items if self._is_end(item.outcome))
             group = (request.namespace, request.stream, request.group)
             self._size -= _forget(self._records, group, done)
-        elif isinstance(request, GroupAck | GroupNack):
+        elif isinstance(request, (GroupAck, GroupNack)):
             group = (request.namespace, request.stream, request.group)
             self._size -= _forget(self._records, group, request.ids)
 

@@ -32,10 +32,20 @@ class AdmissionLimits(Protocol):
 class Admission:
     """One per node, shared by all protocols and the in-process client."""
 
-    __slots__ = ("_limits", "blocked", "calls", "counts", "gate", "gathered", "unread", "writes")
+    __slots__ = (
+        "_calls_max",
+        "_waiting_max",
+        "blocked",
+        "calls",
+        "counts",
+        "gate",
+        "gathered",
+        "unread",
+        "writes",
+    )
 
     def __init__(self, limits: AdmissionLimits, gate: Gate | None = None) -> None:
-        self._limits = limits
+        self._calls_max, self._waiting_max = limits.calls_max, limits.waiting_max
         self.gate = gate or Gate()
         """Who gets in at all."""
         self.calls = 0
@@ -54,13 +64,12 @@ class Admission:
 
     def admit(self, write_bytes: int, *, blocks: bool) -> Refusal | None:
         """Counts one more call until `release`, or returns why it is refused."""
-        limits = self._limits
         if not self.writes.has(write_bytes):
             return refusals.WRITES_FULL
-        if self.calls >= limits.calls_max:
+        if self.calls >= self._calls_max:
             return refusals.TOO_MANY_CALLS
         if blocks:
-            if self.blocked >= limits.waiting_max:
+            if self.blocked >= self._waiting_max:
                 return refusals.TOO_MANY_BLOCKED
             self.blocked += 1
         self.calls += 1

@@ -83,7 +83,7 @@ class Tally:
 
     def count(self, answer: object, began: float) -> None:
         """Counts the answer to a request; `began` is by `time.monotonic`, or `NOT_TIMED`."""
-        if type(answer) is Refusal and answer.status not in _ANSWERS:
+        if isinstance(answer, Refusal) and answer.status not in _ANSWERS:
             self._count_failure(answer, began)
         elif began == NOT_TIMED:
             self.waited += 1

@@ -181,7 +181,7 @@ class PartitionReads:
             return False  # Calls of one transaction keep their order.
         read = _Read(TRANSACT, args, waiter, waiter, self._group.leads_term)
         try:
-            with self._replica.view() as (txn, stamp_ms):
+            with self._replica.view(whole=False) as (txn, stamp_ms):
                 view = self._view(txn, stamp_ms, self._stamps.now_ms())
                 result = self._transact(view, read)
         except (ClockBehindError, CorruptState):
@@ -310,16 +310,17 @@ class PartitionReads:
     def _answer(self, due: list[_Confirmed]) -> list[_Confirmed]:
         """Answers as many reads as one turn allows; returns the others."""
         now_ms = self._stamps.now_ms()
-        until = self._clock.monotonic() + _ANSWER_S
+        until: float = self._clock.monotonic() + _ANSWER_S
         reads_left, bytes_left = _READS_PER_TURN, _BYTES_PER_TURN
         has_begun = False
-        with self._replica.view() as (txn, stamp_ms):
+        monotonic = self._clock.monotonic
+        with self._replica.view(whole=False) as (txn, stamp_ms):
             for place, each in enumerate(due):
                 view_ms = None if each.by_stamp else now_ms
                 view = self._view(txn, stamp_ms, view_ms)
                 for number, read in enumerate(each.reads):
                     is_full = reads_left <= 0 or bytes_left <= 0
-                    if is_full or (has_begun and self._clock.monotonic() > until):
+                    if is_full or (has_begun and monotonic() > until):
                         each.reads = each.reads[number:]
                         return due[place:]
                     has_begun = True

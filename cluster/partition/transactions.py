@@ -12,7 +12,7 @@ repeats the transaction's operations on its key, on the present state.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.primitives.context import Context
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get
@@ -86,7 +86,7 @@ _FIELDS: dict[int, tuple[type | tuple[type, ...], ...]] = {
     TXN_READ: (bytes, int, int, bytes),  # namespace, transaction, code of the query, key
 }
 
-TRANSACTION_CALLS = frozenset(_FIELDS)
+TRANSACTION_CALLS: Final = frozenset(_FIELDS)
 """Codes that `Partition.transact` accepts."""
 
 

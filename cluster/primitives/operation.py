@@ -128,9 +128,10 @@ class Operation(NamedTuple):
 
 def to_answer(operation: Operation, result: Result) -> Answer:
     """Turns a result of the state machine or of a query into the client's answer."""
-    if result[0] == EMPTY and operation.empty is not None:
-        return operation.empty
-    if result[0] != 0:
+    code = result[0]
+    if code != 0:
+        if code == EMPTY and operation.empty is not None:
+            return operation.empty
         return refusal_of(result)
     try:
         return operation.answer(result)

@@ -21,7 +21,7 @@ def bytes_of(args: Iterable[object]) -> int:
             size += len(arg)
         elif type(arg) is tuple or type(arg) is list:
             items: tuple[object, ...] = tuple(arg)
-            if items and type(items[0]) is int and set(map(type, items)) == {int}:
+            if items and all(type(item) is int for item in items):
                 size += _NUMBER_BYTES * len(items)
             else:
                 size += bytes_of(items)

@@ -19,6 +19,7 @@ from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer, DoneCallback
+    from cluster.routing.deadlines import Bucket
     from cluster.routing.leader_wait import LeaderWait
     from cluster.routing.node_sessions import NodeSession
 
@@ -83,6 +84,7 @@ class Call(WaitingWaiter):
         "is_write",
         "node_session",
         "partition",
+        "place",
         "redirects",
         "renewed",
         "sequence",
@@ -119,7 +121,9 @@ class Call(WaitingWaiter):
         self.deadline = 0.0
         self.alone_until = inf
         """From then on, it is refused if this node is cut off from the others."""
-        self.bucket: dict[Call, None] | None = None
+        self.bucket: Bucket | None = None
+        self.place = 0
+        """Where `Deadlines` keeps it."""
         self.ambiguous = False
         """An earlier try may have taken effect."""
         self.in_progress = False
@@ -149,7 +153,7 @@ class Call(WaitingWaiter):
             return
         code = result[0]
         if code == 0:
-            if self.node_session is not None:
+            if self.waits and self.node_session is not None:  # Only `WaitSessions` asks.
                 self.node_session.known_at = self.dispatcher.now()
             self.finish(result)
         elif code == SESSION_UNKNOWN:

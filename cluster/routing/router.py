@@ -5,17 +5,15 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from cluster.gate import refusals
-from cluster.gate.counts import DOORS, NOT_TIMED, OWN, Tally
-from cluster.gate.needs import AUDITED
+from cluster.gate.counts import DOORS, NOT_TIMED, OWN
 from cluster.gate.refusals import RESERVED_PREFIXES
 from cluster.primitives.kv.kept import COUNTER
 from cluster.primitives.kv.queries import MGET
-from cluster.primitives.operation import Operation, to_answer
-from cluster.primitives.table import READS, REQUESTS, topics_of
+from cluster.primitives.table import READS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.routing.action_calls import ActionCalls
-from cluster.routing.calls import Outcome, answering
+from cluster.routing.calls import answering
 from cluster.routing.confinement import Confinement
 from cluster.routing.gather import Gather
 from cluster.routing.import_calls import code_of_import, refuse_import, refuse_page
@@ -24,6 +22,7 @@ from cluster.routing.listings import Listings
 from cluster.routing.namespace_calls import NamespaceCalls
 from cluster.routing.node_sessions import new_token
 from cluster.routing.relay import Blocked, Relay, ignore
+from cluster.routing.routes import Answering, Counting, Homes, Route
 from cluster.routing.scans import Scans
 from cluster.routing.secret_calls import SecretCalls
 from cluster.routing.transaction_calls import TransactionCalls
@@ -65,7 +64,7 @@ if TYPE_CHECKING:
     from cluster.control.keyring import Keyring
     from cluster.gate.admission import Admission
     from cluster.gate.ask import Ask
-    from cluster.primitives.operation import Answer, Arguments, DoneCallback
+    from cluster.primitives.operation import Arguments, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.access_calls import AccessCalls
     from cluster.routing.dispatch import Dispatcher
@@ -82,47 +81,6 @@ class Describe(Protocol):
     def status(self, partition: int | None, *, digest: bool) -> bytes:
         """A JSON document. With `digest`, it includes hashes of the partitions' contents."""
         ...
-
-
-class _Answering:
-    """Makes the client's answer of the outcome of a call, and counts it."""
-
-    __slots__ = ("began", "done", "operation", "tally")
-
-    def __init__(
-        self, operation: Operation, done: "DoneCallback", tally: Tally, began: float
-    ) -> None:
-        self.operation = operation
-        self.done = done
-        self.tally = tally
-        self.began = began
-
-    def __call__(self, outcome: Outcome) -> None:
-        answer = outcome if type(outcome) is Refusal else to_answer(self.operation, outcome)
-        tally = self.tally
-        if type(answer) is Refusal or not self.began:
-            tally.count(answer, self.began)
-        else:
-            # As in `Tally.count`: one call less for each request.
-            tally.prompt += 1
-            if tally.prompt >= tally.next_timed:
-                tally.time(self.began)
-        self.done(answer)
-
-
-class _Counting:
-    """Counts the answer to a request that is not one call."""
-
-    __slots__ = ("began", "done", "tally")
-
-    def __init__(self, done: "DoneCallback", tally: Tally, began: float) -> None:
-        self.done = done
-        self.tally = tally
-        self.began = began
-
-    def __call__(self, answer: "Answer") -> None:
-        self.tally.count(answer, self.began)
-        self.done(answer)
 
 
 class Router:
@@ -150,7 +108,8 @@ class Router:
         self._rng = rng
         self._limits = limits
         self.admission = admission
-        self._tallies: dict[str, dict[type, Tally]] = {door: {} for door in (*DOORS, OWN)}
+        self._routes: dict[str, dict[type, Route]] = {door: {} for door in (*DOORS, OWN)}
+        self._homes = Homes(partition_count)
         self._transactions = TransactionCalls(dispatcher, partition_count)
         self._keys = keys
         relay = Relay(self.run, partition_count, dispatcher.clock)
@@ -215,20 +174,20 @@ class Router:
         """
         request, door = type(ask.body), OWN if done is ignore else ask.asker.door
         try:
-            tally = self._tallies[door][request]
+            route = self._routes[door][request]
         except KeyError:
-            tally = self._new_tally(door, request)
-        if request in AUDITED and self._keys is not None:
+            route = self._new_route(door, request)
+        if route.is_audited and self._keys is not None:
             done = self._keys.audit.watching(ask, done)
         if ask.caller is not None and ask.caller.grant.everywhere < WRITE:
             confined = self._confinement.admit(ask, ask.caller, done)
             if confined is None:
                 return None
             done = confined
-        operation = REQUESTS.get(request)
+        operation, tally = route.operation, route.tally
         if operation is None:
             began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
-            return self._others.get(request, _not_served)(ask, _Counting(done, tally, began))
+            return self._others.get(request, _not_served)(ask, Counting(done, tally, began))
         body: Any = ask.body  # `Placed`; a cast would be a call.
         early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
         refusal = early(body) if early is not None else None
@@ -238,9 +197,9 @@ class Router:
             return None
         txn = txn_of(body) if txn_of is not None else None
         if txn is not None:
-            self._transactions.operate(ask, operation, txn, _Counting(done, tally, monotonic()))
+            self._transactions.operate(ask, operation, txn, Counting(done, tally, monotonic()))
             return None
-        wait_ms = wait_of(body) if wait_of is not None else 0
+        wait_ms: int = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
             operation = READS[operation.waiting]
         args = operation.arguments(body)
@@ -249,22 +208,24 @@ class Router:
         elif operation.grows:
             args = (*args, min(self._limits.value_bytes_max, ask.asker.value_bytes_max))
         assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
-        if operation.slot is None:
+        if operation.slot is not None:
+            partition = partition_of_slot(operation.slot(body), self._partition_count)
+        elif route.names_key:
             partition = partition_of(body.namespace, operation.name(body), self._partition_count)
         else:
-            partition = partition_of_slot(operation.slot(body), self._partition_count)
+            partition = self._homes.partition_of(body.namespace, operation.name(body))
         dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
-        finished = _Answering(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
+        finished = Answering(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
         if operation.effect == "write":
             call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
         else:
             call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
         return call if wait_ms else None
 
-    def _new_tally(self, door: str, request: type) -> Tally:
-        tally = self.admission.counts.of_request(door, request)
-        self._tallies.setdefault(door, {})[request] = tally
-        return tally
+    def _new_route(self, door: str, request: type) -> Route:
+        route = Route(request, self.admission.counts.of_request(door, request))
+        self._routes.setdefault(door, {})[request] = route
+        return route
 
     # --- several partitions in parallel: linearizable per key, but not across keys ---
 

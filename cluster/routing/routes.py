@@ -1,0 +1,96 @@
+"""What the router knows about a type of request, and how it counts the answers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.gate.needs import AUDITED
+from cluster.primitives.operation import to_answer
+from cluster.primitives.table import REQUESTS
+from flo.wire.routing import partition_of
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from cluster.gate.counts import Tally
+    from cluster.primitives.operation import Answer, DoneCallback, Operation
+    from cluster.routing.calls import Outcome
+
+NAMES_MAX: Final = 1024
+_NAME_BYTES_MAX: Final = 256
+"""Limits on the names whose partitions a node remembers."""
+
+
+class Route:
+    """One type of request through one door."""
+
+    __slots__ = ("is_audited", "names_key", "operation", "tally")
+
+    def __init__(self, request: type, tally: Tally) -> None:
+        self.tally = tally
+        self.is_audited = request in AUDITED
+        self.operation: Operation | None = REQUESTS.get(request)
+        """None unless the request is one call of one partition."""
+        self.names_key = hasattr(request, "key")
+
+
+class Homes:
+    """The partitions of queues, streams and the like. A few such names get most requests, and a
+    look-up is much cheaper than the hash. Keys are too many for that."""
+
+    __slots__ = ("_partition_count", "known")
+
+    def __init__(self, partition_count: int) -> None:
+        self._partition_count = partition_count
+        self.known: dict[bytes, int] = {}
+
+    def partition_of(self, namespace: bytes, name: bytes) -> int:
+        joined = namespace + b"\x00" + name
+        partition = self.known.get(joined)
+        if partition is None:
+            partition = partition_of(namespace, name, self._partition_count)
+            if len(joined) <= _NAME_BYTES_MAX:
+                if len(self.known) >= NAMES_MAX:
+                    self.known.clear()
+                self.known[joined] = partition
+        return partition
+
+
+class Answering:
+    """Makes the client's answer of the outcome of a call, and counts it."""
+
+    __slots__ = ("began", "done", "operation", "tally")
+
+    def __init__(
+        self, operation: Operation, done: DoneCallback, tally: Tally, began: float
+    ) -> None:
+        self.operation = operation
+        self.done = done
+        self.tally = tally
+        self.began = began
+
+    def __call__(self, outcome: Outcome) -> None:
+        answer = outcome if isinstance(outcome, Refusal) else to_answer(self.operation, outcome)
+        tally = self.tally
+        if isinstance(answer, Refusal) or not self.began:
+            tally.count(answer, self.began)
+        else:
+            # As in `Tally.count`: one call less for each request.
+            tally.prompt += 1
+            if tally.prompt >= tally.next_timed:
+                tally.time(self.began)
+        self.done(answer)
+
+
+class Counting:
+    """Counts the answer to a request that is not one call."""
+
+    __slots__ = ("began", "done", "tally")
+
+    def __init__(self, done: DoneCallback, tally: Tally, began: float) -> None:
+        self.done = done
+        self.tally = tally
+        self.began = began
+
+    def __call__(self, answer: Answer) -> None:
+        self.tally.count(answer, self.began)
+        self.done(answer)
