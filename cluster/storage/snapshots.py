@@ -14,7 +14,9 @@ from __future__ import annotations
 import logging
 import os
 import re
+from contextlib import suppress
 from hashlib import blake2b
+from threading import Thread
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.state.errors import CorruptState
@@ -24,12 +26,15 @@ from cluster.storage.lmdb_store import read_copy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from io import FileIO
     from pathlib import Path
 
 _log = logging.getLogger("flo.storage")
 
 _DIGEST_BYTES = 16
 _READ_BYTES = 1 << 20
+LARGE_BYTES = 4 << 20
+"""Freeing a smaller file takes a few milliseconds at most."""
 _UNFINISHED = ".tmp"
 _NAME = re.compile(r"^(\d{1,20})-(\d{1,20})-([0-9a-f]{32})\.snapshot$")
 
@@ -212,7 +217,7 @@ class FileCopy:
         return info
 
     def discard(self) -> None:
-        self._path.unlink(missing_ok=True)
+        _delete(self._path)
 
 
 class FileSource:
@@ -226,7 +231,7 @@ class FileSource:
         return os.pread(self._file.fileno(), count, offset)
 
     def close(self) -> None:
-        self._file.close()
+        _close(self._file)
 
 
 class FileIncoming:
@@ -267,7 +272,32 @@ class FileIncoming:
 
     def discard(self) -> None:
         self._file.close()
-        self.path.unlink(missing_ok=True)
+        _delete(self.path)
+
+
+def _close(file: FileIO) -> None:
+    """Closes a file without blocking the event loop.
+
+    The last close of a deleted file frees its space, which takes most of a second for a gigabyte.
+    """
+    if not file.closed:
+        told = os.fstat(file.fileno())
+        if not told.st_nlink and told.st_size >= LARGE_BYTES:
+            Thread(target=file.close, name="flo-free", daemon=True).start()
+        else:
+            file.close()
+
+
+def _delete(path: Path) -> None:
+    """Removes the name of a file at once, and leaves its space to `_close`."""
+    held: FileIO | None = None
+    with suppress(OSError):
+        held = path.open("rb", buffering=0)
+    try:
+        path.unlink(missing_ok=True)
+    finally:
+        if held is not None:
+            _close(held)
 
 
 def _parse(path: Path) -> SnapshotInfo | None:

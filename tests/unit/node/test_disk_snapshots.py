@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from hashlib import blake2b
@@ -18,7 +19,14 @@ from cluster.state.store import Table
 from cluster.storage import trust
 from cluster.storage.lmdb_store import LmdbStore, read_copy
 from cluster.storage.sealed_files import DataDirectoryError
-from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged, SnapshotInfo, ignore_level
+from cluster.storage.snapshots import (
+    LARGE_BYTES,
+    DiskSnapshots,
+    FileCopy,
+    SnapshotDamaged,
+    SnapshotInfo,
+    ignore_level,
+)
 from tests.unit.state.helpers import START_MS, commands_entry, level_entry, put
 
 BOOT = "boot-1"
@@ -202,6 +210,40 @@ def test_snapshot_stays_readable_while_a_newer_one_replaces_it(
     assert source.info == info
     assert blake2b(first + rest, digest_size=16).digest() == info.digest
     source.close()
+
+
+@pytest.mark.parametrize("size", [LARGE_BYTES - 1, LARGE_BYTES])
+@pytest.mark.parametrize("what", ["sent", "received", "copied"])
+def test_space_of_a_large_file_is_freed_by_another_thread(
+    snapshots: DiskSnapshots, monkeypatch: pytest.MonkeyPatch, what: str, size: int
+) -> None:
+    """The event loop would be silent for so long that the node loses its leaderships."""
+    started: list[threading.Thread] = []
+    monkeypatch.setattr(threading.Thread, "start", lambda thread: started.append(thread))
+    files = len(os.listdir("/dev/fd"))
+    info = snapshots.latest = SnapshotInfo(1, 1, size, bytes(16))
+    path = snapshots.path_of(info)
+    if what == "received":
+        incoming = snapshots.receive(info)
+        os.truncate(incoming.path, size)
+        incoming.discard()
+        incoming.discard()
+    else:
+        path.touch()
+        os.truncate(path, size)
+        if what == "copied":
+            FileCopy(snapshots, path, 1).discard()
+        else:
+            snapshots.open().close()
+            assert not started, "a file that has a name keeps its space"
+            source = snapshots.open()
+            path.unlink()
+            source.close()
+    assert names(snapshots) == []
+    assert len(os.listdir("/dev/fd")) - files == len(started) == (size >= LARGE_BYTES)
+    for thread in started:
+        thread.run()
+    assert len(os.listdir("/dev/fd")) == files
 
 
 def received(
