@@ -17,8 +17,8 @@ class IdleNode(TypedDict):
 
 def cpu_ns(pid: int) -> int:
     """The time that the threads of a process have run. /proc/PID/stat counts in steps of 10 ms."""
-    threads = Path(f"/proc/{pid}/task").iterdir()
-    return sum(int((each / "schedstat").read_text().split()[0]) for each in threads)
+    threads = Path(f"/proc/{pid}/task").glob("*/schedstat")
+    return sum(int(each.read_text().split()[0]) for each in threads)
 
 
 async def run_idle(cluster: LocalCluster, *, settle_s: float, seconds: float) -> list[IdleNode]:

@@ -43,6 +43,7 @@ from cluster.storage.files import free_bytes
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
+from cluster.upkeep.lull import Lull
 from flo._version import full_version
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -141,6 +142,7 @@ class Assembly:
         self._ticking = Ticking(
             self.groups, self._handler.pulses, self.turns, devices.network, clock
         )
+        self.lull = Lull(clock)
         self.storing = Storing(self.groups, clock)
         self.upgrade = Upgrade(
             config.node_id,
@@ -381,8 +383,11 @@ class Assembly:
         self.clocks.tick()
         try:
             self.upgrade.tick()
-            self.storing.tick()
-            self.compaction.tick()
+            has_work = self.compaction.has_work or self.storing.is_behind
+            self.lull.tick(self.turns.count, has_work=has_work)
+            if not self.lull.spares_tick:
+                self.storing.tick()
+                self.compaction.tick()
         except Exception as error:
             # After a failed sync or a bug, the content of the store is uncertain.
             self._on_failure(error)

@@ -12,7 +12,7 @@ from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from cluster.addresses import Member
     from cluster.control.topology import Topology
@@ -56,6 +56,7 @@ class NodeDescription:
         self._pending_upgrade = pending_upgrade
         self._leaders: list[NodeId] = []
         self._leader_changes = 0
+        self._basis: list[object] = []
         self.known = knowledge.Known((), ())
         self.findings: list[Finding] = []
         """Both as of the last `find`."""
@@ -126,7 +127,7 @@ class NodeDescription:
 
     def own_report(self) -> bytes:
         """The message that tells other nodes about this one."""
-        rows = [self._replica(number, digest=False) for number in sorted(self._partitions)]
+        rows = [self._row(number) for number in sorted(self._partitions)]
         return self._reports.encode(
             self._version,
             build(),
@@ -162,9 +163,7 @@ class NodeDescription:
     def _known(self) -> knowledge.Known:
         topology = self._topology
         own = topology.node_id
-        rows: dict[int, dict[int, dict[str, object]]] = {}
-        for number in self._partitions:
-            rows.setdefault(number, {})[own] = self._replica(number, digest=False)
+        told: dict[int, list[list[object]]] = {}
         there = {own}
         nodes = [knowledge.Node(own, version=self._version, vitals=self.with_last_cut(self.vitals))]
         for member in topology.members:
@@ -180,16 +179,33 @@ class NodeDescription:
                 nodes.append(knowledge.Node(node, None, version, ahead_ms, apart, vitals))
             else:
                 nodes.append(knowledge.Node(node, self._absence(node), version))
-            for cells in report.rows if report is not None else ():
+            if report is not None:
+                told[node] = report.rows
+        partitions = self._known_partitions(told, there, {each.node: each.apart for each in nodes})
+        differ_s = self._reports.releases_differ_s(self._version)
+        return knowledge.Known(nodes, partitions, differ_s)
+
+    def _known_partitions(
+        self, told: dict[int, list[list[object]]], there: set[int], cuts: dict[int, tuple[int, ...]]
+    ) -> "Sequence[knowledge.Partition]":
+        """Those of the last look, unless anything has changed that they are made of."""
+        topology = self._topology
+        own = {number: self._row(number) for number in self._partitions}
+        elsewhere = [n for n in range(topology.partition_count) if n not in own]
+        basis: list[object] = [own, told, there, cuts]
+        basis += [self._dispatcher.leader_of(number) for number in elsewhere]
+        if basis == self._basis:
+            return self.known.partitions
+        self._basis = basis
+        rows = {number: {topology.node_id: row} for number, row in own.items()}
+        for node, report in told.items():
+            for cells in report:
                 row = dict(zip(COLUMNS, cells, strict=False))
                 rows.setdefault(cast("int", row["partition"]), {})[node] = row
-        cuts = {each.node: each.apart for each in nodes}
-        partitions = [
+        return [
             self._partition(number, replicas, rows.get(number, {}), there, cuts)
             for number, replicas in enumerate(topology.replicas)
         ]
-        differ_s = self._reports.releases_differ_s(self._version)
-        return knowledge.Known(nodes, partitions, differ_s)
 
     def _partition(
         self,
@@ -273,10 +289,20 @@ class NodeDescription:
         }
 
     def _replica(self, number: int, *, digest: bool) -> dict[str, object]:
+        partition, replica = self._partitions[number], self._row(number)
+        replica["posts"] = partition.look(read_count)
+        if digest:
+            # While a snapshot is installed, the state is closed.
+            usable = partition.broken is None
+            replica["digest"] = partition.replica.digest() if usable else None
+        return replica
+
+    def _row(self, number: int) -> dict[str, object]:
+        """The `COLUMNS` of a replica. None of them reads its state."""
         partition = self._partitions[number]
         group = partition.group
         time_ahead = self._clocks.ahead.get(number)
-        replica: dict[str, object] = {
+        return {
             "partition": number,
             "replicas": list(group.config.replicas),
             "leader": group.leader,
@@ -291,7 +317,6 @@ class NodeDescription:
             "applied_index": group.applied_index,
             "last_index": group.last_index,
             "waiting": partition.unanswered,
-            "posts": partition.look(read_count),
             "commands": partition.commands_applied,
             "reads": partition.reads_served,
             "disk_full": partition.disk_full or partition.log_full,
@@ -302,11 +327,6 @@ class NodeDescription:
             "time_ahead_ms": 0 if time_ahead is None else time_ahead.ahead_ms,
             "time_ahead_by": 0 if time_ahead is None else time_ahead.node_id,
         }
-        if digest:
-            # While a snapshot is installed, the state is closed.
-            usable = partition.broken is None
-            replica["digest"] = partition.replica.digest() if usable else None
-        return replica
 
 
 def _ago(seconds: float) -> str:

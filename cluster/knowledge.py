@@ -28,6 +28,9 @@ class Replica(NamedTuple):
         return self.takes_part and not self.learning and self.broken is None
 
 
+_WELL: Final = tuple(Replica(0))[1:]
+
+
 class Partition(NamedTuple):
     """One partition. `leader` is 0 if no node knows one."""
 
@@ -40,6 +43,13 @@ class Partition(NamedTuple):
     """Nodes with a replica that are there, but have not told its state."""
     cut: tuple[int, ...] = ()
     """Nodes with a replica that run without a connection to the leader."""
+
+    @property
+    def is_well(self) -> bool:
+        """Whether it has a leader, and every replica has told the defaults."""
+        if not self.leader or self.away or self.untold or self.cut or not self.replicas:
+            return False
+        return all(each[1:] == _WELL for each in self.replicas)
 
     @property
     def size(self) -> int:

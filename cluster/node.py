@@ -287,7 +287,8 @@ class NodeCore:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.
                 self.router.secrets.wrap_retired()
-        self._advice.tell_broken(self._parts.groups)
+        if not self._parts.lull.spares_tick:
+            self._advice.tell_broken(self._parts.groups)
         self._chronicle.tick()
         self._send_report()
 

@@ -2,10 +2,10 @@
 
 import asyncio
 import time
-from pathlib import Path
 from typing import NamedTuple
 
 from bench.cluster_view import replicas_of
+from bench.idle import cpu_ns
 from bench.measured_cluster import MeasuredCluster
 
 _CALM_S = 1.0
@@ -58,8 +58,4 @@ async def idle_percent(cluster: MeasuredCluster, seconds: float) -> float:
 
 def _fine_cpu_s(cluster: MeasuredCluster) -> dict[int, float]:
     """Exact to the nanosecond, but without threads that have ended."""
-    found: dict[int, float] = {}
-    for node, process in cluster.processes.items():
-        threads = Path(f"/proc/{process.pid}/task").glob("*/schedstat")
-        found[node] = sum(int(each.read_text().split()[0]) for each in threads) / 1e9
-    return found
+    return {node: cpu_ns(process.pid) / 1e9 for node, process in cluster.processes.items()}

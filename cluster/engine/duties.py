@@ -40,13 +40,20 @@ class Duties:
         self._reports = reports
         self._is_needed = False
         self._looks = 0
+        self._asked: tuple[list[int], bool] = ([], False)
+        self._duty: Duty | None = None
         self._read_at: dict[int, int] = {}
         self._suspected: dict[int, tuple[int, bool]] = {}
 
     def look(self) -> Duty | None:
         """None as long as this node has never needed an engine."""
+        asked = self._adopted(), self._api.was_called()
+        if asked != self._asked or not self._parts.lull.spares_tick:
+            self._asked, self._duty = asked, self._work_out(*asked)
+        return self._duty
+
+    def _work_out(self, adopted: list[int], serves_api: bool) -> Duty | None:
         self._looks += 1
-        adopted, serves_api = self._adopted(), self._api.was_called()
         self._is_needed = self._is_needed or serves_api or bool(adopted) or self._is_called()
         if not self._is_needed:
             return None

@@ -30,6 +30,10 @@ from cluster.knowledge import Known, Partition
 
 def find(known: Known) -> list[Finding]:
     """Everything that is wrong, in the order of the table."""
+    # Most partitions have nothing that any row could find.
+    named = {number for each in known.nodes for number in each.vitals.behind}
+    others = [each for each in known.partitions if not each.is_well or each.number in named]
+    known = known._replace(partitions=others)
     return [finding for row in TABLE for finding in row.find(known)]
 
 

@@ -36,10 +36,13 @@ class Storing:
         self._clock = clock
         self._turn: list[int] = []
         self._stored_at: dict[int, float] = {}
+        self.is_behind = False
+        """Whether the last tick ran out of time."""
 
     def tick(self) -> None:
         """Stores the changes of the next few partitions, except those that stored recently."""
         now = begun = self._clock.monotonic()
+        self.is_behind = False
         for _ in range(ceil(len(self._partitions) / _LOOKS_PER_ROUND)):
             if not self._turn:
                 self._turn = list(self._partitions)
@@ -49,4 +52,5 @@ class Storing:
                 self._partitions[number].store()
                 now = self._clock.monotonic()
                 if now > begun + _WORK_S:
+                    self.is_behind = True
                     break

@@ -31,13 +31,19 @@ class Ticking:
         self._network = network
         self._clock = clock
         self._ticked_at = self._pulsed_at = self._woke_at = clock.monotonic()
+        self._pulse = b""
+        self._pulse_of = self._idle_of = -1
+        """The count of turns when the pulse was made, and when all partitions were idle. Both hold
+        until the next turn, or until all partitions are woken."""
 
     @property
     def is_idle(self) -> bool:
         """True if no partition needs the next tick."""
-        for partition in self._partitions.values():
-            if not partition.is_asleep and not self._waits_for_nothing(partition):
-                return False
+        if self._idle_of != self._turns.count:
+            for partition in self._partitions.values():
+                if not partition.is_asleep and not self._waits_for_nothing(partition):
+                    return False
+            self._idle_of = self._turns.count
         return not self._pulses.is_waiting
 
     def pulse(self) -> None:
@@ -46,15 +52,19 @@ class Ticking:
         if now < self._pulsed_at + PULSE_S or not self._pulses.peers:
             return
         self._pulsed_at = now
+        if self._pulse_of != self._turns.count:
+            self._pulse, self._pulse_of = self._new_pulse(), self._turns.count
+        for node in self._pulses.peers:
+            self._network.send_packed(node, self._pulse)
+        self._network.flush()
+
+    def _new_pulse(self) -> bytes:
         pulse: list[object] = [PULSE]
         for partition in self._partitions.values():
             if partition.group.is_leader and not partition.broken:
                 pulse.append(partition.partition_id)
                 pulse.append(partition.group.term)
-        packed = pack_message(pulse)
-        for node in self._pulses.peers:
-            self._network.send_packed(node, packed)
-        self._network.flush()
+        return pack_message(pulse)
 
     def tick(self) -> None:
         now, pulses = self._clock.monotonic(), self._pulses
@@ -63,6 +73,7 @@ class Ticking:
         wakes_all = pulses.has_news or now >= self._woke_at + _SLEEP_S
         if wakes_all:
             pulses.has_news, self._woke_at = False, now
+            self._pulse_of = self._idle_of = -1
         for partition in self._partitions.values():
             if (wakes_all or not partition.is_asleep) and partition.takes_part and partition.tick():
                 self._turns.request(partition)

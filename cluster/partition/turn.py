@@ -125,6 +125,8 @@ class Turns:
         self._preparing = False
         self._executor = executor
         self.policy = SyncPolicy()
+        self.count = 0
+        """Turns so far."""
 
     def request(self, partition: "Partition") -> None:
         """Notes that `partition` has work; a turn runs before the event loop polls again."""
@@ -155,6 +157,7 @@ class Turns:
         self._scheduled = False
         if self._stopped:
             return
+        self.count += 1
         news, self._news = self._news, {}
         until = self._clock.monotonic() + _WORK_S
         try:

@@ -141,6 +141,10 @@ class Compaction:
         self._wanted: dict[int, int] = {}
         """By partition, an entry that a backup wants the snapshot to have."""
 
+    @property
+    def has_work(self) -> bool:
+        return self._busy or bool(self._wanted or self._received or self._installing)
+
     def tick(self) -> None:
         """Starts the next job, if none is running."""
         if self._stopped:

@@ -140,7 +140,7 @@ class SmallNode:
         parts = Assembly(config, topology, data, devices, handler, on_failure=_fail)
         self.partitions, self.turns, self.storing = parts.partitions, parts.turns, parts.storing
         self.forwarding, self.dispatcher = parts.forwarding, parts.dispatcher
-        self.postman = parts.postman
+        self.parts, self.postman = parts, parts.postman
         self.router, self.request_turn = parts.router, parts.request_turn
         for partition in self.partitions.values():
             self.turns.request(partition)

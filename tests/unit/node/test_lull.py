@@ -1,0 +1,56 @@
+"""What an idle node leaves out."""
+
+from cluster.findings.table import find
+from cluster.knowledge import Known, Node, Partition, Replica, Vitals
+from cluster.upkeep.lull import BEGINS_AFTER_S, Lull
+from flo.wire.messages import KvPut
+from tests.unit.node.kit import ManualClock
+from tests.unit.node.small_cluster import SmallCluster
+
+
+def looks(cluster: SmallCluster, ticks: int) -> int:
+    """In how many of these ticks, 16 a second, node 1 looks at all replicas."""
+    count = 0
+    for _ in range(ticks):
+        cluster.clock.advance(1 / 16)
+        for node in cluster.nodes.values():
+            node.parts.tick()
+        cluster.settle()
+        count += not cluster.nodes[1].parts.lull.spares_tick
+    return count
+
+
+def test_an_idle_node_looks_once_a_second_until_its_next_turn() -> None:
+    cluster = SmallCluster()
+    looks(cluster, 16 * 8)
+    assert looks(cluster, 32) == 2
+    cluster.run(KvPut(b"default", b"key", b"value"))
+    assert looks(cluster, 32) == 32
+
+
+def test_no_lull_begins_while_a_job_waits() -> None:
+    clock = ManualClock()
+    lull = Lull(clock)
+    for _ in range(4 * int(BEGINS_AFTER_S)):
+        clock.advance(0.5)
+        lull.tick(0, has_work=True)
+        assert not lull.spares_tick
+
+
+def test_known_partitions_are_made_anew_only_after_a_change() -> None:
+    cluster = SmallCluster()
+    looks(cluster, 16)
+    describe = cluster.nodes[1].parts.describe
+    describe.find()
+    before = describe.known.partitions
+    describe.find()
+    assert describe.known.partitions is before
+    cluster.nodes[1].parts.partitions[0].broken = "damaged"
+    assert "replica_stopped" in [each.code for each in describe.find()]
+
+
+def test_a_partition_that_seems_well_has_the_findings_of_its_nodes() -> None:
+    well = Partition(0, 1, (Replica(1), Replica(2), Replica(3)))
+    assert well.is_well
+    found = find(Known([Node(1), Node(2, vitals=Vitals(behind=(0,))), Node(3)], [well]))
+    assert [each.code for each in found] == ["replica_behind"]
