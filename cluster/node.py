@@ -193,6 +193,7 @@ class NodeCore:
         self._reports = handler.reports
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
         self._gateway = self._new_gateway()
+        self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
         self._http = HttpServer(config, self._gateway, self.monitor)
 

@@ -125,6 +125,8 @@ class Turns:
         self._preparing = False
         self._executor = executor
         self.policy = SyncPolicy()
+        self.on_answered: Callable[[], None] | None = None
+        """Called at the end of a turn, to write its answers before the event loop polls again."""
         self.count = 0
         """Turns so far."""
 
@@ -178,6 +180,8 @@ class Turns:
             # A failed sync may have dropped the data, so never sync again: stop. Any other
             # exception is a bug that lost work of this turn: stop as well.
             self._fail(error)
+        if self.on_answered is not None:
+            self.on_answered()
 
     def _finish(self, partitions: "dict[Partition, None]") -> None:
         for partition in partitions:
@@ -272,6 +276,8 @@ class Turns:
             return
         for partition in waiting:
             self.request(partition)
+        if self.on_answered is not None:
+            self.on_answered()
 
     def _prepare_segment(self) -> None:
         self._preparing = True
