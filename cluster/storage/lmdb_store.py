@@ -27,7 +27,7 @@ from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.files import DiskFailed, SyncFailed
 from cluster.storage.lmdb_errors import DAMAGE, means_broken_disk, means_full
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
-from cluster.storage.trust import Trust
+from cluster.storage.trust import LossWatch, Trust
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -211,6 +211,7 @@ class LmdbStore:
                 self._trust.revoke()
                 self._tables.complete()
             self.lengthen()
+            self._watch = LossWatch(self._file)
         except BaseException as failure:
             self._env.close()
             if isinstance(failure, DAMAGE):
@@ -245,6 +246,8 @@ class LmdbStore:
         except lmdb.Error as error:
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO
             raise OSError(code, f"copying the state: {error}") from error
+        if self._watch.rules_out_loss():
+            return
         try:
             self._env.sync(True)
         except lmdb.Error as error:
@@ -254,6 +257,7 @@ class LmdbStore:
     def discard(self) -> None:
         """Closes without a sync, since the content is about to be replaced."""
         self.end_write()
+        self._watch.close()
         self._env.close()
 
     def close(self) -> None:
@@ -262,6 +266,7 @@ class LmdbStore:
         If the sync fails, the content is discarded at the next start.
         """
         self.end_write()
+        self._watch.close()
         try:
             self._env.sync(True)
         except lmdb.Error as error:

@@ -13,6 +13,9 @@ made them. So the content is not trusted either if
 from __future__ import annotations
 
 import logging
+import os
+import resource
+import sys
 from contextlib import contextmanager, suppress
 from shutil import copyfile
 from typing import TYPE_CHECKING
@@ -26,6 +29,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _BOOT, _CLEAN, _OPENING = "boot", "clean", "opening"
+_UNUSED_AT = 4095
+"""A byte of LMDB's first page, which has only a short header."""
+_FILES_AMPLE = 8192
+"""With a lower limit of open files, a node with many partitions has none to spare."""
 
 
 def distrust(folder: Path) -> None:
@@ -147,6 +154,39 @@ class Trust:
         for file in self._content:
             file.unlink(missing_ok=True)
         sync_path(self._path)
+
+
+class LossWatch:
+    """Tells that the disk has lost no writes of a content, without writing those that wait.
+
+    Linux reports a failed write of any part of a file to the next sync of any part, once for each
+    descriptor that was open at that time. So it is enough to sync one byte. Create the watch when
+    the content is opened.
+    """
+
+    def __init__(self, content: Path) -> None:
+        self._descriptor = -1
+        files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if sys.platform == "linux" and files >= _FILES_AMPLE:
+            self._descriptor = os.open(content, os.O_RDWR | os.O_DSYNC)
+
+    def rules_out_loss(self) -> bool:
+        """If false, only a sync of the whole file, by another descriptor, can tell. Blocks."""
+        if self._descriptor < 0:
+            return False
+        try:
+            byte = os.pread(self._descriptor, 1, _UNUSED_AT)
+            return os.pwrite(self._descriptor, byte, _UNUSED_AT) == 1
+        except OSError:
+            # The kernel reports it only once, so a later success would prove nothing.
+            self.close()
+            return False
+
+    def close(self) -> None:
+        descriptor, self._descriptor = self._descriptor, -1
+        if descriptor >= 0:
+            with suppress(OSError):
+                os.close(descriptor)
 
 
 def _write_synced(path: Path, text: str) -> None:

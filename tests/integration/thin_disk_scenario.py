@@ -12,6 +12,11 @@ from pathlib import Path
 import pytest
 
 from bench.local_cluster import LocalCluster
+from cluster.control.topology import CONTROL
+from cluster.doors.gateway import allow_files
+from cluster.state.store import Table
+from cluster.storage.files import SyncFailed
+from cluster.storage.lmdb_store import LmdbStore
 from flo import FloClient
 from tests.integration.kit import eventually
 
@@ -55,8 +60,13 @@ def _run(*command: str) -> None:
 async def scenario(directory: Path) -> None:
     volume = ThinVolume(directory)
     with LocalCluster(1, 1, parent_dir=directory, keep=True) as cluster:
-        cluster.stop(1)
         state = cluster.directory / "node-1" / "state"
+
+        async def has_all_states() -> bool:
+            return (state / str(CONTROL) / "data.mdb").exists()
+
+        await eventually("the control partition has its state", has_all_states)
+        cluster.stop(1)
         before = state.rename(state.with_name("state.before"))
         state.mkdir()
         volume.mount(state)
@@ -90,6 +100,27 @@ async def scenario(directory: Path) -> None:
         assert "emptied, to be rebuilt" in (cluster.directory / "node-1.log").read_text()
 
 
+def copy_after_a_loss(directory: Path) -> None:
+    """A copy notices the loss though it does not sync the state, and others have heard of it."""
+    allow_files()
+    (directory / "state").mkdir(parents=True)
+    volume = ThinVolume(directory)
+    volume.mount(directory / "state")
+    store = LmdbStore(directory / "state" / "0000", boot_id="boot")
+    with (directory / "copy").open("wb") as copy:
+        store.copy_to(copy.fileno())
+        volume.fill()
+        with store.write() as txn:
+            txn.put(Table.KV, b"key", os.urandom(_KEYS * _VALUE_BYTES))
+        with pytest.raises(subprocess.CalledProcessError):
+            _run("sync", str(store.path / "data.mdb"))
+        volume.free()
+        with pytest.raises(SyncFailed):
+            store.copy_to(copy.fileno())
+    store.discard()
+
+
 if __name__ == "__main__":
+    copy_after_a_loss(Path(sys.argv[1]) / "copied")
     asyncio.run(scenario(Path(sys.argv[1])))
     sys.stdout.write("done\n")
