@@ -285,7 +285,8 @@ _LIMITS = (
         "log_bytes_max",
         Kind.BYTES,
         256 * _MIB,
-        "Log size above which it is compacted, or half the size of the states if that is more.",
+        "Log size above which it is compacted, or half the size of the states if that is more."
+        " Fast writes raise it to at most four times the states, if the disk has room.",
     ),
     _limit("scan_page_bytes_max", Kind.BYTES, 200_000, "Size of a page of a scan."),
     _limit("answer_bytes_max", Kind.BYTES, 8 * _MIB, "Size of the values in one answer."),
