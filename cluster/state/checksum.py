@@ -3,7 +3,7 @@ is stored under another key."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cluster.state.errors import CorruptState
 from flo.wire.crc import crc32
@@ -11,26 +11,16 @@ from flo.wire.crc import crc32
 if TYPE_CHECKING:
     from cluster.state.store import Table
 
-_SHORT_BYTES: Final = 256
-"""Copying a shorter body costs less than a second call."""
-
-
-def checksum_of(key: bytes, body: bytes) -> int:
-    """The CRC-32 of key and body."""
-    if len(body) < _SHORT_BYTES:
-        return crc32(key + body)
-    return crc32(body, crc32(key))
-
 
 def seal(key: bytes, body: bytes) -> bytes:
     """The stored form of a value: CRC-32 of key and body, then the body."""
-    return checksum_of(key, body).to_bytes(4, "little") + body
+    return crc32(body, crc32(key)).to_bytes(4, "little") + body
 
 
 def unseal(table: Table, key: bytes, stored: bytes) -> bytes:
     """The body of a stored value. Raises `CorruptState` naming table and key."""
     body = stored[4:]
-    if len(stored) < 4 or checksum_of(key, body) != (
+    if len(stored) < 4 or crc32(body, crc32(key)) != (
         stored[0] | stored[1] << 8 | stored[2] << 16 | stored[3] << 24
     ):
         raise corrupt(table, key, "the checksum does not match")

@@ -6,7 +6,7 @@ a restart only changes from then on are known.
 
 from __future__ import annotations
 
-from array import array
+from collections import deque
 from typing import Final
 
 MOVED: Final = b"w"
@@ -21,41 +21,32 @@ _LONG_BYTES: Final = 256
 class Recent:
     """The latest changes of one kind: keys that were written, or keys that are gone."""
 
-    __slots__ = ("_begun", "_count", "_keys", "_most", "_revisions", "_seen")
+    __slots__ = ("_begun", "_changes", "_most", "_seen")
 
     def __init__(self, most: int = CHANGES_MAX, revision: int = 0) -> None:
         self._most = most
-        # Two rings, in which change number `n` has the place `n % most`. A change makes no object.
-        self._revisions = array("Q")
-        self._keys: list[bytes] = []
-        self._count = 0
+        self._changes: deque[tuple[int, bytes]] = deque(maxlen=most)
         self._begun = self._seen = revision
 
     @property
     def floor(self) -> int:
         """All changes with a higher revision are known."""
-        return self._revision_before(self._most) if self._count >= self._most else self._begun
+        changes = self._changes
+        return changes[0][0] if len(changes) == self._most else self._begun
 
     def add(self, revision: int, full: bytes) -> None:
         """Notes a change of a full key. Revisions never decrease."""
-        for _ in range(1 + len(full) // _LONG_BYTES):
-            if self._count < self._most:
-                self._revisions.append(revision)
-                self._keys.append(full)
-            else:
-                place = self._count % self._most
-                self._revisions[place] = revision
-                self._keys[place] = full
-            self._count += 1
+        self._changes.append((revision, full))
+        if len(full) >= _LONG_BYTES:
+            for _ in range(len(full) // _LONG_BYTES):
+                self._changes.append((revision, full))
 
     def since(self, revision: int, prefix: bytes) -> dict[bytes, int]:
         """The keys with this prefix that changed after `revision`, each with its latest change."""
         found: dict[bytes, int] = {}
-        for back in range(1, len(self._keys) + 1):
-            changed = self._revision_before(back)
+        for changed, full in reversed(self._changes):
             if changed <= revision:
                 break
-            full = self._keys[(self._count - back) % self._most]
             if full.startswith(prefix) and full not in found:
                 found[full] = changed
         return found
@@ -63,14 +54,10 @@ class Recent:
     def has_moved(self, revision: int) -> bool:
         """Whether half of what is remembered is new since this was true last."""
         half = self._most // 2
-        if self._count < half or self._revision_before(half) <= self._seen:
+        if len(self._changes) < half or self._changes[-half][0] <= self._seen:
             return False
         self._seen = revision
         return True
-
-    def _revision_before(self, back: int) -> int:
-        """The revision of the latest change if `back` is 1, of the one before it if 2."""
-        return self._revisions[(self._count - back) % self._most]
 
 
 class RecentChanges:

@@ -26,8 +26,9 @@ from cluster.primitives.kv.kept import (
     add_marks,
     take_marks,
 )
-from cluster.state.checksum import checksum_of, corrupt, seal, unseal
+from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
+from flo.wire.crc import crc32
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -170,7 +171,7 @@ def _decode(full: bytes, row: bytes) -> Record:
         raise corrupt(_table_of(full), full, f"a record of {len(row)} bytes")
     header: tuple[int, int, int, int, int] = _unpack_record(row)
     crc, version, expires_at_ms, created_ms, writes = header
-    if crc != checksum_of(full, row[4:]):
+    if crc != crc32(row[4:], crc32(full)):
         raise corrupt(_table_of(full), full, "the checksum does not match")
     if writes <= WRITES_MAX:
         return Record(version, expires_at_ms, row[_HEADER_BYTES:], created_ms, writes)
