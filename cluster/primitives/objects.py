@@ -2,8 +2,8 @@
 
 Their records are stored in the keyspace, under keys that begin with NUL, which no namespace does.
 So names may be as long as keys, and are sorted. Records change often (counts, the last sequence
-number), so they are kept decoded in memory, and changed ones are written after entries were
-applied.
+number), so they are kept decoded in memory, and changed ones are written before anything but a
+command reads the state.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class Objects(Generic[T]):
             self._changed.pop(full, None)
 
     def flush(self, txn: WriteTransaction) -> None:
-        """Writes changed records: before a scan over names, and after entries were applied."""
+        """Writes changed records: before a scan over names, and in `Context.flush`."""
         for full, record in self._changed.items():
             keyspace.put(txn, full, Record(0, 0, record.encode()))
         self._changed.clear()

@@ -70,6 +70,8 @@ def apply(replica: Replica, log: list[Entry], group: int) -> list[list[Result]]:
     while len(results) < len(log):
         start = len(results)
         results += replica.apply(log[start : start + group], log[-1].index)
+        with replica.view():  # This makes rows of what the entries have left in memory.
+            pass
     return results
 
 
