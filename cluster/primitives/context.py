@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.group.fresh import FreshEntries
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, Bounds
 from cluster.primitives.kv.databases import Ledger
@@ -48,6 +49,7 @@ class Context(BaseContext):
         "changed",
         "effects_run",
         "expiry",
+        "fresh_entries",
         "functions",
         "graves",
         "groups",
@@ -84,6 +86,7 @@ class Context(BaseContext):
         self.leases = Leases()
         self.streams: Objects[Stream] = Objects(decode_stream)
         self.groups: Objects[Group] = Objects(decode_group)
+        self.fresh_entries = FreshEntries()
         self.opened_groups: dict[tuple[bytes, bytes], Opened] = {}
         """By full key of the stream and name of the group."""
         self.functions: Objects[Function] = Objects(decode_function)
@@ -122,6 +125,8 @@ class Context(BaseContext):
         self.leases.load()
         self.streams.load()
         self.groups.load()
+        self.opened_groups.clear()
+        self.fresh_entries.load()
         self.functions.load()
         self.posts.load(txn)
         self.quiet.clear()

@@ -179,8 +179,10 @@ def ack(context: Context, command: AckCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return _NOT_FOUND
-    for each in ids:
-        work.acknowledge(each)
+    for of in ids:
+        entry = None if work.drop_fresh(of) else work.find(of)
+        if entry is not None:
+            work.drop(of, entry)
     renew_lease(work, consumer)
     work.finish()
     return _DONE

@@ -51,6 +51,9 @@ delayed after a failure, while nothing else of its lane is delivered; a dead let
 EXCLUSIVE: Final = int(GroupMode.EXCLUSIVE)
 KEY_SHARED: Final = int(GroupMode.KEY_SHARED)
 
+FIRST_TOKEN: Final = 1
+"""The token of a record's first delivery."""
+
 NO_SLOT: Final = 2**32 - 1
 
 ENTRY_TIMER: Final = 3

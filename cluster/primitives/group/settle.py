@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import letters
 from cluster.primitives.group.lease import renew_lease
-from cluster.primitives.group.rows import DUE, EXCLUSIVE, LEASED
+from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, LEASED
 from cluster.primitives.group.work import find_group, open_group
 from flo.wire.outcomes import Outcome, Retries
 from flo.wire.status import Reason
@@ -55,6 +55,8 @@ def _apply(work: GroupWork, consumer: bytes, report: Report) -> bool:
     """Applies one report; false if it is lost. What no longer exists is not lost."""
     ms, sequence, token, outcome, _ = report
     of = (ms, sequence)
+    if outcome == _DONE and token <= FIRST_TOKEN and work.drop_fresh(of):
+        return True
     entry = work.find(of)
     if entry is None:
         if outcome == _DONE:

@@ -14,6 +14,7 @@ from cluster.primitives.group.rows import (
     DELAYED,
     DUE,
     ENTRY_TIMER,
+    FIRST_TOKEN,
     KEY_SHARED,
     LEASED,
     NO_SLOT,
@@ -87,20 +88,19 @@ class GroupWork(GroupCounts):
         """Delivers a record: for the first time, or again if it has an entry. Returns the token of
         the delivery."""
         context, key = self.context, self.prefix + head.packed_id
-        entry = Entry(LEASED, 0, 1, 0, slot=slot, consumer=consumer, excused=0)
+        entry = Entry(LEASED, 0, FIRST_TOKEN, 0, slot=slot, consumer=consumer, excused=0)
         if before is None:
             letters.forget_any(context, self.group, head.id)
             self.group.pending += 1
+            self._begin(entry, self.timeout_ms)
+            context.fresh_entries.add(context, key, entry)
         else:
             self._free(key, before)
             self.count_entry(before.consumer, -1)
             entry.deliveries, entry.excused = before.deliveries + 1, before.excused
+            self._begin(entry, self.timeout_ms)
+            self._put(key, entry)
         self.count_entry(consumer, 1)
-        self._begin(key, entry, self.timeout_ms)
-        if before is None:
-            rows.insert_entry(context.txn, key, entry)
-        else:
-            rows.put_entry(context.txn, key, entry)
         return entry.deliveries
 
     @property
@@ -130,19 +130,24 @@ class GroupWork(GroupCounts):
         """Makes an entry leased, delayed or paused for `ms` from now."""
         key, held = rows.entry_key(self.prefix, of), entry.moved(state)
         self._free(key, entry)
-        self._begin(key, held, ms)
-        rows.put_entry(self.context.txn, key, held)
+        self._begin(held, ms)
+        self._put(key, held)
 
-    def acknowledge(self, of: Id) -> None:
-        """Deletes the entry of a record, if it has one."""
-        key = rows.entry_key(self.prefix, of)
-        entry = rows.find_entry(self.context.txn, key)
-        if entry is not None:
-            self._drop(key, entry)
+    def drop_fresh(self, of: Id) -> bool:
+        """Like `drop`, without a look at any row; false unless the entry is in `FreshEntries`."""
+        entry = self.context.fresh_entries.take(rows.entry_key(self.prefix, of))
+        if entry is None:
+            return False
+        self.free_slot(entry.slot)
+        self._count_out(entry)
+        return True
 
     def drop(self, of: Id, entry: Entry) -> None:
         """Deletes the entry of a record that is done."""
-        self._drop(rows.entry_key(self.prefix, of), entry)
+        key = rows.entry_key(self.prefix, of)
+        self._free(key, entry)
+        rows.delete_entry(self.context.txn, key)
+        self._count_out(entry)
 
     def give_back(self, of: Id, entry: Entry, delay_ms: int = 0) -> None:
         """Returns the record for redelivery, or makes it a dead letter after its last allowed
@@ -268,20 +273,21 @@ class GroupWork(GroupCounts):
         self.write()
         self.context.groups.changed(self.opened.full, self.group)
 
-    def _drop(self, key: bytes, entry: Entry) -> None:
-        self._free(key, entry)
-        rows.delete_entry(self.context.txn, key)
+    def _count_out(self, entry: Entry) -> None:
         self.group.pending -= 1
         self.count_entry(entry.consumer, -1)
 
-    def _begin(self, key: bytes, entry: Entry, ms: int) -> None:
-        """Sets an entry's times and its timer, and counts it in its slot; the caller writes it."""
+    def _put(self, key: bytes, entry: Entry) -> None:
+        """Writes an entry and its timer, after `_free`."""
         context = self.context
-        if ms == NEVER_MS:
-            entry.due_ms = NEVER_MS
-        else:
-            entry.due_ms = context.stamp_ms + ms
+        if rows.has_timer(entry):
             context.timers.insert(context.txn, entry.due_ms, ENTRY_TIMER, key)
+        rows.put_entry(context.txn, key, entry)
+
+    def _begin(self, entry: Entry, ms: int) -> None:
+        """Sets the times of an entry that stays in its state for `ms`, and updates its slot."""
+        context = self.context
+        entry.due_ms = NEVER_MS if ms == NEVER_MS else context.stamp_ms + ms
         if entry.state == LEASED:
             entry.delivered_ms = context.stamp_ms
             self.take_slot(entry.slot, entry.consumer)
