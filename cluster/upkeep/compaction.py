@@ -236,23 +236,35 @@ class Compaction:
                 # The state needs these entries, even if a received snapshot covers them: a full
                 # disk can keep it from applying committed ones.
                 continue
-            if index > partition.replica.stored_index:
-                # One partition at a time, so that other work on the event loop can run in between.
-                partition.store()
-                if index <= partition.replica.stored_index:
-                    self._next_look = 0.0
-                    return
-                continue
-            latest = partition.snapshots.latest
-            if latest is not None and index <= latest.last_index:
-                wal.group(number).compact(index)
-                self._next_look = 0.0
-                self._request_turn(number)
-            else:
-                self._take(number, partition)
+            if self._compact(number, partition, index):
                 return
         if wal.plan_release():
             self._run(wal.release, lambda _: None)
+
+    def _compact(self, number: int, partition: Partition, index: int) -> bool:
+        """Takes a step towards a log that begins after `index`. True if it took long or began a
+        job: other work on the event loop then runs before the next partition's step."""
+        log, replica, latest = (
+            self._wal.group(number),
+            partition.replica,
+            partition.snapshots.latest,
+        )
+        held = 0 if latest is None else latest.last_index
+        # As far as it goes: under fast writes, `index` could stay ahead of every snapshot.
+        covered = min(index, held, replica.stored_index)
+        if covered > log.base_index:
+            log.compact(covered)
+            self._next_look = 0.0
+            self._request_turn(number)
+            return False
+        if index > replica.stored_index:
+            partition.store()
+            if index > replica.stored_index:
+                return False
+            self._next_look = 0.0
+        if index > held:
+            self._take(number, partition)
+        return True
 
     def _take(self, number: int, partition: Partition) -> None:
         def copied(copy: Copy) -> None:

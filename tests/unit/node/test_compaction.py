@@ -415,10 +415,6 @@ def test_snapshot_holds_what_was_applied_though_nothing_had_stored_it(
     assert partition.replica.stored_index == 0
     keeper.look()
     latest = keeper.snapshots(0).latest
-    keeper.executor.run_next()
-    keeper.look()
-    assert latest is None
-    latest = keeper.snapshots(0).latest
     assert latest is not None
     assert latest.last_index == partition.replica.applied_index
 
