@@ -362,8 +362,8 @@ class Assembly:
 
     @property
     def is_idle(self) -> bool:
-        """True if no partition needs the next tick."""
-        return self._ticking.is_idle
+        """True if no partition needs the next tick, and no call."""
+        return self._ticking.is_idle and not self.dispatcher.has_parked
 
     def tick(self) -> None:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""

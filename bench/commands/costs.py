@@ -30,7 +30,7 @@ from bench.queue_length import QueueLengthPlan, run_queue_length
 @click.option(
     "--settle",
     type=click.FloatRange(0),
-    default=5.0,
+    default=8.0,
     metavar="S",
     help="Seconds before that, in which the nodes store their first entries.",
 )

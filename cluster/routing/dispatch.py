@@ -196,6 +196,10 @@ class Dispatcher(CallOwner):
             if self._reach.is_cut_off(partition):
                 self._parked.send_back(partition, now)
 
+    @property
+    def has_parked(self) -> bool:
+        return bool(self._parked.calls)
+
     def calls_under_way(self) -> list[Call]:
         """The unanswered calls that do not block."""
         return [call for call in self._deadlines.calls() if not call.waits]

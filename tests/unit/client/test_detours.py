@@ -116,3 +116,16 @@ async def test_a_late_delivery_is_given_back_unless_the_caller_has_it(block_ms: 
             await until_it_gets_calls(client, frozen)
             assert len(frozen.of_type(QueueSettle)) == bool(block_ms)
             frozen.drop_connections()
+
+
+async def test_behind_much_data_only_an_election_moves_calls() -> None:
+    async with FakeCluster(2, partition_count=1) as cluster:
+        frozen, other = led_by_first(cluster)
+        async with FloClient(frozen.address) as client:
+            await client.kv.put("key", b"opens the session")
+            frozen.script = lambda _: Hold()
+            putting = asyncio.gather(*(client.kv.put("key", bytes(60_000)) for _ in range(5)))
+            await other.until(lambda _: len(other.of_type(wire.PartitionTableRequest)) > 3)
+            assert not other.of_type(wire.KvPut)
+            cluster.lead(other.address)
+            await putting

@@ -15,7 +15,7 @@ from tests.unit.client.clock import Clock
 class NoPool:
     """Connects to nothing."""
 
-    def any_channel(self) -> None:
+    def any_channel(self, avoid: object = None) -> None:
         return None
 
 

@@ -3,7 +3,6 @@
 from cluster.findings.table import find
 from cluster.knowledge import Known, Node, Partition, Replica, Vitals
 from cluster.upkeep.lull import BEGINS_AFTER_S, Lull
-from flo.wire.messages import KvPut
 from tests.unit.node.kit import ManualClock
 from tests.unit.node.small_cluster import SmallCluster
 
@@ -24,7 +23,8 @@ def test_an_idle_node_looks_once_a_second_until_its_next_turn() -> None:
     cluster = SmallCluster()
     looks(cluster, 16 * 8)
     assert looks(cluster, 32) == 2
-    cluster.run(KvPut(b"default", b"key", b"value"))
+    cluster.nodes[1].request_turn(0)
+    cluster.settle()
     assert looks(cluster, 32) == 32
 
 

@@ -117,6 +117,7 @@ def test_a_node_without_a_replica_asks_the_others_until_they_have_elected() -> N
     ((node, second),) = calls.network.take()
     assert (node, second[0]) == (3, FORWARD)
     calls.reply(3, second[2], NOT_LEADER, 2)
+    assert calls.dispatcher.has_parked
     assert not calls.network.take()
     calls.tick()
     ((node, third),) = calls.network.take()
