@@ -289,7 +289,8 @@ class PartitionReads:
         """Runs one query. Reads change nothing, so a bug costs only this answer, not the
         replica."""
         try:
-            return cast("Result", READS[code].run(view, args))
+            run = READS[code].run
+            return cast("Result", run(view, args))
         except BUGS:
             logger.exception("partition %d: query 0x%x failed", self._partition_id, code)
             return (Reason.INTERNAL,)

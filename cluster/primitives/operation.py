@@ -133,8 +133,9 @@ def to_answer(operation: Operation, result: Result) -> Answer:
         if code == EMPTY and operation.empty is not None:
             return operation.empty
         return refusal_of(result)
+    answer = operation.answer
     try:
-        return operation.answer(result)
+        return answer(result)
     except (LookupError, TypeError, ValueError):
         # The result stored for this sequence number belongs to another kind of command.
         return OTHER_OPERATION

@@ -16,7 +16,7 @@ def bytes_of(args: Iterable[object]) -> int:
     """Approximate size of a command's arguments in memory, which is also an upper bound of their
     size in the log. It decides how many posts an entry makes, so a change needs a new level."""
     size = 0
-    for arg in args:
+    for arg in tuple(args):
         if type(arg) is bytes:
             size += len(arg)
         elif type(arg) is tuple or type(arg) is list:

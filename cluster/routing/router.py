@@ -107,6 +107,7 @@ class Router:
         self._confinement = Confinement(describe.level)
         self._rng = rng
         self._limits = limits
+        self._answer_bytes_max: int = limits.answer_bytes_max
         self.admission = admission
         self._routes: dict[str, dict[type, Route]] = {door: {} for door in (*DOORS, OWN)}
         self._homes = Homes(partition_count)
@@ -202,18 +203,17 @@ class Router:
         wait_ms: int = wait_of(body) if wait_of is not None else 0
         if wait_ms and operation.waiting is not None:
             operation = READS[operation.waiting]
-        args = operation.arguments(body)
+        arguments, name_of = operation.arguments, operation.name
+        args = arguments(body)
         if operation.bounded:
-            args = (*args, min(self._limits.answer_bytes_max, ask.asker.answer_bytes_max))
+            args = (*args, min(self._answer_bytes_max, ask.asker.answer_bytes_max))
         elif operation.grows:
             args = (*args, min(self._limits.value_bytes_max, ask.asker.value_bytes_max))
         assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
-        if operation.slot is not None:
-            partition = partition_of_slot(operation.slot(body), self._partition_count)
-        elif route.names_key:
-            partition = partition_of(body.namespace, operation.name(body), self._partition_count)
+        if operation.slot is None:
+            partition = self._homes.partition_of(body.namespace, name_of(body))
         else:
-            partition = self._homes.partition_of(body.namespace, operation.name(body))
+            partition = partition_of_slot(operation.slot(body), self._partition_count)
         dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
         finished = Answering(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
         if operation.effect == "write":

@@ -15,27 +15,26 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer, DoneCallback, Operation
     from cluster.routing.calls import Outcome
 
-NAMES_MAX: Final = 1024
-_NAME_BYTES_MAX: Final = 256
-"""Limits on the names whose partitions a node remembers."""
+NAMES_MAX: Final = 16_384
+_NAME_BYTES_MAX: Final = 128
+"""Limits on the names whose partitions a node remembers; they take at most 4 MiB."""
 
 
 class Route:
     """One type of request through one door."""
 
-    __slots__ = ("is_audited", "names_key", "operation", "tally")
+    __slots__ = ("is_audited", "operation", "tally")
 
     def __init__(self, request: type, tally: Tally) -> None:
         self.tally = tally
         self.is_audited = request in AUDITED
         self.operation: Operation | None = REQUESTS.get(request)
         """None unless the request is one call of one partition."""
-        self.names_key = hasattr(request, "key")
 
 
 class Homes:
-    """The partitions of queues, streams and the like. A few such names get most requests, and a
-    look-up is much cheaper than the hash. Keys are too many for that."""
+    """The partitions of recent keys, queues and streams. Few names get most requests, and a look-up
+    is much cheaper than the hash."""
 
     __slots__ = ("_partition_count", "known")
 

@@ -69,11 +69,12 @@ def encode_answer(
         raise LocalProtocolError(f"revision {revision} has no {op.name}: it cannot be answered")
     if codec.missing is not None and answer == codec.missing:
         return encode_refusal(revision, request_id, _MISSING, extended=extended)
-    encode = codec.encode_extended if extended else None
+    encode = codec.encode_result
     if detailed and codec.encode_detailed is not None:
         encode = codec.encode_detailed
-    data = codec.encode_result(answer) if encode is None else encode(answer)
-    return response_frame(revision, request_id, Status.OK, data)
+    elif extended and codec.encode_extended is not None:
+        encode = codec.encode_extended
+    return response_frame(revision, request_id, Status.OK, encode(answer))
 
 
 def encode_refusal(

@@ -236,7 +236,8 @@ class ServerConnection:
             if op is None or codec is None:
                 raise not_served(code, version)
             check_namespace(payload.namespace)
-            body = codec.decode_request(payload, self._value_bytes_max)
+            decode = codec.decode_request
+            body = decode(payload, self._value_bytes_max)
         except ProtocolError as error:
             if error.closes:
                 return Rejected(version, 0, error.refusal, close=True)

@@ -24,7 +24,6 @@ REQUEST_HEADER: Final = Struct("<IIQIHBBQ")
 RESPONSE_HEADER: Final = Struct("<IIQIBBBBQ")
 
 _HEAD: Final = Struct("<IIQ").pack
-_CRC: Final = Struct("<I").pack
 _REQUEST_TAIL: Final = Struct("<HBBQ").pack
 _RESPONSE_TAIL: Final = Struct("<BBHQ").pack
 
@@ -73,7 +72,7 @@ def _frame(request_id: int, tail: bytes, payload: bytes) -> bytes:
         crc = crc32(payload, crc32(head + tail))
     else:
         crc = crc32(head + tail + payload)
-    return head + _CRC(crc) + tail + payload
+    return head + crc.to_bytes(4, "little") + tail + payload
 
 
 class FrameBuffer:
