@@ -77,11 +77,11 @@ class _Viewing:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        if error is not None:
+        if isinstance(error, Exception):
             _report(self.store, error)
 
 
-def _report(store: Store, error: BaseException) -> None:
+def _report(store: Store, error: Exception) -> None:
     """Ends a read of `store` with an error of the replica's long read. The store notes damage, and
     raises `CorruptState` in place of LMDB's errors about it."""
     reading = store.read()
@@ -289,7 +289,8 @@ class Replica:
         self._reading.close()
 
     def view(self, *, whole: bool = True) -> _Viewing:
-        """The applied state and its time in unix milliseconds. The block must not await.
+        """The applied state and its time in unix milliseconds. The block must not await, and
+        must not apply or store.
 
         Unless it is `whole`, the rows of sessions and of the state machine's numbers may be older:
         no query reads them, and they change with every entry.
