@@ -342,7 +342,7 @@ def test_a_new_leader_refuses_nothing_before_it_knows_the_level(monkeypatch):
     cluster.run(KvPut(b"ns", b"key", b"to have a session"))
     (partition,) = cluster.nodes[1].partitions.values()
     with monkeypatch.context() as patched:
-        patched.setattr(partition.group._core._library, "_SyncObj__noopIDx", 1 << 60)
+        patched.setattr(partition.group._core, "noop_index", 1 << 60)
         patched.setattr(partition, "refuse_new", lambda *_: (Reason.UNKNOWN_OP, b"too early"))
         answers = cluster.start(KvPut(b"ns", b"key", b"value"))
         cluster.tick()
