@@ -254,6 +254,7 @@ class Replica:
             return
         self._finish()
         self._usable = False
+        self._changes.write_late()  # They count for the pace, and the store can still be read.
         pace, nbytes = self._pace, self.unstored_bytes
         if pace is not None:
             pace.begin()

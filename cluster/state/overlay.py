@@ -233,6 +233,12 @@ class Overlay(WriteTransaction):
             elif rows not in changes.late:
                 changes.late.append(rows)
 
+    def write_late(self) -> None:
+        """Writes all `LateRows` now."""
+        for changes in self._tables:
+            if changes is not None:
+                self._write_late(changes)
+
     def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
         for key, value in rows:
             self.put(table, key, value)
