@@ -15,6 +15,7 @@ from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
+    from contextlib import AbstractContextManager
     from types import TracebackType
 
     from cluster.partition.store_pace import StorePace
@@ -59,16 +60,20 @@ def _digest_steps(txn: ReadTransaction) -> Iterator[str]:
 
 
 class _Viewing:
-    """A block that reads the applied state."""
+    """A block that reads the applied state. At its end, `reading` turns LMDB's errors about a
+    damaged file into `CorruptState`."""
 
-    __slots__ = ("changes", "stamp_ms", "store")
+    __slots__ = ("changes", "reading", "stamp_ms")
 
-    def __init__(self, store: Store, changes: Overlay, stamp_ms: int) -> None:
-        self.store = store
+    def __init__(
+        self, reading: AbstractContextManager[ReadTransaction], changes: Overlay, stamp_ms: int
+    ) -> None:
+        self.reading = reading
         self.changes = changes
         self.stamp_ms = stamp_ms
 
     def __enter__(self) -> tuple[ReadTransaction, int]:
+        self.reading.__enter__()
         return self.changes, self.stamp_ms
 
     def __exit__(
@@ -77,8 +82,7 @@ class _Viewing:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        if isinstance(error, Exception):
-            _report(self.store, error)
+        self.reading.__exit__(kind, error, traceback)
 
 
 def _report(store: Store, error: Exception) -> None:
@@ -290,15 +294,14 @@ class Replica:
         self._reading.close()
 
     def view(self, *, whole: bool = True) -> _Viewing:
-        """The applied state and its time in unix milliseconds. The block must not await, and
-        must not apply or store.
+        """The applied state and its time in unix milliseconds. The block must not await.
 
         Unless it is `whole`, the rows of sessions and of the state machine's numbers may be older:
         no query reads them, and they change with every entry.
         """
         assert self._usable, "this replica stopped at an error: open it again"
         self._finish(whole=whole)
-        return _Viewing(self._store, self._changes, self._machine.stamp_ms)
+        return _Viewing(self._store.read(), self._changes, self._machine.stamp_ms)
 
     def digest(self) -> str:
         """A digest of the whole state: equal on replicas with the same applied index."""
