@@ -8,9 +8,8 @@ from cluster.raft.pulses import PULSE_S, Pulses
 
 if TYPE_CHECKING:
     from cluster.clock import Clock
-    from cluster.devices import Network
     from cluster.partition.partition import Partition
-    from cluster.partition.turn import Turns
+    from cluster.partition.turn import Network, Turns
 
 _SLEEP_S: Final = 1.0
 """A sleeping partition is looked at after so long, as something in its state may have expired."""

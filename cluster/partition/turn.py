@@ -43,7 +43,9 @@ in the next one."""
 
 
 class Network(Protocol):
-    """The part of the peer network that a turn uses."""
+    """The part of the peer network that turns and ticks use."""
+
+    def connected(self, node_id: "NodeId") -> bool: ...
 
     def send_packed(self, node_id: "NodeId", packed: bytes) -> bool:
         """Queues a packed message for this turn; false when the peer is not connected."""
