@@ -62,9 +62,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 TICK_S = 0.02
-IDLE_TICK_S = 0.06
-"""Interval while no partition needs ticks: short enough for heartbeats and to notice missing
-nodes."""
+IDLE_TICK_S = 0.08
+"""Interval while no partition needs ticks: short enough for pulses."""
 _OPEN_AGAIN_S = 5.0
 
 

@@ -67,7 +67,7 @@ class Ticking:
 
     def tick(self) -> None:
         now, pulses = self._clock.monotonic(), self._pulses
-        pulses.pass_time(now - self._ticked_at)
+        pulses.pass_time(now, now - self._ticked_at)
         self._ticked_at = now
         wakes_all = pulses.has_news or now >= self._woke_at + _SLEEP_S
         if wakes_all:

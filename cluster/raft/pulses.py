@@ -12,7 +12,7 @@ from cluster.raft.types import NodeId
 
 PULSE_S: Final = 0.05
 """The least time between two pulses."""
-PATIENCE_S: Final = 0.35
+PATIENCE_S: Final = 0.38
 """A node that is not heard for so long is silent."""
 _PATIENCE_MAX_S: Final = 1.0
 _FORGETTING: Final = 0.01
@@ -24,13 +24,15 @@ _LATE_S: Final = 0.15
 
 
 class _Peer:
-    __slots__ = ("is_silent", "leads", "pause_s", "pulse", "quiet_s", "was_heard")
+    __slots__ = ("heard_at", "is_silent", "leads", "pause_s", "pulse", "quiet_s", "was_heard")
 
     def __init__(self) -> None:
         self.pulse: list[object] = []
         """The last one; empty before the first."""
         self.leads: dict[int, int] = {}
-        self.was_heard = True
+        self.heard_at = 0.0
+        self.was_heard = False
+        """Since the last tick."""
         self.is_silent = False
         self.quiet_s = 0.0
         self.pause_s = 0.0
@@ -60,11 +62,11 @@ class Pulses:
     def disconnected(self, node: NodeId) -> None:
         self.peers.pop(node, None)
 
-    def heard(self, node: NodeId) -> None:
+    def heard(self, node: NodeId, now: float) -> None:
         """Notes any message of a node: a pulse may wait behind much other data."""
         peer = self.peers.get(node)
         if peer is not None:
-            peer.was_heard = True
+            peer.was_heard, peer.heard_at = True, now
             if peer.is_silent:
                 peer.is_silent, self.has_news = False, True
 
@@ -75,7 +77,7 @@ class Pulses:
             peer.leads = decode_pulse(pulse[1:])
             peer.pulse, self.has_news = pulse, True
 
-    def pass_time(self, seconds: float) -> None:
+    def pass_time(self, now: float, seconds: float) -> None:
         step_s = min(seconds, _STEP_MAX_S)
         self.is_waiting = False
         for peer in self.peers.values():
@@ -83,7 +85,7 @@ class Pulses:
             if peer.was_heard:
                 if peer.pause_s < peer.quiet_s < _PATIENCE_MAX_S:
                     peer.pause_s = peer.quiet_s
-                peer.was_heard, peer.quiet_s = False, 0.0
+                peer.was_heard, peer.quiet_s = False, min(now - peer.heard_at, step_s)
             elif peer.pulse:
                 peer.quiet_s += step_s
                 self.is_waiting = self.is_waiting or peer.quiet_s > PATIENCE_S - _LATE_S

@@ -44,6 +44,7 @@ class NodePeerHandler:
     def __init__(self, directory: DataDirectory, topology: "Topology", clock: "Clock") -> None:
         self._directory = directory
         self._topology = topology
+        self._clock = clock
         self.clocks = PeerClocks(clock)
         self.news = PeerNews(topology, self.clocks, clock)
         self.reports = Reports(clock)
@@ -142,7 +143,7 @@ class NodePeerHandler:
         logger.error("node %d refuses this node: %s", node_id, refused.message)
 
     def on_messages(self, node_id: "NodeId", messages: "list[list[object]]") -> None:
-        self.pulses.heard(node_id)
+        self.pulses.heard(node_id, self._clock.monotonic())
         for message in messages:
             try:
                 self._take(node_id, message)
