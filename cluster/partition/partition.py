@@ -383,7 +383,7 @@ class Partition:
 
     def retire(self, why: str) -> None:
         """Stops this replica: it serves no requests and sends nothing any more."""
-        self.broken = why
+        self.broken, self.is_asleep = why, False  # The next pulse must omit it.
         self.transfer.close()
         self.replica.thaw()  # Another thread may close its store next.
         self._reads.refuse_all()

@@ -140,7 +140,10 @@ class Turns:
             self._call_soon(self._run)
 
     def tick(self) -> None:
-        """Tries again to write records that found no space."""
+        """Tries again what found no space: records, and the log's next segment. No turn may come
+        for that, as the node refuses writes meanwhile."""
+        if not self._stopped:
+            self._prepare_segment()
         if self._found_no_space is not None and self._clock.monotonic() >= self._write_again_at:
             for partition in self._waiting:
                 self.request(partition)
@@ -176,8 +179,7 @@ class Turns:
             self._network.flush()
             self._sync(news)
             self._finish(news)
-            if self._wal.needs_segment() and not self._preparing:
-                self._prepare_segment()
+            self._prepare_segment()
         except Exception as error:
             # A failed sync may have dropped the data, so never sync again: stop. Any other
             # exception is a bug that lost work of this turn: stop as well.
@@ -282,6 +284,8 @@ class Turns:
             self.on_answered()
 
     def _prepare_segment(self) -> None:
+        if not self._wal.needs_segment() or self._preparing:
+            return
         self._preparing = True
         future = self._executor.submit(self._wal.prepare_next_segment)
         future.add_done_callback(

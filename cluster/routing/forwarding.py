@@ -196,6 +196,8 @@ class Forwarding:
         waiting = self.wait_here(partition, asked, waiter)
         self._waiting.setdefault(waiter.node, {})[waiter.call_id] = waiting
         waiting.start()
+        # A call that is parked without a try needs ticks too, and the partition may be asleep.
+        self._request_turn(partition.partition_id)
 
     def _on_end(self, node: NodeId, message: list[object]) -> None:
         if len(message) != 3 or type(message[2]) is not int:

@@ -6,11 +6,14 @@ from random import Random
 
 import pytest
 
+from cluster.gate.ask import Ask, Asker
 from cluster.levels import LEVELS, PULSES
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.pulses import Pulses
+from cluster.state.commands import encode_entry
 from cluster.storage.memory_files import Crash
+from flo.wire.run_messages import RunTake, Served, Tasks
 from tests.simulation.node import RARE_THINGS, WAL
 from tests.simulation.releases import PRESENT
 from tests.simulation.world import World, unpacked
@@ -112,6 +115,35 @@ def test_a_write_wakes_one_partition_and_reaches_every_state():
     assert idle.sleeps()
 
 
+def test_a_forwarded_call_that_waits_without_a_try_ends_on_time():
+    idle = Idle()
+    (leader,) = idle.leaders()
+    take = RunTake(b"ns", 0, (Served(b"f"),), b"worker", wait_ms=100)
+    for _ in range(3):  # The first one opens a session, which wakes the partition.
+        answers = []
+        idle.nodes[leader % 3 + 1].ask(Ask(take, None, Asker()), answers.append)
+        idle.run(0.2)
+        assert answers == [Tasks(())]
+        idle.run(0.4)
+
+
+def test_a_sleeping_node_notices_that_its_full_disk_has_space_again():
+    idle = Idle()
+    node = idle.nodes[idle.leaders()[0]]
+    node.storage.space_bytes = 0
+    while node.wal.has_room(1 << 20):
+        for _ in range(20):
+            node.group.propose(encode_entry(0, ()))
+        node.turns.request(node.partition)
+        idle.run(STEP_S)
+    idle.run(3)
+    assert idle.sleeps()
+    assert node.partition.log_full
+    node.storage.space_bytes = None
+    idle.run(3)
+    assert not node.partition.log_full
+
+
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("phase", range(3))
 def test_a_silent_leader_is_replaced_within_half_a_second_by_one_election(nodes, phase):
@@ -176,6 +208,18 @@ def test_pulses_do_not_vouch_for_a_replica_that_has_stopped():
     idle.world.check = lambda: None
     idle.run(1.5)
     assert set(idle.leaders()) - {old}
+
+
+@pytest.mark.parametrize("delay_s", [0, 0.5])
+def test_the_next_pulse_omits_a_replica_that_has_stopped_in_its_sleep(delay_s):
+    idle = Idle()
+    idle.run(delay_s)
+    (old,) = idle.leaders()
+    term, pulses = idle.nodes[old].group.term, idle.nodes[old % 3 + 1].handler.pulses
+    idle.nodes[old].partition.retire("stopped")
+    idle.world.check = lambda: None
+    idle.run(0.12)
+    assert not pulses.vouches(old, 0, term)
 
 
 def test_a_leader_whose_followers_have_stopped_gives_up_a_read():
