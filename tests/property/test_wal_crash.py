@@ -43,7 +43,7 @@ class GroupState(NamedTuple):
 
     @property
     def last(self) -> tuple[int, int]:
-        return self.entries[-1][:2] if self.entries else self.base
+        return (self.entries[-1].index, self.entries[-1].term) if self.entries else self.base
 
     def until(self, index: int) -> tuple[Entry, ...]:
         return self.entries[: max(0, index - self.base[0])]

@@ -29,7 +29,8 @@ async def a_node_hangs(cluster: Cluster) -> Seen:
     async with cluster.client() as patient:
         for key in keys:
             await patient.kv.put(key, b"v")
-    async with cluster.client(timeout_ms=500) as client:
+    # Shorter than our client takes to go around the node.
+    async with cluster.client(timeout_ms=300) as client:
         await cluster.please("pause node 1")
         seen = await asyncio.gather(*(failure(client.kv.get(key)) for key in keys))
         connected = client.is_connected

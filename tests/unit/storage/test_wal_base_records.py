@@ -80,7 +80,7 @@ def _terms(*segments: list[bytes]) -> tuple[tuple[int, int], list[tuple[int, int
     assert (group.last_index, group.last_term) == last
     assert group.durable_index == group.last_index
     assert group.hard_state.term == 9
-    return base, [entry[:2] for entry in entries]
+    return base, [(entry.index, entry.term) for entry in entries]
 
 
 def _refused(*segments: list[bytes]) -> WalDamaged:
