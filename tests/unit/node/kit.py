@@ -184,8 +184,9 @@ class FakePartition:
         self.messages.append((sender, message))
         return True
 
-    def tick(self) -> None:
+    def tick(self) -> bool:
         self.ticks += 1
+        return True
 
     def take(self) -> list[Asked]:
         """All that waits for an answer; it is forgotten here."""

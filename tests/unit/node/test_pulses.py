@@ -8,6 +8,7 @@ import pytest
 
 from cluster.gate.ask import Ask, Asker
 from cluster.levels import LEVELS, PULSES
+from cluster.primitives.kv.queries import GET
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.pulses import Pulses
@@ -222,18 +223,18 @@ def test_the_next_pulse_omits_a_replica_that_has_stopped_in_its_sleep(delay_s):
     assert not pulses.vouches(old, 0, term)
 
 
-def test_a_leader_whose_followers_have_stopped_gives_up_a_read():
+def test_a_leader_whose_followers_have_stopped_resigns_after_a_read():
     idle = Idle()
     (leader,) = idle.leaders()
     idle.world.check = lambda: None
     for node in idle.nodes.values():
         if node.node_id != leader:
             node.partition.retire("stopped")
-    idle.nodes[leader].group.read(1)
-    idle.nodes[leader].partition.is_asleep = False
-    idle.nodes[leader].partition._reads.refuse_lost = lambda: None
     idle.run(1.2)
-    assert idle.nodes[leader].group.take_lost_reads() == [1]
+    assert idle.nodes[leader].group.is_leader
+    idle.nodes[leader].dispatcher.read(0, GET, (b"n", b"key"), None, lambda _: None)
+    idle.run(1.2)
+    assert not idle.nodes[leader].group.is_leader
 
 
 def test_an_earlier_release_gets_heartbeats_and_no_pulses():
