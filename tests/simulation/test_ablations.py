@@ -12,7 +12,7 @@ from tests.simulation.shrink import failure_of
 
 pytestmark = interpreted_only("it replaces methods of the server")
 
-SEEDS = 250
+SEEDS = 350
 """At least twice as many as each needed when it was measured; see DESIGN.md."""
 NOTICED = (AssertionError, InvariantBrokenError, MalformedMessageError, Violation)
 
