@@ -41,6 +41,7 @@ from cluster.routing.router import Router
 from cluster.routing.scan_cursors import ScanCursors
 from cluster.storage.files import free_bytes
 from cluster.storage.sealed_files import DataDirectoryError
+from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.clocks import ClockWatch
 from cluster.upkeep.compaction import Compaction
 from cluster.upkeep.lull import Lull
@@ -265,7 +266,7 @@ class Assembly:
         try:
             self._control.open_control()
             partition = self._add(CONTROL)
-        except DataDirectoryError as error:
+        except (DataDirectoryError, WalFailed) as error:
             self._open_control_at = now + _OPEN_AGAIN_S
             logger.error("this node has no replica of the control partition yet: %s", error)
             return
