@@ -25,7 +25,7 @@ from bench.queue_length import QueueLengthPlan, run_queue_length
     type=click.FloatRange(0, min_open=True),
     default=20.0,
     metavar="S",
-    help="That are measured.",
+    help="Length of the measured window.",
 )
 @click.option(
     "--settle",

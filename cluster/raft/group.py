@@ -7,7 +7,7 @@ No method blocks or does I/O. `cluster/partition/turn.py` has the order of the c
 
 from collections.abc import Callable, Mapping
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cluster.raft import messages
 from cluster.raft.core import Core
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
     from cluster.clock import Clock
     from cluster.storage.group_log import GroupLog
     from cluster.storage.records import Entry
-
-_KINDS: Final = [bytes((kind,)) for kind in range(256)]
 
 
 def _always(_which: int) -> bool:
@@ -198,7 +196,7 @@ class RaftGroup:
         if not self._wal.has_room(len(payload)):
             raise LogFullError
         term = self._core.term
-        return Position(term, self._core.append(_KINDS[kind] + payload, term))
+        return Position(term, self._core.append(kind.to_bytes(1, "big") + payload, term))
 
     def read(self, token: Token) -> None:
         """Requests a read index; the token is returned by `take_reads` or `take_lost_reads`.

@@ -178,6 +178,7 @@ def test_a_pause_of_all_nodes_is_nobodys_silence():
     for link in idle.world.links.values():
         link.stalled = True
     idle.run(0.1)
+    assert not any(node.handler.pulses.silent() for node in idle.nodes.values())
     idle.heal()
     idle.run(1)
     assert idle.terms() == terms
