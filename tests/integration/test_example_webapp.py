@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from cluster.testing import free_ports
+from cluster.testing import HeldPorts
 from examples.webapp.app import create_app, node_config
 from tests.integration.kit import eventually
 
@@ -22,9 +22,8 @@ WORKERS = (1, 2, 3)
 class Workers:
     """The settings of three workers."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, ports: list[int]) -> None:
         self.directory = directory
-        ports = free_ports(9)
         self.web_ports = dict(enumerate(ports[:3], start=1))
         self._ports = dict(enumerate(ports[3:6], start=1))
         peer_ports = enumerate(ports[6:], start=1)
@@ -40,9 +39,14 @@ class Workers:
 
 
 @pytest.fixture
-async def web(tmp_path: Path) -> AsyncIterator[list[httpx.AsyncClient]]:
+def workers(tmp_path: Path) -> Iterator[Workers]:
+    with HeldPorts(9) as held:
+        yield Workers(tmp_path, held.numbers)
+
+
+@pytest.fixture
+async def web(workers: Workers) -> AsyncIterator[list[httpx.AsyncClient]]:
     """HTTP clients of three workers that run in this process."""
-    workers = Workers(tmp_path)
     clients: list[httpx.AsyncClient] = []
     async with AsyncExitStack() as stack:
         for worker in WORKERS:
@@ -73,8 +77,7 @@ async def test_a_profile_is_changed_by_who_has_seen_it_last(web: list[httpx.Asyn
     assert odd.status_code == 400
 
 
-async def test_health_tells_when_a_worker_can_serve(tmp_path: Path) -> None:
-    workers = Workers(tmp_path)
+async def test_health_tells_when_a_worker_can_serve(workers: Workers) -> None:
     apps = [create_app(node_config(workers.environment(worker))) for worker in WORKERS]
     async with AsyncExitStack() as stack:
         first = httpx.AsyncClient(transport=httpx.ASGITransport(apps[0]), base_url="http://web")
@@ -97,8 +100,8 @@ async def test_health_tells_when_a_worker_can_serve(tmp_path: Path) -> None:
 class Processes:
     """The workers as a server runs them."""
 
-    def __init__(self, directory: Path) -> None:
-        self._workers = Workers(directory)
+    def __init__(self, workers: Workers) -> None:
+        self._workers = workers
         self._running: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(self, worker: int) -> None:
@@ -142,8 +145,8 @@ class Processes:
 
 
 @pytest.fixture
-def processes(tmp_path: Path) -> Iterator[Processes]:
-    processes = Processes(tmp_path)
+def processes(workers: Workers) -> Iterator[Processes]:
+    processes = Processes(workers)
     try:
         yield processes
     finally:

@@ -62,10 +62,11 @@ async def test_endless_writes_keep_log_and_disk_bounded_and_a_start_short(tmp_pa
 
         await eventually("old snapshots are removed", one_for_each_partition)
         await all_level(nodes)
+        reached = {at: each.group.applied_index for at, each in nodes.running[1].partitions.items()}
         await nodes.stop(1, 2, 3)
         await nodes.start(1, 2, 3)
         for running in nodes.running.values():
-            for partition in running.partitions.values():
-                assert partition.group.applied_index > 400, "no replay from the beginning"
+            for number, partition in running.partitions.items():
+                assert partition.group.applied_index >= reached[number], "no replay"
         await check_written(nodes, 1_000)
         await all_level(nodes)
