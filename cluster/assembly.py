@@ -6,32 +6,27 @@ The devices and the node's data, which differ between them, are passed in.
 from __future__ import annotations
 
 import logging
-from dataclasses import replace
 from functools import partial
-from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.backup.service import Backups
 from cluster.clock import Pauses
 from cluster.control.keyring import Keyring
-from cluster.control.repairs import Repairs
 from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.describe import NodeDescription
 from cluster.devices import Flusher
 from cluster.gate.admission import Admission
 from cluster.levels import ACCESS, LEVELS
+from cluster.members import Members
 from cluster.partition.alarm import Alarm
-from cluster.partition.partition import Partition
 from cluster.partition.postman import Postman
 from cluster.partition.storing import Storing
 from cluster.partition.ticking import Ticking
-from cluster.partition.transactions import Budget
 from cluster.partition.turn import Turns
+from cluster.partition_maker import PartitionMaker
 from cluster.primitives.runs.posts import POSTED
-from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig
-from cluster.room import Room
 from cluster.routing.access import Access, gate_of
 from cluster.routing.access_calls import AccessCalls
 from cluster.routing.dispatch import Dispatcher
@@ -55,6 +50,7 @@ if TYPE_CHECKING:
     from cluster.control.topology import Topology
     from cluster.devices import Data, Devices
     from cluster.levels import Level
+    from cluster.partition.partition import Partition
     from cluster.partition.snapshot_transfer import TransferConfig
     from cluster.raft.types import NodeId
     from cluster.routing.access import ControlData
@@ -97,12 +93,16 @@ class Assembly:
         self._devices = devices
         self._handler = handler
         self._on_failure = on_failure
-        self._group_config = group_config or GroupConfig(0, config.node_id, (config.node_id,))
-        self._transfer_config = transfer_config
+        self._maker = PartitionMaker(
+            topology,
+            data,
+            devices,
+            limits=config.limits,
+            pulses=handler.pulses,
+            group_config=group_config or GroupConfig(0, config.node_id, (config.node_id,)),
+            transfer_config=transfer_config,
+        )
         self._clock = devices.clock
-        self._repairs = Repairs(data.directory, devices.clock, devices.rng)
-        self._transaction_budget = Budget()
-        self._commands_room = Room(config.limits.calls_bytes_max)
         self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
         self._control = control
         self._open_control_at = 0.0
@@ -146,7 +146,7 @@ class Assembly:
         self.storing = Storing(self.groups, clock)
         self.upgrade = Upgrade(
             config.node_id,
-            [each.node_id for each in self._topology.members],
+            self._topology.document.nodes,
             self.groups,
             clock,
             self.request_turn,
@@ -214,8 +214,18 @@ class Assembly:
                 dispatcher=self.dispatcher,
                 peers=self._topology.peer_addresses(),
             )
-            keys = AccessCalls(self.access, self.dispatcher, config.node_id, self._want_control)
+            keys = AccessCalls(self.access, self.dispatcher, config.node_id, self.want_control)
             self.dispatcher.on_tick.append(keys.tick)
+        self.members = Members(
+            self._topology,
+            self._data,
+            devices,
+            self,
+            handler=self._handler,
+            audit=None if keys is None else keys.audit,
+            zone=config.own_zone,
+            on_failure=self._on_failure,
+        )
         self.broadcast = self._handler.broadcast
         self.broadcast.devices = devices
         self.dispatcher.on_tick.append(self.broadcast.tick)
@@ -242,15 +252,13 @@ class Assembly:
         )
 
     def _add(self, number: int) -> Partition:
-        if number == CONTROL and self._data.wal.group(CONTROL).last_index <= 1:
-            self._data.directory.repair_too(CONTROL)
-        partition = self.groups[number] = self._partition(number)
+        partition = self.groups[number] = self._maker.make(number)
         if number != CONTROL:
             self.partitions[number] = partition
         return partition
 
-    def _want_control(self) -> Refusal | None:
-        """For the first key, which does not wait for the end of `level_wait`."""
+    def want_control(self) -> Refusal | None:
+        """For the first key or change of members, which does not wait for `level_wait`."""
         if CONTROL not in self.groups and self._data.directory.level < ACCESS:
             lacking = self.upgrade.lacking(ACCESS)
             if lacking is not None:
@@ -259,10 +267,12 @@ class Assembly:
         return None
 
     def _join_control(self) -> None:
-        """Creates the replica of the control partition, unless it exists."""
+        """Opens a founder's replica of the control partition, unless it is open."""
         now = self._clock.monotonic()
         if CONTROL in self.groups or self._control is None or now < self._open_control_at:
             return
+        if not self._data.directory.is_founder:
+            return  # `Hosting` creates it.
         try:
             self._control.open_control()
             partition = self._add(CONTROL)
@@ -274,43 +284,11 @@ class Assembly:
         self._handler.find_who_takes_part()
         partition.tick()
 
-    def _partition(self, number: int) -> Partition:
-        """Creates a replica from its log and stored state."""
-        data, devices = self._data, self._devices
-        log, replica = data.wal.group(number), data.replicas[number]
-        group = RaftGroup(
-            replace(self._group_config, group_id=number, replicas=self._topology.groups[number]),
-            wal=data.wal,
-            log=log,
-            clock=devices.clock,
-            # Raft draws a timeout with every message, so avoid a system call for each.
-            rng=Random(devices.rng.getrandbits(64)),
-            applied_index=replica.applied_index,
-            has_room=devices.network.has_room,
-            learner=self._repairs.learner(number, self.groups.get(number)),
-            note_level=data.can_note_level,
-            pulses=self._handler.pulses,
-        )
-        return Partition(
-            number,
-            group=group,
-            log=log,
-            replica=replica,
-            snapshots=data.snapshots[number],
-            clock=devices.clock,
-            limits=self._config.limits,
-            has_room=devices.network.has_room,
-            transfer_config=self._transfer_config,
-            room=self._commands_room,
-            transaction_budget=self._transaction_budget,
-        )
-
     def _connect(self, partition: Partition) -> None:
         """Sets the callbacks of a partition."""
         partition.on_leader = self._leader_changed
         partition.refuse_new = self.upgrade.refuse_new
         partition.on_snapshot = self.compaction.snapshot_received
-        partition.on_learned = self._learned
         if partition.partition_id != CONTROL:
             look = partial(self.postman.look_at, partition.partition_id)
             partition.waiting.watchers[POSTED] = look
@@ -320,14 +298,10 @@ class Assembly:
     def _leader_changed(self, partition: int, leader: NodeId) -> None:
         if leader == self._config.node_id:
             self.upgrade.look_at(self.groups[partition])
+            self.members.steering.hurry()
         self.dispatcher.leader_changed(partition, leader)
         if partition != CONTROL:
             self.postman.look_at(partition)
-
-    def _learned(self, partition: Partition) -> None:
-        # The control partition's replica must begin while the repair is under way.
-        if not self._lacks_control:
-            self._repairs.finish(partition)
 
     # --- ReplicaHost, for compaction ---
 
@@ -349,16 +323,32 @@ class Assembly:
 
     def _begin(self, new: Partition) -> None:
         self._connect(new)
-        for peer in new.group.config.peers:
-            if self._devices.network.connected(peer):
-                new.group.peer_connected(peer)
+        for peer in self._handler.linked:
+            new.group.peer_connected(peer)
         self.turns.request(new)
+
+    # --- Host, for hosting ---
+
+    @property
+    def may_delete(self) -> bool:
+        return not self.compaction.has_work
+
+    def begin_replica(self, number: int) -> None:
+        self._begin(self._add(number))
+        self._handler.find_who_takes_part()
+
+    def end_replica(self, number: int) -> None:
+        self.partitions.pop(number, None)
+        self.turns.request(self.groups.pop(number))  # The turn syncs the end of its log.
+        self._handler.find_who_takes_part()
 
     # --- running ---
 
     def request_turn(self, partition: int) -> None:
         """Notes that a partition has work; a turn runs before the event loop polls again."""
-        self.turns.request(self.groups[partition])
+        found = self.groups.get(partition)
+        if found is not None:
+            self.turns.request(found)
 
     @property
     def is_idle(self) -> bool:
@@ -382,6 +372,7 @@ class Assembly:
         self.leadership.tick(disk_is_stuck=self.turns.disk_is_stuck)
         self.clocks.tick()
         try:
+            self.members.tick()
             self.upgrade.tick()
             has_work = self.compaction.has_work or self.storing.is_behind
             self.lull.tick(self.turns.count, has_work=has_work)

@@ -62,8 +62,6 @@ class Look(NamedTuple):
 
 def look_at(partition: Partition) -> Look:
     group = partition.group
-    learner = group.learner
-    target = learner.target if learner is not None else None
     received, size = partition.transfer.received
     return Look(
         partition.partition_id,
@@ -72,9 +70,9 @@ def look_at(partition: Partition) -> Look:
         *group.elections,
         partition.replica.level,
         partition.takes_part,
-        learner is not None,
-        min(group.last_index, target.last_index) if target is not None else 0,
-        target.last_index if target is not None else 0,
+        not group.is_named,
+        group.applied_index,
+        group.last_index,
         received,
         size,
     )

@@ -241,6 +241,11 @@ class NodeConfig:
             )
 
     @property
+    def own_zone(self) -> str:
+        """The zone that this start gives the node; "" for none."""
+        return next((each.zone for each in self.members if each.node_id == self.node_id), "")
+
+    @property
     def client_address(self) -> Address:
         """Where clients reach this node: the address that it tells them, or else one that is valid
         on this machine."""

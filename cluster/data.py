@@ -1,6 +1,7 @@
 """The data directory of a node: opens its parts in order and closes them in reverse.
 
 founding.json, peers.json    the node's identity, and the peers it knows
+replicas.json, members.json  its replicas and the cluster's members, once they have changed
 keys.json                    the API keys last in force (`cluster/control/key_file.py`)
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 restore.part                 `flo restore` has not finished this directory
@@ -12,6 +13,7 @@ snapshots/NNNN/              its newest snapshot (`cluster/storage/snapshots.py`
 
 import logging
 import os
+import shutil
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -27,7 +29,7 @@ from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, StartError
-from cluster.levels import ACCESS, NEWEST
+from cluster.levels import ACCESS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
 from cluster.partition.store_pace import Rest, StorePace
 from cluster.peers.secret import secret_fingerprint
@@ -72,33 +74,34 @@ class NodeData:
         self._boot_id = boot_id
         self._stores: dict[int, LmdbStore] = {}
         self.replicas: dict[int, Replica] = {}
+        self.snapshots: dict[int, DiskSnapshots] = {}
         self._path = config.data_dir
         self._storage: DiskStorage | None = None
         try:
             self.directory = _open_directory(config)
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
-        self._partition_count = config.partition_count
-        self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // config.partition_count)
-        share = _UNSTORED_BYTES_MAX // config.partition_count
+        self._partition_count = count = self.directory.founding.partition_count
+        self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // count)
+        share = _UNSTORED_BYTES_MAX // count
         self._unstored_bytes_max = min(max(_UNSTORED_BYTES_LEAST, share), UNSTORED_BYTES_MAX)
         self._rest = Rest()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
             self.keyring.keep_in(self._path, lambda: self.directory.level < ACCESS)
             self.wal = self._open_wal(config)
-            numbers = [
-                number
-                for number, nodes in enumerate(self.directory.founding.replicas)
-                if config.node_id in nodes
-            ]
-            if self.directory.level >= ACCESS:
-                numbers.append(CONTROL)
+            numbers = self.directory.open_partitions
+            self._remove_leftovers(numbers)
             self.snapshots = {number: self._open_snapshots(number) for number in numbers}
             for number in numbers:
                 self.replicas[number] = self._open_undamaged(number)
                 # The directory has a lower level if it was restored from an old backup.
                 self.directory.note_level(self.replicas[number].level)
+            # Every log begins with one entry that no leader wrote.
+            had_leader = any(self.wal.group(number).last_index > 1 for number in numbers)
+            is_first = self.directory.is_founder and not self.directory.generation
+            self.is_new = is_first and not had_leader
+            """True if no partition of this founder had a leader before this start."""
         except WalDamaged as damage:
             self.close()
             raise DataDamagedError(
@@ -143,17 +146,6 @@ class NodeData:
             self._storage.close()
         self.directory.close()
 
-    @property
-    def is_new(self) -> bool:
-        """True if no partition here ever had a leader, so there is nothing that a former release
-        could open.
-
-        False for a directory that repairs a lost one.
-        """
-        # Every log begins with one entry that no leader wrote.
-        had_leader = any(self.wal.group(number).last_index > 1 for number in self.replicas)
-        return not had_leader and not self.directory.generation
-
     def note_level(self, level: int) -> None:
         """Records a level in the directory, synced, before any data of that level is stored.
 
@@ -179,14 +171,49 @@ class NodeData:
     def open_control(self) -> None:
         """Adds the replica of the control partition. Raises DataDirectoryError."""
         self.directory.note_level(ACCESS)
-        if CONTROL in self.replicas:
-            return
+        if CONTROL not in self.replicas:
+            self._add(CONTROL)
+
+    def create_replica(self, number: int, replica_number: int) -> None:
+        """See `cluster.devices.Data`."""
+        self.detach_replica(number)()
+        self._add(number)
+        self.directory.set_replica(number, replica_number)
+
+    def detach_replica(self, number: int) -> Callable[[], None]:
+        """See `cluster.devices.Data`."""
+        replica, store = self.replicas.pop(number, None), self._stores.pop(number, None)
+        self.snapshots.pop(number, None)
+        if replica is not None:
+            replica.abandon()
+
+        def delete() -> None:
+            if store is not None:
+                store.discard()
+            for folder in (state_folder(self._path, number), snapshot_folder(self._path, number)):
+                if folder.exists():
+                    shutil.rmtree(folder)
+                    sync_path(folder.parent)
+
+        return delete
+
+    def _add(self, number: int) -> None:
         try:
-            self.snapshots[CONTROL] = self._open_snapshots(CONTROL)
-            self.replicas[CONTROL] = self._open_replica(CONTROL)
+            self.snapshots[number] = self._open_snapshots(number)
+            self.replicas[number] = self._open_replica(number)
         except (OSError, lmdb.Error, StoreFull, SyncFailed, SnapshotDamaged, CorruptState) as error:
-            self._forget_store(CONTROL)
-            raise DataDirectoryError(f"{state_folder(self._path, CONTROL)}: {error}") from error
+            self._forget_store(number)
+            raise DataDirectoryError(f"{state_folder(self._path, number)}: {error}") from error
+
+    def _remove_leftovers(self, numbers: list[int]) -> None:
+        """Ends deletions that a crash has interrupted."""
+        if self.directory.level < MEMBERS:
+            return
+        for number in set(self.wal.used_groups) - set(numbers):
+            self.wal.group(number).drop()
+        self.wal.sync_now()
+        for number in set(range(self._partition_count)) - set(numbers):
+            self.detach_replica(number)()
 
     def load_keys(self) -> "KeyTable":
         return load_keys(self._path)
@@ -204,14 +231,14 @@ class NodeData:
                 " Restore the directory, or leave the node stopped: the others go on without it"
             )
         self._storage = DiskStorage(str(folder))
-        groups_max = max(config.wal.groups_max, config.partition_count + 1)
+        groups_max = max(config.wal.groups_max, self._partition_count + 1)
         return Wal.open(
             self._storage, replace(config.wal, groups_max=groups_max), where=str(folder)
         )
 
     def state_bytes(self) -> int:
         """Size of all partitions' states on disk."""
-        return sum(store.used_bytes for store in self._stores.values())
+        return sum(store.used_bytes for store in list(self._stores.values()))
 
     def reopen_from_snapshot(self, number: int) -> None:
         """Replaces a state by the newest snapshot, or by nothing if the log has everything; the
@@ -359,8 +386,7 @@ def _open_directory(config: "NodeConfig") -> DataDirectory:
         partition_count=config.partition_count,
         secret_fingerprint=secret_fingerprint(config.secret),
     )
-    repair_ms = SystemClock().wall_ms() if config.repair else None
-    return DataDirectory(config.data_dir, config.node_id, parameters, repair_ms=repair_ms)
+    return DataDirectory(config.data_dir, config.node_id, parameters)
 
 
 def _has_segments(folder: Path) -> bool:

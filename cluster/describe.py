@@ -304,7 +304,7 @@ class NodeDescription:
         time_ahead = self._clocks.ahead.get(number)
         return {
             "partition": number,
-            "replicas": list(group.config.replicas),
+            "replicas": list(group.members.current.nodes),
             "leader": group.leader,
             "term": group.term,
             "role": group.role.name.lower(),
@@ -312,7 +312,7 @@ class NodeDescription:
             "takes_part": self._takes_part(number),
             # True after the loss of its disk, until it has caught up: it neither votes nor
             # acknowledges.
-            "learning": group.learner is not None,
+            "learning": not group.is_named,
             "commit_index": group.commit_index,
             "applied_index": group.applied_index,
             "last_index": group.last_index,

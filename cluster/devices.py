@@ -90,4 +90,13 @@ class Data(Protocol):
 
     def reopen_from_snapshot(self, number: int) -> None: ...
 
+    def create_replica(self, number: int, replica_number: int) -> None:
+        """Adds an empty replica, whose log is empty on disk, and at last records its id in the
+        directory. Blocks. Raises OSError and DataDirectoryError."""
+        ...
+
+    def detach_replica(self, number: int) -> Callable[[], None]:
+        """Forgets a replica; returns a function that deletes its files, and blocks."""
+        ...
+
     def can_note_level(self, level: int) -> bool: ...

@@ -18,6 +18,10 @@ class NodeFailedError(Exception):
     """The node had to stop; acknowledged writes are not lost."""
 
 
+class NodeRemovedError(NodeFailedError):
+    """The cluster has removed this node, so its data directory is of no use any more."""
+
+
 class ConfigError(ValueError):
     """An invalid setting, or two incompatible ones; the message names them.
 

@@ -69,6 +69,12 @@ LEVELS: tuple[Level, ...] = (
         " published messages between nodes.",
     ),
     Level(13, "0.11.0", "Pulses between nodes, in place of the heartbeats of idle partitions."),
+    Level(
+        14,
+        "0.12.0",
+        "Configuration entries and replica ids; members and plan in the control partition; logs"
+        " of deleted replicas are dropped; replicas.json and members.json.",
+    ),
 )
 """All levels that this program knows, in order."""
 
@@ -98,6 +104,9 @@ SCRIPTS: Final = 12
 
 PULSES: Final = 13
 """Programs of this level send pulses, and expect them."""
+
+MEMBERS: Final = 14
+"""From this level on the replicas of a partition can change."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

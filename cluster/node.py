@@ -144,8 +144,10 @@ class NodeCore:
             ThreadPoolExecutor(max_workers=2, thread_name_prefix="flo-disk"),
             ThreadPoolExecutor(max_workers=1, thread_name_prefix="flo-snapshot"),
         )
-        topology = Topology(config, data.directory.founding)
-        handler = NodePeerHandler(data.directory, topology, self._clock)
+        topology = Topology(config, data.directory.founding, data.directory.document)
+        handler = NodePeerHandler(
+            data.directory, topology, self._clock, takeover_wait_s=config.limits.takeover_wait_s
+        )
         identity = partial(own_identity, data.directory, str(config.client_address))
         self._network = PeerNetwork(
             PeerConfig(

@@ -1,6 +1,7 @@
 """Decides whether a node that knows the secret is a node of this cluster, with its former data."""
 
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
+from cluster.control.document import Document
 from cluster.levels import FIRST, NEWEST, release_of
 from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.storage.sealed_files import DataDirectoryError
@@ -18,14 +19,18 @@ def own_identity(directory: DataDirectory, client_address: str, level: int = NEW
         client_address=client_address,
         founding_digest=directory.founding.digest,
         is_new=directory.is_new,
+        is_founder=directory.is_founder,
     )
 
 
-def admit(directory: DataDirectory, identity: Identity) -> Refused | None:
-    """Checks a peer, and records its identity, synced, when it is seen for the first time.
+def admit(
+    directory: DataDirectory, identity: Identity, document: Document | None = None
+) -> Refused | None:
+    """Checks a peer, and records a founder's identity, synced, when it is seen for the first time.
+    A node that `document` does not know yet may have joined while this one was away.
 
     For PeerHandler.verify: does not raise. When on_connected follows, the peer has accepted us in
-    the same way, and the caller must call `directory.record_met`.
+    the same way, and the caller must call `directory.record_met` for a founder.
     """
     node_id, own_id = identity.node_id, directory.node_id
     is_other = identity.cluster_id != directory.founding.cluster_id
@@ -55,18 +60,30 @@ def admit(directory: DataDirectory, identity: Identity) -> Refused | None:
         return Refused(
             RefusalCode.WRONG_NODE, f"two nodes run as node {own_id}: give each its own id"
         )
-    if node_id not in directory.founding.zones:
+    if document is not None and document.is_removed(node_id):
+        return Refused(RefusalCode.REMOVED, f"node {node_id} was removed from this cluster")
+    if identity.is_founder and node_id not in directory.founding.zones:
         return Refused(
             RefusalCode.UNKNOWN_NODE, f"node {node_id} is no founding node of this cluster"
         )
+    return _remember(directory, identity)
+
+
+def _remember(directory: DataDirectory, identity: Identity) -> Refused | None:
+    node_id, own_id = identity.node_id, directory.node_id
+    if identity.is_new and not directory.is_founder:
+        # This node cannot know the first incarnation, but the founding is long over.
+        message = f"node {node_id} has an empty data directory, and the cluster exists"
+        return Refused(RefusalCode.INCARNATION, message)
     # Two new directories found a cluster. But if one replaces a lost disk, the cluster exists
     # already, and may have another id than both.
     is_repair = identity.generation > 0 or directory.generation > 0
     is_unsure = is_repair and identity.is_new and directory.is_new
     try:
-        if is_other and directory.is_new:
+        if identity.cluster_id != directory.founding.cluster_id and directory.is_new:
             directory.adopt_cluster_id(identity.cluster_id)
-        directory.remember_peer(node_id, identity.incarnation, identity.generation, is_unsure)
+        if identity.is_founder:
+            directory.remember_peer(node_id, identity.incarnation, identity.generation, is_unsure)
     except IncarnationMismatch as mismatch:
         return Refused(RefusalCode.INCARNATION, str(mismatch))
     except DataDirectoryError as error:

@@ -6,9 +6,10 @@ Two files, each replaced as a whole (`cluster/storage/sealed_files.py`):
   program must know to open the directory (`cluster/levels.py`);
 - `peers.json`: the incarnation first seen of every other node, and whether it accepted ours.
 
-A directory created to repair a lost disk temporarily has a third one:
+Once members have changed, it has two more:
 
-- `repair.json`: the partitions in which this node does not vote or acknowledge yet.
+- `replicas.json`: the id of each replica that it holds (`holdings.py`);
+- `members.json`: the last document of members, so that a start finds the other nodes.
 
 `peers.json` is created first, so a directory with a `founding.json` always has both. Both have a
 checksum. A damaged file prevents the start; it is never replaced by a new one.
@@ -24,6 +25,8 @@ from pathlib import Path
 from threading import Lock
 from typing import NotRequired, TypedDict, cast
 
+from cluster.control import holdings
+from cluster.control.document import CONTROL, Document, document_of
 from cluster.control.founding import (
     FoundingConfig,
     FoundingMismatch,
@@ -33,7 +36,7 @@ from cluster.control.founding import (
     listed,
 )
 from cluster.forks import forget, keep_from_children
-from cluster.levels import FIRST, NEWEST, release_of, too_new
+from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST, release_of, too_new
 from cluster.storage.sealed_files import (
     FIRST_FORMAT,
     LEVEL_FORMAT,
@@ -46,15 +49,15 @@ from cluster.storage.sealed_files import (
 
 _FOUNDING_FILE = "founding.json"
 _PEERS_FILE = "peers.json"
-_REPAIR_FILE = "repair.json"
+_MEMBERS_FILE = "members.json"
 _LOCK_FILE = "lock"
 # Files that an interrupted first start, or the file system, leaves in a directory without data.
+_FIRST_FILES = (_PEERS_FILE, holdings.FILE, holdings.REPAIR_FILE, _MEMBERS_FILE)
 _HARMLESS = {
     "lost+found",
     _LOCK_FILE,
-    _PEERS_FILE,
-    _REPAIR_FILE,
-    *(f"{name}.tmp" for name in (_PEERS_FILE, _REPAIR_FILE, _FOUNDING_FILE)),
+    *_FIRST_FILES,
+    *(f"{name}.tmp" for name in (*_FIRST_FILES, _FOUNDING_FILE)),
 }
 
 
@@ -88,11 +91,11 @@ class DataDirectory:
     incarnation: str
     """128 random bits in hex, created with the directory."""
     generation: int
-    """0, or the unix time in milliseconds when the directory was created to repair a lost disk. A
-    higher generation replaces a lower one."""
-    repairing: frozenset[int]
-    """Partitions in which this node does not vote or acknowledge yet, after the loss of its
-    disk."""
+    """0, or the unix time in milliseconds when a release before 0.12.0 created the directory to
+    repair a lost disk. A higher generation replaces a lower one."""
+    held: holdings.Holdings
+    document: Document | None = None
+    """The last one that was stored."""
     level = FIRST
     """The level that a program must know to open the directory; no partition here is above it."""
 
@@ -102,11 +105,9 @@ class DataDirectory:
         node_id: int,
         parameters: FoundingParameters,
         *,
-        repair_ms: int | None = None,
         fsync: Fsync = os.fsync,
     ) -> None:
-        """Opens or creates the directory. `repair_ms` is the current time, if it replaces a lost
-        one.
+        """Opens or creates the directory.
 
         Raises DataDirectoryError, FoundingMismatch, or PlacementError.
         """
@@ -114,6 +115,7 @@ class DataDirectory:
         self.node_id = node_id
         self._fsync = fsync
         self._level_lock = Lock()
+        self._held_lock = Lock()
         if node_id not in parameters.zones:
             raise FoundingMismatch(
                 f"node id {node_id} is not one of the cluster's node ids "
@@ -124,13 +126,8 @@ class DataDirectory:
         try:
             if (path / _FOUNDING_FILE).exists():
                 self._load(parameters)
-                if repair_ms is not None and not self.repairing:
-                    raise DataDirectoryError(
-                        f"{path} has data: --repair is for a node whose data is lost. Start it"
-                        " without --repair, or move the directory away if it is beyond use"
-                    )
             else:
-                self._create(parameters, repair_ms)
+                self._create(parameters)
         except BaseException:
             self.close()
             raise
@@ -145,7 +142,22 @@ class DataDirectory:
     @property
     def is_new(self) -> bool:
         """Whether it has met no node yet that confirms the id of the cluster."""
-        return all(record.get("unsure", False) for record in self._peers.values())
+        return self.is_founder and all(each.get("unsure", False) for each in self._peers.values())
+
+    @property
+    def is_founder(self) -> bool:
+        """False if it has joined, or replaces a lost directory."""
+        return self.held.is_founder
+
+    @property
+    def replica_numbers(self) -> Mapping[int, int]:
+        """By partition, the number of the replica that it holds."""
+        return self.held.numbers
+
+    @property
+    def open_partitions(self) -> list[int]:
+        """Those whose replicas a start opens."""
+        return [at for at in self.held.numbers if at != CONTROL or self.level >= ACCESS]
 
     def incarnations(self) -> list[tuple[int, int, str]]:
         """Node id, generation and incarnation of this directory, and of the known peers."""
@@ -171,8 +183,8 @@ class DataDirectory:
     ) -> None:
         """Records the incarnation of a node; synced when this returns.
 
-        The first incarnation is valid until the operator repairs the node, which gives it a higher
-        generation. Raises IncarnationMismatch for another one, and DataDirectoryError when the
+        Only the first incarnation, or one of a higher generation, may hold the founding replicas of
+        the node. Raises IncarnationMismatch for another one, and DataDirectoryError when the
         record cannot be stored. Unless the node `is_unsure`, it confirms the id of the cluster.
         """
         known = self._peers.get(str(node_id))
@@ -189,11 +201,9 @@ class DataDirectory:
         elif known["incarnation"] != incarnation:
             raise IncarnationMismatch(
                 f"node {node_id} came back with an empty or different data directory (known "
-                f"incarnation {known['incarnation'][:8]}, now {incarnation[:8]}); it can't rejoin "
-                "as the old node, because it has lost what it voted for and acknowledged. Start "
-                "it with its former data directory. If that is lost for good, start it on an empty "
-                "one with `flo node --repair`: it then learns from the others before it counts "
-                "again"
+                f"incarnation {known['incarnation'][:8]}, now {incarnation[:8]}); it has lost what "
+                "it voted for and acknowledged. Start it with its former data directory, or with "
+                "an empty one: it then gets new copies from the others"
             )
         elif known.get("unsure") and not is_unsure:
             self._store_peer(node_id, {**known, "unsure": False})
@@ -210,24 +220,29 @@ class DataDirectory:
                 self._write_founding(level)
                 self.level = level
 
-    def repair_too(self, partition: int) -> None:
-        """Adds an empty replica to a repair that is under way; synced when this returns.
+    def set_replica(self, partition: int, number: int | None) -> None:
+        """Records a new replica, or with None the end of one. Raises DataDirectoryError."""
+        with self._held_lock:
+            numbers = {at: each for at, each in self.held.numbers.items() if at != partition}
+            if number is not None:
+                numbers[partition] = number
+            if numbers != self.held.numbers:
+                self._hold(self.held._replace(numbers=numbers))
 
-        A repair that has ended would have met the partition, had it existed before. Only a node
-        without other replicas cannot tell. Of two nodes, the other has every committed entry, and
-        could never be elected without this one's vote.
-        """
-        has_replicas = any(self.node_id in each for each in self.founding.replicas)
-        is_unsure = bool(self.repairing) or (self.generation > 0 and not has_replicas)
-        if is_unsure and len(self.founding.zones) > 2 and partition not in self.repairing:
-            self._write(_REPAIR_FILE, {"partitions": sorted(self.repairing | {partition})})
-            self.repairing |= {partition}
+    def succeed(self) -> None:
+        """Gives up all founding replicas. Raises DataDirectoryError."""
+        with self._held_lock:
+            self._hold(holdings.Holdings({}, is_founder=False))
 
-    def finish_repair(self, partition: int) -> None:
-        """Records that this node may vote in a partition again; synced when this returns."""
-        remaining = self.repairing - {partition}
-        self._write(_REPAIR_FILE, {"partitions": sorted(remaining)})
-        self.repairing = remaining
+    def mark_removed(self) -> None:
+        """Records that the cluster has removed this node. Raises DataDirectoryError."""
+        with self._held_lock:
+            self._hold(self.held._replace(is_removed=True))
+
+    def store_document(self, document: Document) -> None:
+        """Raises DataDirectoryError."""
+        self._write(_MEMBERS_FILE, document.to_json())
+        self.document = document
 
     def record_met(self, node_id: int) -> None:
         """Record that a remembered peer has accepted our incarnation; synced when this returns."""
@@ -250,7 +265,7 @@ class DataDirectory:
         majority = len(replicas) // 2 + 1
         return not others or met >= len(replicas) - majority + 1
 
-    def _create(self, parameters: FoundingParameters, repair_ms: int | None) -> None:
+    def _create(self, parameters: FoundingParameters) -> None:
         foreign = sorted({entry.name for entry in self.path.iterdir()} - _HARMLESS)
         if foreign:
             raise DataDirectoryError(
@@ -260,11 +275,11 @@ class DataDirectory:
         self.founding = found_cluster(parameters)
         self.incarnation = secrets.token_hex(16)
         self._peers: dict[str, _PeerRecord] = {}
-        self.generation = repair_ms or 0
-        self.repairing = frozenset() if repair_ms is None else self._to_repair()
+        self.generation = 0
+        self.held = holdings.of_founder(self.founding, self.node_id)
+        for name in (holdings.FILE, _MEMBERS_FILE):
+            (self.path / name).unlink(missing_ok=True)  # Of an interrupted join.
         self._write(_PEERS_FILE, self._peers)
-        if repair_ms is not None:
-            self._write(_REPAIR_FILE, {"partitions": sorted(self.repairing)})
         self._write_founding(FIRST)
 
     def _write_founding(self, level: int) -> None:
@@ -280,19 +295,6 @@ class DataDirectory:
         else:
             content |= {"level": level, "release": release_of(level)}
             self._write(_FOUNDING_FILE, content, LEVEL_FORMAT)
-
-    def _to_repair(self) -> frozenset[int]:
-        replicas = self.founding.replicas
-        own = frozenset(n for n, ids in enumerate(replicas) if self.node_id in ids)
-        alone = sorted(n for n in own if len(replicas[n]) == 1)
-        if alone:
-            raise DataDirectoryError(
-                f"node {self.node_id} cannot be repaired: nobody else has a replica of its"
-                f" partitions {', '.join(map(str, alone[:8]))}, so their data is lost. Make a new"
-                " cluster from a backup with `flo restore DIR --data-dir NEW`. Without one, found"
-                " the cluster anew on empty data directories, without --repair"
-            )
-        return own
 
     def _load(self, parameters: FoundingParameters) -> None:
         # A process may have died between a rename and its sync. Sync first, so that a power cut
@@ -314,10 +316,17 @@ class DataDirectory:
         check_founding(self.founding, parameters, self.path)
         self.generation = cast("int", content["generation"])
         self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / _PEERS_FILE))
-        self.repairing = frozenset()
-        if self.generation:
-            content = read_sealed(self.path / _REPAIR_FILE)
-            self.repairing = frozenset(cast("list[int]", content["partitions"]))
+        self.held = holdings.load(self.path, self.founding, self.node_id, self.level)
+        if not self.is_founder and not (self.path / holdings.FILE).exists():
+            self._hold(self.held)
+        if (self.path / _MEMBERS_FILE).exists():
+            self.document = document_of(read_sealed(self.path / _MEMBERS_FILE))
+
+    def _hold(self, held: holdings.Holdings) -> None:
+        # Earlier programs would take every replica for a founding one.
+        self.note_level(MEMBERS)
+        self._write(holdings.FILE, held.to_json())
+        self.held = held
 
     def _store_peer(self, node_id: int, record: _PeerRecord) -> None:
         peers = {**self._peers, str(node_id): record}

@@ -109,7 +109,6 @@ def check_founding(stored: FoundingConfig, given: FoundingParameters, directory:
     pairs = (
         ("cluster name", stored.cluster_name, given.cluster_name),
         ("node ids", listed(stored.zones), listed(given.zones)),
-        ("zones", _zones_text(stored.zones), _zones_text(given.zones)),
         ("replication", stored.replication, given.replication),
         ("partition count", stored.partition_count, given.partition_count),
     )
@@ -117,15 +116,11 @@ def check_founding(stored: FoundingConfig, given: FoundingParameters, directory:
         if given_value is not None and given_value != stored_value:
             raise FoundingMismatch(
                 f"{field} differs: {directory} was founded with {stored_value}, this start gives "
-                f"{given_value}. Only addresses may change: start with the stored value, or use "
-                "an empty data directory on every node to found another cluster"
+                f"{given_value}. Only addresses and zones may change here: start with the stored "
+                "value. `flo node --join` adds a node, and `flo cluster set` changes replication"
             )
 
 
 def listed(node_ids: Mapping[int, str]) -> str:
     """Node ids as text for messages."""
     return ", ".join(str(node_id) for node_id in sorted(node_ids))
-
-
-def _zones_text(zones: Mapping[int, str]) -> str:
-    return ", ".join(f"{node_id}@{zone or '(none)'}" for node_id, zone in sorted(zones.items()))

@@ -1,7 +1,8 @@
 """Raises the level of partitions when all nodes have known the higher one for a while.
 
 Until then, the former release can be started again on the same data. So an operator need not enable
-anything after an upgrade, nor disable anything before one.
+anything after an upgrade, nor disable anything before one. The leader of the control partition
+decides, and the other partitions follow it; without that partition, each leader decides.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from math import inf
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.control.topology import CONTROL
-from cluster.levels import ACCESS, FIRST, LEVELS, encode_level, release_of
+from cluster.levels import ACCESS, FIRST, LEVELS, MEMBERS, encode_level, release_of
 from cluster.primitives.table import level_of
 from cluster.raft.types import LogFullError
 from cluster.storage.records import LEVEL_KIND
@@ -41,6 +42,9 @@ class LevelledGroup(Protocol):
 
     @property
     def accepts_proposals(self) -> bool: ...
+
+    @property
+    def is_ready(self) -> bool: ...
 
     def propose(self, payload: bytes, kind: int) -> Position: ...
 
@@ -97,7 +101,14 @@ class Upgrade:
         self._is_new_cluster = is_new_cluster
         self._levels = levels
         self._newest = levels[-1].number
-        self._known_since: dict[NodeId, dict[int, float]] = {each: {} for each in node_ids}
+        self.node_ids = tuple(node_ids)
+        """The nodes that must know a level."""
+        self.wanted = 0
+        self.is_held = False
+        """Both as the document of members says."""
+        self.is_awaited = False
+        """A node with new replicas waits for configuration entries."""
+        self._known_since: dict[NodeId, dict[int, float]] = {}
         """For each node, the time since when it knows each level."""
         self._connected = {node_id}
         self._proposed: dict[int, tuple[int, int]] = {}
@@ -111,7 +122,7 @@ class Upgrade:
     def heard(self, node_id: NodeId, level: int) -> None:
         """Records the highest level that a node's program knows, which it tells when it
         connects."""
-        now, before = self._clock.monotonic(), self._known_since[node_id]
+        now, before = self._clock.monotonic(), self._since(node_id)
         known = [each.number for each in self._levels if each.number <= level]
         self._known_since[node_id] = {number: before.get(number, now) for number in known}
 
@@ -148,8 +159,8 @@ class Upgrade:
     def _where_unknown(self, level: int) -> str | None:
         lacking = [
             str(node)
-            for node, known in self._known_since.items()
-            if level not in known or node not in self._connected
+            for node in self.node_ids
+            if level not in self._since(node) or node not in self._connected
         ]
         return f"it has to run on node {' and node '.join(lacking)} as well" if lacking else None
 
@@ -157,6 +168,8 @@ class Upgrade:
         where = self._where_unknown(level.number)
         if where is not None:
             return where
+        if self.is_held and self.wanted < level.number:
+            return "it is held until `flo cluster upgrade --now` or `--resume`"
         seconds = max(0, round(self._due(level.number) - self._clock.monotonic()))
         return f"in {seconds} s, until when the former release can be started again"
 
@@ -183,7 +196,7 @@ class Upgrade:
         if now < self._not_before:
             return
         founds = self._is_new_cluster and present == FIRST
-        level = self._allowed(at_once=founds)
+        level = self._allowed(partition, at_once=founds)
         proposal = (group.term, level.number)
         if level.number <= present or self._proposed.get(partition.partition_id) == proposal:
             return
@@ -200,22 +213,34 @@ class Upgrade:
         logger.debug("partition %d is raised to level %d", partition.partition_id, level.number)
         self._request_turn(partition.partition_id)
 
-    def _allowed(self, *, at_once: bool) -> Level:
-        """The highest level that partitions may have now."""
+    def _allowed(self, partition: LevelledPartition, *, at_once: bool) -> Level:
+        """The highest level that a partition may have now."""
+        control = self._partitions.get(CONTROL)
+        # Older programs cannot open a directory with the control partition anyway.
+        reached = FIRST if control is None else max(ACCESS, control.replica.level)
+        if partition is control:
+            levels = [each.replica.level for each in self._partitions.values()]
+            reached = max(reached, self.wanted, *levels)
+        # A new leader may not have applied the entry that holds the level yet.
+        decides = control is None or (partition is control and control.group.is_ready)
         now = self._clock.monotonic()
         allowed = self._levels[0]
         for each in self._levels:
-            known = all(each.number in known for known in self._known_since.values())
-            # Older programs cannot open a directory with the control partition anyway.
-            is_needed = each.number == ACCESS and CONTROL in self._partitions
-            if is_needed or (known and (at_once or self._due(each.number) <= now)):
+            known = all(each.number in self._since(node) for node in self.node_ids)
+            is_due = at_once or (decides and not self.is_held and self._due(each.number) <= now)
+            if each.number <= reached or (known and is_due):
                 allowed = each
         return allowed
 
     def _due(self, level: int) -> float:
-        if not self._connected.issuperset(self._known_since):
+        if not self._connected.issuperset(self.node_ids):
             return inf
-        return max(known.get(level, inf) for known in self._known_since.values()) + self._wait_s
+        is_wanted = level <= self.wanted or (self.is_awaited and level <= MEMBERS)
+        known_at = max(self._since(node).get(level, inf) for node in self.node_ids)
+        return known_at if is_wanted else known_at + self._wait_s
+
+    def _since(self, node_id: NodeId) -> dict[int, float]:
+        return self._known_since.get(node_id, {})
 
 
 def _after_upgrade(release: str, when: str) -> str:

@@ -30,7 +30,7 @@ class AccessWatch:
         access, control = sources.parts.access, sources.parts.groups.get(CONTROL)
         vitals = vitals._replace(
             lacks_keys=access is not None and access.is_outdated,
-            learns_keys=CONTROL in sources.data.directory.repairing,
+            learns_keys=sources.parts.members.learns_control,
             control_stopped=control is not None and control.broken not in (None, INSTALLING),
             open_address=address,
             open_network=network if address else "",

@@ -5,7 +5,6 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from cluster.control.topology import CONTROL
 from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
 from cluster.monitor import readings
@@ -120,7 +119,7 @@ class Monitor:
         """Why the node is not ready, a sentence each."""
         if self.is_stopping or self._is_closed():
             return [_STOPPING]
-        is_learning = CONTROL in self._sources.data.directory.repairing
+        is_learning = self._parts.members.learns_control
         if is_learning or self._parts.router.admission.gate.is_behind:
             return ["this node is catching up with the cluster's API keys"]
         now = self._clock.monotonic()
@@ -134,7 +133,7 @@ class Monitor:
         for number, partition in sorted(self._parts.partitions.items()):
             if not self._level.has_leader(partition):
                 unready[number] = "this node knows no leader"
-            elif partition.group.learner is not None or not self._level.is_level(number, now):
+            elif not partition.group.is_named or not self._level.is_level(number, now):
                 unready[number] = "this node has not been level with the leader for five seconds"
         if not unready:
             return []

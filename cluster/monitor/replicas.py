@@ -94,7 +94,7 @@ class LevelWatch:
 
 
 def _has_excuse(partition: "Partition") -> bool:
-    is_copied = partition.group.learner is not None or partition.transfer.received[1] > 0
+    is_copied = not partition.group.is_named or partition.transfer.received[1] > 0
     return is_copied or partition.disk_full or partition.log_full
 
 

@@ -13,11 +13,6 @@ if TYPE_CHECKING:
     from cluster.storage.snapshots import Incoming
 
 
-def end_learning(partition: Partition) -> None:
-    """Ends learning at once: without a disk, there is nothing to record."""
-    partition.group.end_learning()
-
-
 def ignore_snapshot(_partition: int, _incoming: Incoming) -> None:
     """Drops a received snapshot."""
 

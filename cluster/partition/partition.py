@@ -91,8 +91,6 @@ class Partition:
         self.group = group
         self.replica = replica
         self.snapshots = snapshots
-        self.on_learned: Callable[[Partition], None] = partition_defaults.end_learning
-        """Called when this replica has caught up after losing its disk, and may vote again."""
         self.on_snapshot: Callable[[int, Incoming], None] = partition_defaults.ignore_snapshot
         """Called with (partition, snapshot) when a snapshot from the leader is complete."""
         self.transfer = SnapshotTransfer(
@@ -180,7 +178,7 @@ class Partition:
 
     def look(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
         """What `read` finds in the applied state; None if this replica must not be read."""
-        if self.broken or not self.takes_part:
+        if not self.serves:
             return None
         try:
             with self.replica.view(whole=False) as (txn, _):
@@ -259,14 +257,17 @@ class Partition:
             return False
         try:
             more = self._apply()
-            if self.group.has_learned:
-                self.on_learned(self)
             self._notice_leadership()
             more_reads = self._reads.serve(disk_full=self.disk_full)
         except BROKEN as error:
             self._break(error)
             return False
         return more or more_reads or self._needs_entry() or self.group.reads_can_start
+
+    @property
+    def serves(self) -> bool:
+        """Whether its state may be read, and it learns who leads: a new copy has to catch up."""
+        return self.takes_part and not self.broken and self.group.is_named
 
     @property
     def disk_full(self) -> bool:

@@ -67,8 +67,10 @@ class Postman:
 
     def look_at(self, source: int) -> None:
         """Delivers what is new. Call it when a partition has a new row or a new leader."""
-        partition = self._partitions[source]
-        targets = partition.look(read_targets) if partition.group.is_leader else None
+        partition = self._partitions.get(source)
+        targets = None
+        if partition is not None and partition.group.is_leader:
+            targets = partition.look(read_targets)
         if not targets:
             self._routes.pop(source, None)
             return
@@ -90,8 +92,10 @@ class Postman:
             self.look_at(source)
 
     def _deliver(self, route: _Route) -> None:
-        partition = self._partitions[route.source]
-        if route.is_delivering or route.is_refused or not partition.group.is_leader:
+        partition = self._partitions.get(route.source)
+        if partition is None or not partition.group.is_leader:
+            return
+        if route.is_delivering or route.is_refused:
             return
         args = partition.look(partial(_next_delivery, route, self._bytes_max))
         if args:

@@ -8,10 +8,12 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.primitives.redis.rounds import Round
+from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import StoreFull, UnknownCommand
+from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.store import LATER_TABLES, Table
-from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
+from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -149,6 +151,13 @@ class Replica:
         """The level of the last LEVEL entry, which decides what commands do; see
         `cluster/levels.py`."""
         return self._machine.level
+
+    @property
+    def configuration(self) -> Configuration | None:
+        """That of the last configuration entry; None before the first."""
+        with self.view(whole=False) as (txn, _):
+            data = read_configuration(txn)
+        return None if data is None else decode_configuration(data)
 
     @property
     def due_ms(self) -> int:
@@ -329,7 +338,7 @@ class Replica:
         self._usable = was_usable
 
     def _payload(self, entry: Entry) -> bytes:
-        """The encoded commands of an entry. An entry that raises the level has none; it is applied
+        """The encoded commands of an entry. Other kinds of entries have none; they are applied
         here."""
         data = entry.data
         kind = data[0]
@@ -337,6 +346,8 @@ class Replica:
             return data[1:]
         if kind == LEVEL_KIND:
             self._machine.raise_level(self._changes, data[1:])
+        elif kind == CONFIGURATION_KIND:
+            write_configuration(self._changes, data[1:])
         elif kind != NOOP_KIND:
             raise UnknownCommand(
                 f"entry {entry.index} is of kind {kind}, which this version does not know: start"

@@ -47,7 +47,8 @@ class Storing:
             if not self._turn:
                 self._turn = list(self._partitions)
             number = self._turn.pop()
-            if now >= self._stored_at.get(number, 0.0) + STORE_EVERY_S:
+            is_due = now >= self._stored_at.get(number, 0.0) + STORE_EVERY_S
+            if is_due and number in self._partitions:
                 self._stored_at[number] = now
                 self._partitions[number].store()
                 now = self._clock.monotonic()

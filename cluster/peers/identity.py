@@ -10,7 +10,7 @@ _ADDRESS_BYTES_MAX = 274
 _IDENTITY = Struct(f"<16s16sHHH{_ADDRESS_BYTES_MAX}sQ")
 IDENTITY_BYTES = _IDENTITY.size
 
-_SUPPLEMENT = Struct("<16s?15x")
+_SUPPLEMENT = Struct("<16s??14x")
 """Follows the identity under TLS; earlier releases do not know it."""
 SUPPLEMENT_BYTES = _SUPPLEMENT.size
 
@@ -45,6 +45,8 @@ class Identity(NamedTuple):
     is_new: bool = False
     """Nobody has confirmed its cluster id yet, so it takes over that of others. Told only under
     TLS."""
+    is_founder: bool = True
+    """False if its directory has joined, or replaces a lost one. Told only under TLS."""
 
 
 class RefusalCode(IntEnum):
@@ -53,13 +55,15 @@ class RefusalCode(IntEnum):
     OTHER_CLUSTER = 1
     UNKNOWN_NODE = 2
     INCARNATION = 3
-    """The refused node has another data directory than before, so it must not vote."""
+    """The refused node has another data directory than the one that has founded the cluster."""
     PROTOCOL_VERSION = 4
     """The refused node's program does not know the level of the cluster."""
     WRONG_NODE = 5
     """A node of this cluster, but not the one expected on this connection."""
     NOT_READY = 6
     """The refusing node cannot accept a peer now."""
+    REMOVED = 7
+    """The cluster has removed the refused node."""
 
 
 class Refused(NamedTuple):
@@ -101,13 +105,15 @@ def decode_identity(data: bytes) -> Identity:
 
 def encode_supplement(identity: Identity) -> bytes:
     """Encodes the fields that are told only under TLS, to a fixed size."""
-    return _SUPPLEMENT.pack(bytes.fromhex(identity.founding_digest), identity.is_new)
+    digest = bytes.fromhex(identity.founding_digest)
+    return _SUPPLEMENT.pack(digest, identity.is_new, not identity.is_founder)
 
 
 def with_supplement(identity: Identity, data: bytes) -> Identity:
     """Any bytes of the right size are valid."""
-    digest, is_new = _SUPPLEMENT.unpack(data)
-    return identity._replace(founding_digest=digest.hex() if any(digest) else "", is_new=is_new)
+    digest, is_new, is_later = _SUPPLEMENT.unpack(data)
+    text = digest.hex() if any(digest) else ""
+    return identity._replace(founding_digest=text, is_new=is_new, is_founder=not is_later)
 
 
 def encode_verdict(refused: Refused | None) -> bytes:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from cluster.raft.library import CoreEvents, Library, use_clock
+from cluster.raft.library import CoreEvents, Library, Peer, use_clock
 from cluster.raft.types import GroupConfig, NodeId, Role
 
 if TYPE_CHECKING:
@@ -24,7 +24,6 @@ class Core:
         self._clock = clock
         self._journal = journal
         self._library = Library(config, journal, clock, events)
-        self._nodes = self._library.nodes
         self.term = 0
         self.role = Role.FOLLOWER
         self.is_leader = False
@@ -39,7 +38,7 @@ class Core:
         self._library._SyncObj__raftCommitIndex = self.commit_index
         use_clock(self._clock.monotonic)
         try:
-            self._library._SyncObj__onMessageReceived(self._nodes[sender], message)
+            self._library._SyncObj__onMessageReceived(Peer(sender), message)
         finally:
             self._journal.end_message()
             self._read_back()
@@ -51,8 +50,10 @@ class Core:
             self.commit_index = index
             self._journal.note_commit(index)
 
-    def campaign(self) -> None:
-        """Starts an election at once. The caller has won the pre-vote, or has no peers."""
+    def campaign(self, peers: tuple[NodeId, ...]) -> None:
+        """Starts an election among this voter and `peers` at once. They hold until it ends, as a
+        candidate's log does not change."""
+        self._library.set_peers(peers)
         self._library._SyncObj__raftElectionDeadline = 0.0
         self._library._SyncObj__raftCommitIndex = self.commit_index
         use_clock(self._clock.monotonic)
@@ -72,12 +73,6 @@ class Core:
         self._library._SyncObj__raftLeader = None
         self._read_back()
 
-    def vote_for_leader(self) -> None:
-        """Votes for the present leader, so that this replica cannot vote again in this term: it may
-        have voted before it lost its disk."""
-        if self.leader and not self._library._SyncObj__votedForNodeId:
-            self._library._SyncObj__setCurrentTerm(self.term, self.leader)
-
     def append(self, data: bytes, term: int) -> int:
         """Adds an entry at the end of the log, and returns its index."""
         index = self._journal.visible_last + 1
@@ -85,10 +80,10 @@ class Core:
         return index
 
     def peer_connected(self, peer: NodeId) -> None:
-        self._library.wire.connected(self._nodes[peer])
+        self._library.wire.connected(Peer(peer))
 
     def peer_disconnected(self, peer: NodeId) -> None:
-        self._library.wire.disconnected(self._nodes[peer])
+        self._library.wire.disconnected(Peer(peer))
 
     def _read_back(self) -> None:
         library = self._library

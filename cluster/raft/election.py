@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from math import inf
 from random import Random
 
+from cluster.raft.membership import Membership
 from cluster.raft.pulses import Pulses
 from cluster.raft.types import GroupConfig, NodeId
 
@@ -26,7 +27,10 @@ class LogEnd:
 class Election:
     """Timers and pre-vote of one replica, independent of messages and the core."""
 
-    def __init__(self, config: GroupConfig, rng: Random, pulses: Pulses) -> None:
+    def __init__(
+        self, config: GroupConfig, members: Membership, rng: Random, pulses: Pulses
+    ) -> None:
+        self._members = members
         self.is_vouched = False
         """At the last `watch`, pulses vouched for the leader: there is no deadline."""
         self._is_silent = False
@@ -76,8 +80,8 @@ class Election:
 
         `leader` is the lost one, 0 for none; the other followers are ranked without it.
         """
-        followers = [node for node in self._config.replicas if node != leader]
-        rank = followers.index(self._config.node_id)
+        followers = [node for node in self._members.voters if node != leader]
+        rank = followers.index(self._config.node_id) if self._members.votes else len(followers)
         soon = now + rank * self._config.failover_step_s
         self._deadline = soon if self.is_vouched else min(self._deadline, soon)
         self.is_vouched = self._is_silent = False
@@ -89,7 +93,7 @@ class Election:
         self.is_vouched = self._is_silent = False
 
     def is_due(self, now: float) -> bool:
-        return now >= self._deadline and not self.is_vouched
+        return now >= self._deadline and not self.is_vouched and self._members.votes
 
     # --- asking ---
 
@@ -107,7 +111,7 @@ class Election:
         if self._granted is None or round_number != self._round:
             return False
         self._granted.add(peer)
-        if len(self._granted) < self._config.majority:
+        if len(self._granted) < self._members.majority:
             return False
         self._granted = None
         return True

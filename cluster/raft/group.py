@@ -10,25 +10,30 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.raft import messages
+from cluster.raft.configuration import Configuration, encode_configuration
 from cluster.raft.core import Core
 from cluster.raft.election import Election
 from cluster.raft.inbound import Inbound
 from cluster.raft.journal import CoreJournal
-from cluster.raft.learning import Learner, Learning
+from cluster.raft.membership import Membership
 from cluster.raft.outbox import Outbox, SyncedLog
 from cluster.raft.pulses import Pulses
 from cluster.raft.reads import ReadIndex, ReadReady, Token
 from cluster.raft.replication import Replication
+from cluster.raft.standing import Standing
+from cluster.raft.steps import Step
+from cluster.raft.teaching import Teaching
 from cluster.raft.types import (
     GroupConfig,
     LogFullError,
     NodeId,
     NotLeaderError,
+    NotNowError,
     Outgoing,
     Position,
     Role,
 )
-from cluster.storage.records import COMMANDS_KIND
+from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND
 
 if TYPE_CHECKING:
     from cluster.clock import Clock
@@ -40,13 +45,13 @@ def _always(_which: int) -> bool:
     return True
 
 
-class RaftGroup:
+class RaftGroup(Standing):
     """A replica. `applied_index` is the last entry that its state machine has applied at the start.
 
-    `has_room` tells whether the connection to a peer can take more entries. `learner` is set for a
-    replica that lost its disk: see `cluster.raft.learning`. A follower calls `note_level` before it
-    accepts an entry that raises the level; while that returns false, it accepts none. Without
-    `pulses`, heartbeats never stop.
+    `has_room` tells whether the connection to a peer can take more entries. `configuration` is
+    the last one that it has applied. A follower calls `note_level` before it accepts an entry that
+    raises the level; while that returns false, it accepts none. Without `pulses`, heartbeats never
+    stop.
     """
 
     def __init__(
@@ -59,37 +64,37 @@ class RaftGroup:
         rng: Random,
         applied_index: int,
         has_room: Callable[[NodeId], bool] = _always,
-        learner: Learner | None = None,
+        configuration: Configuration | None = None,
         note_level: Callable[[int], bool] = _always,
         pulses: Pulses | None = None,
     ) -> None:
         self.config = config
         self.is_leader = False
-        """A plain attribute, because a put reads it a dozen times."""
         self._wal = wal
         self._log = log
         self._clock = clock
         self._heartbeat_due = False
         self._next_heartbeat = self._next_probe = 0.0
         self._pulses = pulses or Pulses()
-        self._transfer_to: NodeId = 0
+        self._transfer_to = 0
         self._transfer_until = 0.0
         self._lost_reads: list[Token] = []
         self._outbox = Outbox(wal, log)
-        self._reads = ReadIndex(config.node_id, config.majority)
-        self._election = Election(config, rng, self._pulses)
+        self.members = members = Membership(config, configuration, log.configurations)
+        self._reads = ReadIndex(config.node_id, members.majority)
+        self._election = Election(config, members, rng, self._pulses)
         self._replication = Replication(
             group_id=config.group_id,
-            peers=config.peers,
+            members=members,
             log=log,
             window_bytes=config.window_bytes,
             message_bytes=config.message_bytes,
             has_room=has_room,
         )
-        self._learning = Learning(
-            config.group_id, learner, log=log, outbox=self._outbox, replication=self._replication
+        self._teaching = Teaching(
+            config.group_id, log=log, outbox=self._outbox, replication=self._replication
         )
-        journal = CoreJournal(log, applied_index)
+        journal = CoreJournal(log, applied_index, members)
         self._inbound = Inbound(
             config=config,
             clock=clock,
@@ -100,89 +105,17 @@ class RaftGroup:
             replication=self._replication,
             reads=self._reads,
             outbox=self._outbox,
-            learning=self._learning,
+            members=members,
+            teaching=self._teaching,
             note_level=note_level,
         )
         self._core = Core(config, journal, clock, self)
         self._inbound.attach(self._core)
+        members.on_change = self._members_changed
         self.note_applied(applied_index)
         self._election.restart_deadline(clock.monotonic())
-        if not config.peers:
+        if not members.peers:
             self._election.hurry(clock.monotonic(), leader=0)
-
-    # --- state ---
-
-    @property
-    def term(self) -> int:
-        return self._core.term
-
-    @property
-    def role(self) -> Role:
-        return self._core.role
-
-    @property
-    def leader(self) -> NodeId:
-        """The leader of the current term, 0 when unknown."""
-        return self._core.leader
-
-    @property
-    def leads_term(self) -> int:
-        """The term in which this replica leads, else 0."""
-        return self._core.term if self.is_leader else 0
-
-    @property
-    def elections(self) -> tuple[int, bool]:
-        """How often this replica has stood, and whether the last leader had asked it to."""
-        return self._inbound.elections, self._inbound.asked_to_lead_after == self._core.term - 1
-
-    @property
-    def commit_index(self) -> int:
-        """The last entry that is known to be committed and is synced on this replica."""
-        return min(self._core.commit_index, self._log.durable_index)
-
-    @property
-    def last_index(self) -> int:
-        return self._log.last_index
-
-    @property
-    def is_ready(self) -> bool:
-        """True for a leader whose state is complete: it applied the entry that opened its term."""
-        return self.is_leader and self.applied_index >= self._core.noop_index
-
-    @property
-    def accepts_proposals(self) -> bool:
-        return self.is_leader and not self._transfer_to
-
-    @property
-    def reads_can_start(self) -> bool:
-        """Whether reads wait for which the next `advance` can probe the followers.
-
-        Before the term's first entry is committed, the commit index may be outdated.
-        """
-        return (
-            self._reads.has_waiting
-            and self.is_leader
-            and self._core.commit_index >= self._core.noop_index
-        )
-
-    def level_of(self, peer: NodeId) -> int:
-        """As leader: the last entry that `peer` has synced and applied, by its last reply."""
-        return self._replication.level(peer)
-
-    @property
-    def needing_snapshot(self) -> list[NodeId]:
-        """As leader: connected followers that need entries which the log no longer has."""
-        return self._replication.needing_snapshot if self.is_leader else []
-
-    @property
-    def learner(self) -> Learner | None:
-        """Set while this replica, which lost its disk, does not vote or acknowledge yet."""
-        return self._learning.learner
-
-    @property
-    def has_learned(self) -> bool:
-        """True when this learner has caught up; `end_learning` then ends learning."""
-        return self._inbound.has_learned
 
     # --- input ---
 
@@ -197,6 +130,16 @@ class RaftGroup:
             raise LogFullError
         term = self._core.term
         return Position(term, self._core.append(kind.to_bytes(1, "big") + payload, term))
+
+    def reconfigure(self, step: Step, plan: int) -> None:
+        """Appends a configuration entry, which is in force at once. Raises NotNowError unless
+        `may_reconfigure`, at most one voter comes or goes, and this one stays; and LogFullError."""
+        members = self.members
+        is_safe = members.is_one_step(step.voters) and members.own in step.voters
+        if not self.may_reconfigure or not is_safe:
+            raise NotNowError(f"{members.current} cannot be followed by {step}")
+        new = Configuration(step.voters, step.learners, plan, self.term, self.last_index + 1)
+        self.propose(encode_configuration(new), CONFIGURATION_KIND)
 
     def read(self, token: Token) -> None:
         """Requests a read index; the token is returned by `take_reads` or `take_lost_reads`.
@@ -219,9 +162,6 @@ class RaftGroup:
         """Runs timers; call it every few tens of milliseconds. Returns true if the replica rests:
         it needs no tick and no turn before an input, or before the pulses have news."""
         now = self._clock.monotonic()
-        if self._learning.learner is not None:
-            self._learning.ask(now)
-            return False
         if self.is_leader:
             rests = self._lead(now)
         else:
@@ -231,24 +171,19 @@ class RaftGroup:
                 self._campaign(now)
         return rests and self.applied_index == self._log.last_index and self._outbox.is_empty
 
-    def end_learning(self) -> None:
-        """Makes this replica a normal one. The caller must have recorded that on disk before."""
-        self._core.vote_for_leader()
-        self._learning.learner = None
-        self._election.restart_deadline(self._clock.monotonic())
-
     def peer_connected(self, peer: NodeId) -> None:
-        if peer not in self.config.peers:
-            return
+        self.members.linked.add(peer)
         self._core.peer_connected(peer)
         self._replication.peer_connected(peer)
         self._heartbeat_due = self.is_leader
-        if not self._core.leader and len(self._replication.connected) + 1 >= self.config.majority:
+        has_majority = len(self._replication.connected) + 1 >= self.members.majority
+        if not self._core.leader and peer in self.members.peers and has_majority:
             self._election.hurry(self._clock.monotonic(), leader=0)
 
     def peer_disconnected(self, peer: NodeId) -> None:
-        if peer not in self._replication.connected:
+        if peer not in self.members.linked:
             return
+        self.members.linked.remove(peer)
         self._core.peer_disconnected(peer)
         self._replication.peer_disconnected(peer)
         if self.is_leader:
@@ -261,7 +196,8 @@ class RaftGroup:
 
         If `peer` does not take over within an election timeout, this replica continues.
         """
-        if not self.is_leader or peer not in self._replication.connected:
+        is_fit = peer in self.members.linked and self._replication.counts(peer)
+        if not self.is_leader or not is_fit:
             return False
         self._transfer_to = peer
         self._transfer_until = self._clock.monotonic() + self.config.election_max_s
@@ -340,6 +276,12 @@ class RaftGroup:
 
     # --- inside ---
 
+    def _members_changed(self) -> None:
+        self._replication.follow_members()
+        self._reads.count_anew(self.members.majority)
+        if self.is_leader:
+            self._probe(self._reads.unconfirmed)
+
     def _count(self) -> None:
         """Commits what a majority has synced; entries of earlier terms only with one of this term
         (row 16)."""
@@ -350,7 +292,7 @@ class RaftGroup:
                 core.commit(index)
 
     def _lead(self, now: float) -> bool:
-        if self._learning.election_wanted:
+        if self._teaching.election_wanted:
             self._let_elect()
         if self._transfer_to and now >= self._transfer_until:
             self._transfer_to = 0
@@ -370,8 +312,8 @@ class RaftGroup:
 
     def _campaign(self, now: float) -> None:
         round_number = self._election.start_round(now)
-        if not self.config.peers:
-            self._core.campaign()
+        if not self.members.peers:
+            self._core.campaign(())
             return
         end = self._log.last_index, self._log.last_term
         ask = (messages.PREVOTE, self.config.group_id, self._core.term + 1, *end, round_number)
@@ -392,7 +334,8 @@ class RaftGroup:
             self._outbox.send_early((self._transfer_to, message))
 
     def _let_elect(self) -> None:
-        """Makes the most advanced voting follower the leader, as a learner needs an election."""
-        self._learning.election_wanted = False
-        if not self._transfer_to:
-            self.transfer_leadership(self._replication.most_advanced_voter)
+        """Makes the most advanced follower the leader, as `teaching.py` needs an election."""
+        self._teaching.election_wanted = False
+        best = max(self._replication.connected, key=self.level_of, default=0)
+        if not self._transfer_to and self.level_of(best):
+            self.transfer_leadership(best)

@@ -17,16 +17,15 @@ if TYPE_CHECKING:
     from cluster.raft.core import Core
     from cluster.raft.election import Election
     from cluster.raft.journal import CoreJournal
-    from cluster.raft.learning import Learning
+    from cluster.raft.membership import Membership
     from cluster.raft.outbox import Outbox, SyncedLog
     from cluster.raft.reads import ReadIndex
     from cluster.raft.replication import Replication
+    from cluster.raft.teaching import Teaching
     from cluster.raft.types import GroupConfig
     from cluster.storage.group_log import GroupLog
 
 
-_NOT_FOR_LEARNERS: Final = (messages.VOTE, messages.PREVOTE, messages.TIMEOUT_NOW, messages.PROBE)
-"""Learners ignore these messages, since a majority must not count on their answers."""
 _LEVEL_AGAIN_S: Final = 1.0
 """Delay before entries are accepted again after a level could not be recorded."""
 
@@ -46,12 +45,17 @@ class Inbound:
         replication: "Replication",
         reads: "ReadIndex",
         outbox: "Outbox",
-        learning: "Learning",
+        members: "Membership",
+        teaching: "Teaching",
         note_level: "Callable[[int], bool]",
     ) -> None:
         self._config = config
         self._group_id = config.group_id
-        self._peers = config.peers
+        self._members = members
+        self._signature: tuple[object, ...] = (config.replica_number,) * bool(config.replica_number)
+        """The end of its replies."""
+        self._candidate = 0
+        """The number of the replica whose vote request the core handles."""
         self._clock = clock
         self._wal = wal
         self._log = log
@@ -70,7 +74,7 @@ class Inbound:
         self._handling: messages.Append | None = None
         self._verified = (0, 0)
         """(term, index): up to this index the log agrees with that of the term's leader."""
-        self._learning = learning
+        self._teaching = teaching
         self.asked_to_lead_after = 0
         """The last term whose leader asked this replica to take over."""
         self.elections = 0
@@ -83,19 +87,16 @@ class Inbound:
             messages.TIMEOUT_NOW: self._on_timeout_now,
             messages.TERM: self._on_term,
             messages.APPEND_PROGRESS: self._on_append_progress,
-            messages.LEARN: learning.on_learn,
-            messages.LEARN_TARGET: learning.on_target,
+            messages.LEARN: teaching.on_learn,
         }
 
     def attach(self, core: "Core") -> None:
         """Sets the core, which needs this object to be constructed first."""
         self._core = core
-        self._learning.attach(core)
+        self._teaching.attach(core)
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
         """See `RaftGroup.step`."""
-        if sender not in self._peers:
-            raise MalformedMessageError(f"node {sender} is no replica of this group")
         head = message[0] if message else None
         if type(head) is not int:
             raise MalformedMessageError(f"unknown message kind {head!r}")
@@ -107,8 +108,6 @@ class Inbound:
             self._on_append_reply(sender, fields)
             is_news = self._replication.acked(sender) > core.commit_index
             return is_news or self._replication.has_more(sender) or not core.is_leader
-        elif self._learning.learner is not None and kind in _NOT_FOR_LEARNERS:
-            return False
         elif kind == messages.PROBE:
             self._on_probe(sender, fields)
         elif kind == messages.PROBE_REPLY:
@@ -175,13 +174,17 @@ class Inbound:
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
         """Converts a message of the core into one of this protocol."""
         kind, group, term = message["type"], self._group_id, message.get("term")
+        own = self._members.own.number
         if kind == "next_node_idx":
             self._reply_to_append(peer, message)
         elif kind == "request_vote":
             end = cast(int, message["last_log_index"]), cast(int, message["last_log_term"])
-            self._outbox.send_synced((peer, (messages.VOTE, group, term, *end, 0)))
+            self._outbox.send_synced((peer, (messages.VOTE, group, term, *end, own)))
         elif kind == "response_vote":
-            self._outbox.send_synced((peer, (messages.VOTE_REPLY, group, term)))
+            vote: tuple[object, ...] = (messages.VOTE_REPLY, group, term)
+            if own or self._candidate:
+                vote += (self._candidate, own)
+            self._outbox.send_synced((peer, vote))
         else:
             raise InvariantBrokenError(f"the core sends {kind!r}, which is not used")
 
@@ -205,8 +208,8 @@ class Inbound:
     ) -> None:
         if success:
             self._note_verified(next_index - 1, append.term)
-        reply = (
-            messages.APPEND_REPLY if self._learning.learner is None else messages.APPEND_PROGRESS,
+        reply: tuple[object, ...] = (
+            messages.APPEND_REPLY,
             self._group_id,
             append.term,
             append.sequence,
@@ -215,7 +218,7 @@ class Inbound:
             success,
             self.applied_index,
         )
-        self._outbox.send_synced((peer, reply))
+        self._outbox.send_synced((peer, reply + self._signature))
 
     def _has_room(self, nbytes: int, now: float) -> bool:
         return now >= self._take_from and self._wal.has_room(nbytes)
@@ -239,9 +242,10 @@ class Inbound:
     # --- append_entries, leader's side ---
 
     def _on_append_reply(self, sender: NodeId, fields: list[object]) -> None:
+        number = messages.take_number(fields, 6)
         reply = messages.decode_append_reply(fields)
         if self._is_about_my_leadership(reply.term):
-            self._replication.on_reply(sender, reply)
+            self._replication.on_reply(sender, reply, number)
 
     def _on_append_progress(self, sender: NodeId, fields: list[object]) -> None:
         reply = messages.decode_append_reply(fields)
@@ -255,6 +259,7 @@ class Inbound:
         if vote.term < self._core.term:
             self._tell_term(sender)
             return
+        self._candidate = vote.round
         self._core.receive(
             sender,
             {
@@ -266,7 +271,9 @@ class Inbound:
         )
 
     def _on_vote_reply(self, sender: NodeId, fields: list[object]) -> None:
-        term = messages.decode_term(fields)
+        term, candidate, voter = messages.decode_vote_reply(fields)
+        if candidate != self._members.own.number or not self._members.counts(sender, voter):
+            return
         if term != self._core.term or (term, sender) in self._voters:
             return  # Row 14: the core counts messages, not voters.
         self._voters = {each for each in self._voters if each[0] == term}
@@ -276,7 +283,7 @@ class Inbound:
     def _on_prevote(self, sender: NodeId, fields: list[object]) -> None:
         vote = messages.decode_vote(fields)
         core, log = self._core, self._log
-        has_leader = core.leader in self._replication.connected and self._election.has_live_leader(
+        has_leader = core.leader in self._members.linked and self._election.has_live_leader(
             self._clock.monotonic(), core.leader, core.term
         )
         granted = (
@@ -285,26 +292,36 @@ class Inbound:
             and not core.is_leader
             and not has_leader
         )
-        reply = (messages.PREVOTE_REPLY, self._group_id, core.term, vote.round, granted)
-        self._outbox.send_early((sender, reply))
+        reply: tuple[object, ...] = (
+            messages.PREVOTE_REPLY,
+            self._group_id,
+            core.term,
+            vote.round,
+            granted,
+        )
+        self._outbox.send_early((sender, reply + self._signature))
 
     def _on_prevote_reply(self, sender: NodeId, fields: list[object]) -> None:
+        counts = self._members.counts(sender, messages.take_number(fields, 3))
         reply = messages.decode_prevote_reply(fields)
         if reply.term > self._core.term:
             self._core.step_down(reply.term)
-        elif reply.granted and self._election.count_grant(sender, reply.round):
-            self.elections += 1
-            self._core.campaign()
+        elif reply.granted and counts and self._election.count_grant(sender, reply.round):
+            self._stand()
 
     def _on_timeout_now(self, sender: NodeId, fields: list[object]) -> None:
         term = messages.decode_term(fields)
         if term != self._core.term or sender != self._core.leader:
             return
-        if sender not in self._replication.connected:
+        if sender not in self._members.linked:
             return  # Outdated. Without any connected peer the core would wait for ever.
         self.asked_to_lead_after = term
-        self.elections += 1
-        self._core.campaign()
+        self._stand()
+
+    def _stand(self) -> None:
+        if self._members.votes:
+            self.elections += 1
+            self._core.campaign(self._members.peers)
 
     # --- reads ---
 
@@ -313,21 +330,19 @@ class Inbound:
         if probe.term < self._core.term:
             self._tell_term(sender)
         elif probe.term == self._core.term and sender == self._core.leader:
-            reply = (messages.PROBE_REPLY, self._group_id, probe.term, probe.round)
-            self._outbox.send_early((sender, reply))
+            reply: tuple[object, ...] = (
+                messages.PROBE_REPLY,
+                self._group_id,
+                probe.term,
+                probe.round,
+            )
+            self._outbox.send_early((sender, reply + self._signature))
 
     def _on_probe_reply(self, sender: NodeId, fields: list[object]) -> None:
+        counts = self._members.counts(sender, messages.take_number(fields, 2))
         probe = messages.decode_probe(fields)
-        if self._is_about_my_leadership(probe.term):
+        if self._is_about_my_leadership(probe.term) and counts:
             self._reads.confirm(sender, probe.round)
-
-    # --- learning ---
-
-    @property
-    def has_learned(self) -> bool:
-        """True when this learner has every entry that it can ever have acknowledged."""
-        learner = self._learning.learner
-        return learner is not None and learner.is_done(self._verified, self._log.durable_index)
 
     # --- terms ---
 

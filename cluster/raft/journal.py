@@ -11,9 +11,10 @@ acknowledge.
 from typing import TYPE_CHECKING
 
 from cluster.raft.types import InvariantBrokenError
-from cluster.storage.records import HardState
+from cluster.storage.records import CONFIGURATION_KIND, HardState
 
 if TYPE_CHECKING:
+    from cluster.raft.membership import Membership
     from cluster.storage.group_log import GroupLog
 
 
@@ -21,8 +22,9 @@ class CoreJournal:
     """Adapts a `GroupLog` to the core: has the methods of a `pysyncobj.journal.Journal`. The core
     sees terms, never payloads."""
 
-    def __init__(self, log: "GroupLog", applied_index: int) -> None:
+    def __init__(self, log: "GroupLog", applied_index: int, members: "Membership") -> None:
         self._log = log
+        self._members = members
         self.visible_last = log.last_index
         self.committed = max(log.hard_state.commit, applied_index)
         """Truncation must not go below this index."""
@@ -35,7 +37,7 @@ class CoreJournal:
             raise InvariantBrokenError(
                 f"the state has applied entry {applied_index}, the log goes on after"
                 f" {log.base_index}: the snapshot between them is missing. If it cannot be"
-                " restored, start this node on an empty data directory with --repair"
+                " restored, start this node on an empty data directory"
             )
 
     def add(self, command: bytes, idx: int, term: int) -> None:
@@ -51,8 +53,11 @@ class CoreJournal:
                     f"the leader of term {term} contradicts committed entry {idx}"
                 )
             log.truncate_from(idx)
+            self._members.truncated(idx)
         log.append(idx, term, command)
         self.visible_last = idx
+        if command[0] == CONFIGURATION_KIND:
+            self._members.added(command)
 
     def end_message(self) -> None:
         """Shows all entries again after the core has handled a message."""

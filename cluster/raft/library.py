@@ -76,7 +76,7 @@ class CoreEvents(Protocol):
     def core_changed_role(self, old: Role, new: Role) -> None: ...
 
 
-class _Replica(int, Node):
+class Peer(int, Node):
     """A node that is hashed and compared as the number it is."""
 
     def __init__(self, node: NodeId) -> None:
@@ -123,16 +123,19 @@ class Library(SyncObj):
         self._clock = clock
         self._events = events
         self._journal = journal
-        self.nodes = {node: _Replica(node) for node in config.replicas}
         self.wire = _CoreTransport(events)
         use_clock(self._clock.monotonic)
         super().__init__(
-            self.nodes[config.node_id],
-            [self.nodes[node] for node in config.peers],
+            Peer(config.node_id),
+            [],
             conf=_core_conf(config, journal, events),
             transport=self.wire,
         )
         self._poller = _NoPoller()
+
+    def set_peers(self, peers: tuple[NodeId, ...]) -> None:
+        """Rows 7-9: the other voters, whom it asks in an election and of whom it needs half."""
+        self._SyncObj__otherNodes = {Peer(node) for node in peers}
 
     def _checkCommandsToApply(self) -> None:
         """Rows 18, 31: proposals are appended directly, never queued or forwarded."""
@@ -151,7 +154,7 @@ class Library(SyncObj):
         raise InvariantBrokenError("the core applies nothing")
 
     def _SyncObj__changeCluster(self, request: object) -> bool:
-        """Rows 7-9: membership is fixed by the founding configuration; no entry changes it."""
+        """Rows 7-9: the group has configuration entries of its own."""
         return False
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:

@@ -3,12 +3,16 @@
 Every message but a pulse starts with (kind, group). Received messages must pass a `decode_*`
 function, which checks their shape and ranges. Entries carry our bytes, never pickle (DESIGN.md row
 24), and the core's code-version or membership entries are refused.
+
+Replies end with the number of the replica that gives them. A founding replica leaves it out, so
+releases that know no others understand it.
 """
 
 from typing import Final, NamedTuple, TypeGuard
 
 from cluster.levels import decode_level
-from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND
+from cluster.raft.configuration import FOUNDING, decode_configuration
+from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND
 
 APPEND: Final = 1
 APPEND_REPLY: Final = 2
@@ -25,6 +29,7 @@ SNAPSHOT_REPLY: Final = 12
 APPEND_PROGRESS: Final = 13
 LEARN: Final = 14
 LEARN_TARGET: Final = 15
+"""These three are for releases before 0.12.0: see `teaching.py`."""
 
 KINDS: Final = range(APPEND, LEARN_TARGET + 1)
 SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
@@ -35,7 +40,7 @@ _INDEX_BITS: Final = 62
 _DIGEST_BYTES: Final = 16
 _SNAPSHOT_BYTES_MAX: Final = 1 << 40
 """Maximum size of an LMDB map."""
-_ENTRY_KINDS: Final = (COMMANDS_KIND, NOOP_KIND, LEVEL_KIND)
+_ENTRY_KINDS: Final = (COMMANDS_KIND, NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND)
 
 
 class MalformedMessageError(ValueError):
@@ -72,8 +77,7 @@ class Append:
 
 
 class AppendReply:
-    """Reply to append_entries. As a learner's progress message it does not count as an
-    acknowledgement.
+    """Reply to append_entries.
 
     `applied_index` tells the leader whether the follower's state is recent enough to take over.
     """
@@ -99,12 +103,21 @@ class AppendReply:
 
 
 class Vote(NamedTuple):
-    """A vote request. In a pre-vote, `term` is the one in which the candidate would campaign."""
+    """A vote request. In a pre-vote, `term` is the one in which the candidate would campaign; in
+    a vote, `round` is the number of the candidate's replica."""
 
     term: int
     last_index: int
     last_term: int
     round: int
+
+
+class VoteReply(NamedTuple):
+    """A vote for one replica: its successor on the same node may campaign in the same term."""
+
+    term: int
+    candidate: int
+    voter: int
 
 
 class PrevoteReply(NamedTuple):
@@ -143,15 +156,6 @@ class SnapshotReply(NamedTuple):
     offset: int
 
 
-class LearnTarget(NamedTuple):
-    """Tells a learner that the leader of `term`, elected after `arrival`, has a log up to
-    `last_index`."""
-
-    term: int
-    arrival: int
-    last_index: int
-
-
 def decode_append(fields: list[object]) -> Append:
     """Term, sequence, commit, previous index and term, then [term, data, term, data, ...]."""
     _count(fields, 6)
@@ -173,9 +177,25 @@ def decode_append(fields: list[object]) -> Append:
             raise MalformedMessageError(f"entry {index} is of no known kind")
         if kind == LEVEL_KIND:
             level = max(level, decode_level(data[1:])[0])
+        elif kind == CONFIGURATION_KIND:
+            _check_configuration(data, index, entry_term)
         last_term = entry_term
         entries.append((data, index, entry_term))
     return Append(term, sequence, commit, prev_index, prev_term, entries=entries, level=level)
+
+
+def _check_configuration(data: bytes, index: int, term: int) -> None:
+    try:
+        configuration = decode_configuration(data[1:])
+    except ValueError as error:
+        raise MalformedMessageError(f"entry {index} is {error}") from error
+    if configuration.entry != index or configuration.term != term:
+        raise MalformedMessageError(f"entry {index} is the configuration of another entry")
+
+
+def take_number(fields: list[object], count: int) -> int:
+    """Removes and returns the replica's number, which may follow `count` fields of a reply."""
+    return _number(fields.pop()) if len(fields) == count + 1 else FOUNDING
 
 
 def decode_append_reply(fields: list[object]) -> AppendReply:
@@ -190,6 +210,13 @@ def decode_append_reply(fields: list[object]) -> AppendReply:
 def decode_vote(fields: list[object]) -> Vote:
     term, last_index, last_term, round_number = _numbers(fields, 4)
     return Vote(term, last_index, last_term, round_number)
+
+
+def decode_vote_reply(fields: list[object]) -> VoteReply:
+    if len(fields) == 1:
+        return VoteReply(_number(fields[0]), FOUNDING, FOUNDING)
+    term, candidate, voter = _numbers(fields, 3)
+    return VoteReply(term, candidate, voter)
 
 
 def decode_prevote_reply(fields: list[object]) -> PrevoteReply:
@@ -212,11 +239,6 @@ def decode_learn(fields: list[object]) -> int:
     """The id of the learner's arrival."""
     (arrival,) = _numbers(fields, 1)
     return arrival
-
-
-def decode_learn_target(fields: list[object]) -> LearnTarget:
-    term, arrival, last_index = _numbers(fields, 3)
-    return LearnTarget(term, arrival, last_index)
 
 
 def decode_snapshot(fields: list[object]) -> SnapshotChunk:

@@ -70,12 +70,14 @@ class Pulses:
             if peer.is_silent:
                 peer.is_silent, self.has_news = False, True
 
-    def receive(self, node: NodeId, pulse: list[object]) -> None:
-        """Raises MalformedMessageError."""
+    def receive(self, node: NodeId, pulse: list[object]) -> bool:
+        """True if it differs from the last one. Raises MalformedMessageError."""
         peer = self.peers.get(node)
-        if peer is not None and pulse != peer.pulse:
-            peer.leads = decode_pulse(pulse[1:])
-            peer.pulse, self.has_news = pulse, True
+        if peer is None or pulse == peer.pulse:
+            return False
+        peer.leads = decode_pulse(pulse[1:])
+        peer.pulse, self.has_news = pulse, True
+        return True
 
     def pass_time(self, now: float, seconds: float) -> None:
         step_s = min(seconds, _STEP_MAX_S)

@@ -53,6 +53,12 @@ class ReadIndex:
         self._quick: tuple[NodeId, ...] = ()
         """The followers that made up the last majority."""
 
+    def count_anew(self, majority: int) -> None:
+        """Forgets all confirmations, since the voters have changed."""
+        self._majority, self._quick = majority, ()
+        for current in self._rounds:
+            current.acks = [self._node_id]
+
     def add(self, token: Token) -> None:
         self._waiting.append(token)
 

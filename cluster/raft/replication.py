@@ -6,14 +6,15 @@ window of unacknowledged bytes, an acknowledgement only moves forward, and a res
 answers a message sent after the last accepted reset.
 """
 
-from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from cluster.raft.follower import UNKNOWN, Follower
 from cluster.raft.messages import APPEND, AppendReply, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
 
 if TYPE_CHECKING:
+    from cluster.raft.membership import Membership
     from cluster.raft.pulses import Pulses
     from cluster.storage.group_log import GroupLog
 
@@ -26,55 +27,8 @@ _TURN_BYTES: Final = 512 << 10
 """Bytes for one follower in one turn (the last message may exceed it): reading a whole window back
 from disk would delay all other work. The next acknowledgement continues."""
 
-
-class _Follower:
-    __slots__ = (
-        "acked",
-        "answered",
-        "applied",
-        "has_replied",
-        "heard_at",
-        "in_flight",
-        "in_flight_bytes",
-        "is_content",
-        "learns",
-        "needs_snapshot",
-        "next",
-        "node",
-        "resets_after",
-        "rests",
-    )
-
-    def __init__(self, node: NodeId) -> None:
-        self.node = node
-        self.learns = False
-        """True if it lost its disk and is learning: its entries do not count yet."""
-        self.begin(1, 0.0)
-
-    def begin(self, next_index: int, now: float) -> None:
-        self.next = next_index
-        self.heard_at = now
-        self.has_replied = False
-        """It has replied since `heard_at`."""
-        self.is_content = False
-        """Its last word, on this connection, was an acknowledgement."""
-        self.rests = False
-        """It has applied the whole log, and pulses stand for its heartbeats and replies."""
-        self.answered = False
-        """It has replied since this replica became leader."""
-        self.acked = 0
-        """Highest index that it has acknowledged as durable, since this replica became leader."""
-        self.applied = 0
-        """Applied index in its last reply, since this replica became leader."""
-        self.resets_after = 0
-        """Resets that answer a sequence number up to this one are outdated."""
-        self.needs_snapshot = False
-        """True if the log no longer has its next entry; it still gets heartbeats."""
-        self.forget_in_flight()
-
-    def forget_in_flight(self) -> None:
-        self.in_flight: deque[tuple[int, int]] = deque()
-        self.in_flight_bytes = 0
+_QUIET_S: Final = 1.0
+"""A follower that has not replied for so long does not answer."""
 
 
 class _Batch:
@@ -94,7 +48,7 @@ class Replication:
         self,
         *,
         group_id: int,
-        peers: tuple[NodeId, ...],
+        members: "Membership",
         log: "GroupLog",
         window_bytes: int,
         message_bytes: int,
@@ -105,40 +59,70 @@ class Replication:
         self._window_bytes = window_bytes
         self._message_bytes = message_bytes
         self._has_room = has_room
-        self._all = [_Follower(peer) for peer in peers]
-        self._followers = {follower.node: follower for follower in self._all}
-        self._needed = (len(peers) + 1) // 2
-        """Followers that make a majority with the leader."""
-        self._linked: list[_Follower] = []
+        self._members = members
+        self._expected: tuple[NodeId, ...] = ()
+        self._followers: dict[NodeId, Follower] = {}
+        self._linked: list[Follower] = []
+        self._voters: list[Follower] = []
+        """The followers whose acknowledgements count."""
+        self._needed = 0
+        """Voters that make a majority with the leader."""
         self.connected: tuple[NodeId, ...] = ()
-        """Connected peers, in the order of the replica list."""
+        """Connected nodes of the other voters, in order of preference."""
         self._sequence = 0
         """Never reset in this process, so that a reply identifies one send."""
+        self._now = 0.0
+        self.follow_members()
+
+    def follow_members(self) -> None:
+        """Call it when the configuration has changed."""
+        members, known = self._members, self._followers
+        numbers = {each.node: each.number for each in members.current.voters}
+        self._followers = {}
+        for node in members.current.nodes + self._expected:
+            if node != members.own.node and node not in self._followers:
+                follower = known.get(node)
+                if follower is None:
+                    follower = Follower(node, numbers.get(node, UNKNOWN))
+                    self._begin(follower)
+                self._followers[node] = follower
+        self._needed = members.majority - 1
+        self._sort()
+
+    def expect(self, nodes: tuple[NodeId, ...]) -> bool:
+        """Also replicates to these nodes, whose replies tell their replicas; true if new."""
+        if nodes == self._expected:
+            return False
+        self._expected = nodes
+        self.follow_members()
+        return True
 
     def begin_term(self, now: float) -> None:
-        for follower in self._all:
-            follower.begin(self._log.last_index + 1, now)
-            follower.resets_after = self._sequence
+        self._now, self._followers = now, {}
+        self.follow_members()
 
     def peer_connected(self, peer: NodeId) -> None:
-        follower = self._followers[peer]
-        self._set_connected({*self.connected, peer})
+        follower = self._followers.get(peer)
+        if follower is None:
+            return
+        self._sort()
         # Messages in flight on the old connection are lost, but acknowledgements still count.
         follower.forget_in_flight()
         follower.resets_after = self._sequence
-        follower.is_content = follower.rests = False
+        follower.is_content = follower.rests = follower.has_told = False
         if follower.acked:
             follower.next = follower.acked + 1
 
     def peer_disconnected(self, peer: NodeId) -> None:
-        self._set_connected({*self.connected} - {peer})
+        if peer in self._followers:
+            self._sort()
 
     def majority_index(self, durable_index: int) -> int:
         """The last entry that the leader and enough followers have synced (row 6)."""
         best = 0 if self._needed else durable_index
-        for follower in self._all:
+        for follower in self._voters:
             index, count = min(follower.acked, durable_index), 0
-            for other in self._all:
+            for other in self._voters:
                 if other.acked >= index:
                     count += 1
             if index > best and count >= self._needed:
@@ -147,49 +131,54 @@ class Replication:
 
     def look_around(self, now: float, pulses: "Pulses", *, may_rest: bool) -> float:
         """Decides which followers rest. Returns when a majority was last heard."""
-        last = self._log.last_index
-        for follower in self._all:
+        last, self._now = self._log.last_index, now
+        for follower in self._followers.values():
             if follower.has_replied or follower.rests:
                 follower.heard_at, follower.has_replied = now, False
             is_done = follower.is_content and follower.acked == last and follower.applied == last
             follower.rests = may_rest and is_done and pulses.is_alive(follower.node)
-        times = sorted([follower.heard_at for follower in self._all])
+        times = sorted([follower.heard_at for follower in self._voters])
+        if len(times) < self._needed:
+            return 0.0  # Other replicas answer in their place.
         return times[-self._needed] if self._needed else now
 
     @property
     def all_rest(self) -> bool:
         """Whether all connected followers rest, and make a majority."""
-        return len(self._linked) >= self._needed and all(each.rests for each in self._linked)
+        return len(self.connected) >= self._needed and all(each.rests for each in self._linked)
 
     def disturb(self, peer: NodeId) -> None:
         """Sends heartbeats to a follower again: its message shows that it misses something."""
-        self._followers[peer].is_content = False
+        follower = self._followers.get(peer)
+        if follower is not None:
+            follower.is_content = False
 
-    def learns(self, peer: NodeId) -> bool:
-        """Whether the last reply of `peer` was a learner's."""
-        return self._followers[peer].learns
+    def number_of(self, peer: NodeId) -> int:
+        """The number of the replica that answers on a node now; UNKNOWN if none does."""
+        follower = self._followers.get(peer)
+        if follower is None or not follower.has_told or peer not in self._members.linked:
+            return UNKNOWN
+        is_heard = follower.has_replied or follower.rests
+        return follower.number if is_heard or self._now - follower.heard_at < _QUIET_S else UNKNOWN
+
+    def counts(self, peer: NodeId) -> bool:
+        """Whether the replica on a node votes, by its last reply."""
+        follower = self._followers.get(peer)
+        return follower is not None and self._members.counts(peer, follower.number)
 
     def acked(self, peer: NodeId) -> int:
-        return self._followers[peer].acked
+        follower = self._followers.get(peer)
+        return 0 if follower is None else follower.acked
 
     def level(self, peer: NodeId) -> int:
         """The last entry that `peer` has both synced and applied, by its last reply."""
-        follower = self._followers[peer]
-        return min(follower.acked, follower.applied)
-
-    @property
-    def most_advanced_voter(self) -> NodeId:
-        """The connected follower with the highest `level` that does not learn; 0 if none."""
-        voters = [peer for peer in self.connected if not self.learns(peer)]
-        return max(voters, key=self.level, default=0)
+        follower = self._followers.get(peer)
+        return 0 if follower is None else min(follower.acked, follower.applied)
 
     @property
     def all_have_answered(self) -> bool:
         """Whether every follower has replied since this replica became leader, so that none is in a
-        later term.
-
-        Used before a learner gets its target; the learner's own replies count too.
-        """
+        later term."""
         return all(follower.answered for follower in self._followers.values())
 
     @property
@@ -199,17 +188,25 @@ class Replication:
 
     def has_more(self, peer: NodeId) -> bool:
         """Whether `peer` lacks entries that no message under way has."""
-        follower = self._followers[peer]
+        follower = self._followers.get(peer)
+        if follower is None:
+            return False
         return follower.needs_snapshot or follower.next <= self._log.last_index
 
-    def on_reply(self, peer: NodeId, reply: AppendReply) -> None:
-        """Handles a reply of the current term.
+    def on_reply(self, peer: NodeId, reply: AppendReply, number: int) -> None:
+        """Handles a reply of the current term, by the replica with this number.
 
         Raises MalformedMessageError for a reply that only a follower with a lost log can send. Such
         a follower must not be counted again, and must not stop its leader either.
         """
-        follower = self._followers[peer]
-        follower.learns, follower.answered = False, True
+        follower = self._followers.get(peer)
+        if follower is None:
+            return
+        if number != follower.number:
+            follower.number = number
+            self._begin(follower)
+            self._sort()
+        follower.answered = follower.has_told = True
         follower.applied = reply.applied_index
         index = reply.next_index - 1
         if reply.success:
@@ -229,10 +226,12 @@ class Replication:
         follower.has_replied, follower.is_content = True, reply.success
 
     def on_progress(self, peer: NodeId, reply: AppendReply) -> None:
-        """Handles the reply of a learner: it advances, but its entries do not count."""
-        follower = self._followers[peer]
-        follower.learns = follower.answered = True
-        follower.acked = 0
+        """Handles the reply of a replica that `teaching.py` repairs: it advances, but its entries
+        do not count."""
+        follower = self._followers.get(peer)
+        if follower is None:
+            return
+        follower.answered, follower.acked = True, 0
         if reply.success:
             self._received(follower, reply.next_index - 1)
         elif self._is_reset(follower, reply):
@@ -252,7 +251,7 @@ class Replication:
             due = heartbeat and not follower.rests
             sent = 0
             if follower.next <= self._log.base_index:
-                follower.needs_snapshot = True
+                follower.needs_snapshot = follower.number != UNKNOWN
                 follower.next = self._log.base_index + 1
                 follower.forget_in_flight()
             # All groups share the connection: without room, a later acknowledgement or tick
@@ -260,6 +259,7 @@ class Replication:
             while (
                 follower.next <= last_index
                 and not follower.needs_snapshot
+                and follower.number != UNKNOWN
                 and follower.in_flight_bytes < self._window_bytes
                 and sent < _TURN_BYTES
                 and self._has_room(peer)
@@ -276,9 +276,14 @@ class Replication:
                 outgoing.append((peer, message))
         return outgoing
 
-    def _set_connected(self, peers: set[NodeId]) -> None:
-        self._linked = [follower for follower in self._all if follower.node in peers]
-        self.connected = tuple(follower.node for follower in self._linked)
+    def _begin(self, follower: Follower) -> None:
+        follower.begin(self._log.last_index + 1, self._now, self._sequence)
+
+    def _sort(self) -> None:
+        members, followers = self._members, self._followers.values()
+        self._linked = [each for each in followers if each.node in members.linked]
+        self._voters = [each for each in followers if members.counts(each.node, each.number)]
+        self.connected = tuple([node for node in members.peers if node in members.linked])
 
     def _batch(self, shared: list[_Batch], first: int, commit: int, term: int) -> _Batch:
         for batch in shared:
@@ -301,12 +306,12 @@ class Replication:
             raise InvariantBrokenError(f"entry {first - 1}, which a follower needs, is not here")
         return APPEND, self._group_id, term, self._sequence, commit, first - 1, previous_term, flat
 
-    def _acknowledge(self, follower: _Follower, index: int) -> None:
+    def _acknowledge(self, follower: Follower, index: int) -> None:
         if index > follower.acked:
             follower.acked = index
         self._received(follower, index)
 
-    def _received(self, follower: _Follower, index: int) -> None:
+    def _received(self, follower: Follower, index: int) -> None:
         if index >= self._log.base_index:
             follower.needs_snapshot = False
         if index >= follower.next:
@@ -315,10 +320,10 @@ class Replication:
         while in_flight and in_flight[0][0] <= index:
             follower.in_flight_bytes -= in_flight.popleft()[1]
 
-    def _is_reset(self, follower: _Follower, reply: AppendReply) -> bool:
+    def _is_reset(self, follower: Follower, reply: AppendReply) -> bool:
         return reply.reset and reply.sequence > follower.resets_after
 
-    def _go_back(self, follower: _Follower, next_index: int) -> None:
+    def _go_back(self, follower: Follower, next_index: int) -> None:
         # The log's first entry is the same everywhere, so never go back below it.
         least = max(self._log.base_index, 1) + 1
         follower.next = min(max(next_index, least), self._log.last_index + 1)

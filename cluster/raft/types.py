@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from enum import IntEnum
-from functools import cached_property
 from typing import TypeAlias
 
 NodeId = int
@@ -45,6 +44,10 @@ class NotLeaderError(Exception):
         self.leader = leader
 
 
+class NotNowError(Exception):
+    """A configuration would break a rule of `RaftGroup.reconfigure`; nothing was appended."""
+
+
 class LogFullError(Exception):
     """The write-ahead log has no space; nothing was appended. A later attempt may succeed."""
 
@@ -64,7 +67,7 @@ class GroupConfig:
     group_id: int
     node_id: NodeId
     replicas: tuple[NodeId, ...]
-    """All replicas in order of preference, this node included."""
+    """The nodes of the founding configuration, in order of preference."""
     election_min_s: float = 0.5
     election_max_s: float = 1.0
     heartbeat_s: float = 0.1
@@ -77,10 +80,10 @@ class GroupConfig:
     """Unacknowledged bytes per follower."""
     message_bytes: int = 1 << 20
     """Maximum size of the entries in one append_entries message; a larger entry is sent alone."""
+    replica_number: int = 0
+    """With the node's id, the id of this replica; see `configuration.ReplicaId`."""
 
     def __post_init__(self) -> None:
-        if self.node_id not in self.replicas:
-            raise ValueError(f"node {self.node_id} is not among the replicas {self.replicas}")
         if self.election_min_s <= 3 * self.heartbeat_s:
             raise ValueError(
                 f"election_min_s ({self.election_min_s}) must be more than three times"
@@ -91,11 +94,3 @@ class GroupConfig:
                 f"election_max_s ({self.election_max_s}) must be above"
                 f" election_min_s ({self.election_min_s})"
             )
-
-    @property
-    def majority(self) -> int:
-        return len(self.replicas) // 2 + 1
-
-    @cached_property
-    def peers(self) -> tuple[NodeId, ...]:
-        return tuple(node for node in self.replicas if node != self.node_id)

@@ -81,7 +81,7 @@ class Access:
         self._clock = devices.clock
         self._groups = groups
         self._dispatcher = dispatcher
-        self._peers = tuple(peers)
+        self.peers = tuple(peers)
         self.holds: list[Callable[[int], bool]] = []
         """A version is confirmed only when each of these is true of it."""
         self.used_ms: dict[bytes, int] = {}
@@ -102,7 +102,7 @@ class Access:
         self._was_outdated = False
         self._lag: tuple[int, float] | None = None
         """A version that a peer has, and when it becomes needed."""
-        self._alone_until = self._clock.monotonic() + _ALONE_S if self._peers else 0.0
+        self._alone_until = self._clock.monotonic() + _ALONE_S if self.peers else 0.0
         self._tell_at = 0.0
         self._judge()
 
@@ -120,7 +120,7 @@ class Access:
     def knows_of_no_keys(self) -> bool:
         """Whether every node is connected, and none has told of a change of keys."""
         is_heard = None not in self._linked.values() and not self._needed and self._lag is None
-        return is_heard and all(map(self._devices.network.connected, self._peers))
+        return is_heard and all(map(self._devices.network.connected, self.peers))
 
     # --- other nodes ---
 
@@ -146,7 +146,7 @@ class Access:
 
     def unconfirmed(self, version: int) -> tuple[list[NodeId], bool]:
         """The other nodes that have not confirmed a version, and whether one is connected."""
-        found = [each for each in self._peers if (self._linked.get(each) or 0) < version]
+        found = [each for each in self.peers if (self._linked.get(each) or 0) < version]
         return found, any(each in self._linked for each in found)
 
     def is_linked_elsewhere(self, node_id: NodeId) -> bool:
@@ -201,7 +201,7 @@ class Access:
 
     def _follow(self) -> None:
         partition, former = self._groups.get(CONTROL), self.gate.table
-        if partition is None or not partition.takes_part:
+        if partition is None or not partition.serves:
             return
         if partition.replica.applied_index == self._read_at:
             return

@@ -170,6 +170,13 @@ class Dispatcher(CallOwner):
         if leader:
             self._unpark(partition)
 
+    def hear_leader(self, node: NodeId, terms: Mapping[int, int]) -> None:
+        """Notes the partitions that a node leads by its pulse, where no replica here knows."""
+        for partition in self._reach.newly_led(terms):
+            local = self._partitions.get(partition)
+            if local is None or not local.serves:
+                self.leader_changed(partition, node)
+
     def note_silent(self, nodes: set[NodeId]) -> None:
         """Forwards nothing to these nodes for now. The calls that one has stay there while it leads
         as far as this node knows: it may only be slow."""
@@ -305,7 +312,7 @@ class Dispatcher(CallOwner):
         """Submits a call here, or forwards it to another node."""
         partition = call.partition
         local = self._partitions.get(partition)
-        if local is None or local.broken or not local.takes_part:
+        if local is None or not local.serves:
             self._forward(call, self._reach.elsewhere(partition, self._hints[partition]))
         elif call.stale:
             local.read_stale(call.code, call.args, call)
@@ -358,9 +365,7 @@ class Dispatcher(CallOwner):
     def _follows(self, partition: int, node: NodeId) -> bool:
         """Whether a replica here will learn who leads after `node`, and knows nobody yet."""
         local = self._partitions.get(partition)
-        if local is None or local.broken or not local.takes_part:
-            return False
-        return local.group.leader in (0, node)
+        return local is not None and local.serves and local.group.leader in (0, node)
 
     def _recall(self, calls: list[Call]) -> None:
         """Parks calls of a silent node as "may have run". Its late answers find no call."""

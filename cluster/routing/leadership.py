@@ -30,6 +30,8 @@ class _Drain(NamedTuple):
 
     peer: "NodeId"
     until: float
+    is_urgent: bool = False
+    """It ends the transactions that are still open then."""
 
 
 class Leadership:
@@ -57,9 +59,12 @@ class Leadership:
         self._leave_again_at: dict[int, float] = {}
         """Per partition, when a node with a full disk may transfer leadership again. The pause is
         for the case that the next leader's disk is no better."""
+        self._move_again_at: dict[int, float] = {}
         self._drains: dict[int, _Drain] = {}
         self.resting: set[NodeId] = set()
         """Nodes that an operator has asked to lead nothing for now."""
+        self.draining: frozenset[NodeId] = frozenset()
+        """Those of which the document of members says the same."""
         self._unstable_until = dict.fromkeys(partitions, self._next_check)
 
     def tick(self, *, disk_is_stuck: bool = False) -> None:
@@ -74,7 +79,7 @@ class Leadership:
         for number, partition in self._partitions.items():
             if partition.broken:
                 continue
-            preferred = partition.group.config.replicas[0]
+            preferred = partition.group.members.voters[0]
             full = partition.disk_full or partition.log_full or partition.log_too_long
             if full or disk_is_stuck:
                 if now >= self._leave_again_at.get(number, 0.0):
@@ -83,7 +88,7 @@ class Leadership:
                 continue
             ready = (
                 preferred != self._node_id
-                and preferred not in self.resting
+                and preferred not in self.resting | self.draining
                 and partition.group.is_ready
                 and self._network.connected(preferred)
                 and self._keeps_up(number, partition, preferred)
@@ -96,13 +101,22 @@ class Leadership:
                 self._drains[number] = _Drain(preferred, now + _DRAIN_S)
                 self._go_on(number, now)
 
+    def move(self, number: int, peer: "NodeId") -> None:
+        """Transfers a leadership that this node must give up, unless that is under way."""
+        partition, now = self._partitions[number], self._clock.monotonic()
+        if number not in self._drains and now >= self._move_again_at.get(number, 0.0):
+            self._move_again_at[number] = now + _DRAIN_S + _MOVE_S
+            partition.transactions.pause_begins(now + _DRAIN_S + _MOVE_S)
+            self._drains[number] = _Drain(peer, now + _DRAIN_S, is_urgent=True)
+            self._go_on(number, now)
+
     def _go_on(self, number: int, now: float) -> None:
         """Transfers leadership once no transaction is open, or gives up for now after
         `_DRAIN_S`."""
-        partition, drain = self._partitions[number], self._drains[number]
-        if not partition.group.is_leader:
+        partition, drain = self._partitions.get(number), self._drains[number]
+        if partition is None or not partition.group.is_leader:
             del self._drains[number]
-        elif not len(partition.transactions):
+        elif not len(partition.transactions) or (drain.is_urgent and now >= drain.until):
             del self._drains[number]
             logger.debug("partition %d: leadership goes to node %d", number, drain.peer)
             partition.group.transfer_leadership(drain.peer)
@@ -152,10 +166,11 @@ class Leadership:
         """Starts a transfer if possible, and returns whether there is a peer to take over. With
         `ends_transactions`, open transactions are lost."""
         group = partition.group
-        peers = [peer for peer in group.config.peers if self._network.connected(peer)]
+        peers = [peer for peer in group.members.peers if self._network.connected(peer)]
+        peers = [peer for peer in peers if not group.is_leader or group.counts(peer)]
         if not peers:
             return False
-        peers = [peer for peer in peers if peer not in self.resting] or peers
+        peers = [peer for peer in peers if peer not in self.resting | self.draining] or peers
         if group.accepts_proposals and (ends_transactions or not len(partition.transactions)):
             group.transfer_leadership(max(peers, key=group.level_of))
             self._request_turn(partition.partition_id)

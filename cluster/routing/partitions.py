@@ -9,7 +9,8 @@ if TYPE_CHECKING:
 
     from cluster.partition.reads import CallWaiter, Waiter
     from cluster.partition.waiting import Waiting
-    from cluster.raft.types import GroupConfig, NodeId
+    from cluster.raft.membership import Membership
+    from cluster.raft.types import NodeId
     from cluster.state.commands import Command
     from cluster.state.store import ReadTransaction
 
@@ -18,7 +19,7 @@ class LocalGroup(Protocol):
     """The part of `RaftGroup` that routing uses."""
 
     @property
-    def config(self) -> GroupConfig: ...
+    def members(self) -> Membership: ...
 
     @property
     def is_leader(self) -> bool: ...
@@ -34,6 +35,8 @@ class LocalGroup(Protocol):
 
     @property
     def last_index(self) -> int: ...
+
+    def counts(self, peer: NodeId) -> bool: ...
 
     def level_of(self, peer: NodeId) -> int: ...
 
@@ -68,6 +71,9 @@ class LocalPartition(Protocol):
 
     @property
     def broken(self) -> str | None: ...
+
+    @property
+    def serves(self) -> bool: ...
 
     @property
     def disk_full(self) -> bool: ...

@@ -5,13 +5,16 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.control.admission import admit
 from cluster.control.data_directory import DataDirectory
+from cluster.control.places import Places
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS as ACCESS_LEVEL
-from cluster.levels import PULSES
+from cluster.levels import MEMBERS, PULSES
+from cluster.raft.configuration import FOUNDING
 from cluster.raft.messages import KINDS, PULSE, MalformedMessageError
 from cluster.raft.pulses import Pulses
 from cluster.routing.access import ACCESS
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
+from cluster.routing.configuration_news import CONFIGURATIONS, ConfigurationNews
 from cluster.routing.forwarding import FORWARD_KINDS
 from cluster.routing.peer_news import NEWS, PeerNews
 from cluster.storage.sealed_files import DataDirectoryError
@@ -34,14 +37,31 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 
+def _unanswered(_node_id: "NodeId", _refused: "Refused") -> bool:
+    return False
+
+
 class NodePeerHandler:
     """Implements the peer network's `PeerHandler`.
 
-    A node takes part in a partition only once enough of its replicas have accepted its incarnation:
-    until then, it might be a node that lost its disk (`DataDirectory.may_vote`).
+    A founding replica takes part only once enough founders have accepted its node's incarnation:
+    until then, its disk might be a new one (`DataDirectory.may_vote`).
     """
 
-    def __init__(self, directory: DataDirectory, topology: "Topology", clock: "Clock") -> None:
+    def __init__(
+        self,
+        directory: DataDirectory,
+        topology: "Topology",
+        clock: "Clock",
+        *,
+        takeover_wait_s: float = 10.0,
+    ) -> None:
+        self._places = Places(clock, takeover_wait_s)
+        self.configurations = ConfigurationNews(topology)
+        self.linked: dict[NodeId, Identity] = {}
+        """The connected nodes; some may have joined since this node's document of members."""
+        self.on_refusal: Callable[[NodeId, Refused], bool] = _unanswered
+        """Returns true if this node has drawn the consequence, so that no error is left."""
         self._directory = directory
         self._topology = topology
         self._clock = clock
@@ -58,7 +78,7 @@ class NodePeerHandler:
         self._upgrade: Upgrade
         self._access: Access | None = None
         self._on_control: Callable[[], None] | None = None
-        self._levels: dict[NodeId, int] = {}
+        self._verified: dict[NodeId, Identity] = {}
 
     def attach(
         self,
@@ -90,28 +110,35 @@ class NodePeerHandler:
     # --- PeerHandler ---
 
     def verify(self, identity: "Identity") -> "Refused | None":
-        refused = admit(self._directory, identity)
+        document = self._topology.document
+        refused = self._places.refuse(identity) or admit(self._directory, identity, document)
         self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
         if refused is None:
             self._upgrade.heard(identity.node_id, identity.level)
-            self._levels[identity.node_id] = identity.level
+            self._verified[identity.node_id] = identity
             self.reports.knows(identity.node_id, identity.level)
         return refused
 
     def on_connected(self, node_id: "NodeId", client_address: str) -> None:
+        identity = self.linked[node_id] = self._verified[node_id]
+        self._places.connected(identity)
+        self._upgrade.is_awaited |= not identity.is_founder
         try:
-            self._directory.record_met(node_id)
+            if identity.is_founder:
+                self._directory.record_met(node_id)
         except DataDirectoryError as error:
             # Recorded again at the next connection; until then this peer does not count.
             logger.error("cannot record the identity of node %d: %s", node_id, error)
         self._upgrade.connected(node_id)
         self.reports.connected(node_id)
-        if self._levels.get(node_id, 0) >= PULSES:
+        if identity.level >= PULSES:
             self.pulses.connected(node_id)
-        self.broadcast.connected(node_id, self._levels.get(node_id, 0))
-        if self._access is not None and self._levels[node_id] >= ACCESS_LEVEL:
+        self.broadcast.connected(node_id, identity.level)
+        if self._access is not None and identity.level >= ACCESS_LEVEL:
             self._forwarding.unheard.add(node_id)
             self._access.connected(node_id)
+        if identity.level >= MEMBERS:
+            self.configurations.connected(node_id)
         self.find_who_takes_part()
         self._topology.learn_address(node_id, client_address)
         for number, partition in self._partitions.items():
@@ -121,6 +148,9 @@ class NodePeerHandler:
         self._dispatcher.peer_changed()
 
     def on_disconnected(self, node_id: "NodeId") -> None:
+        self.linked.pop(node_id, None)
+        self._places.disconnected(node_id)
+        self.configurations.disconnected(node_id)
         self._upgrade.disconnected(node_id)
         self.clocks.forget(node_id)
         self.pulses.disconnected(node_id)
@@ -139,6 +169,8 @@ class NodePeerHandler:
         self._dispatcher.peer_changed()
 
     def on_refused(self, node_id: "NodeId", refused: "Refused") -> None:
+        if self.on_refusal(node_id, refused):
+            return
         self.reports.refused_by.add(node_id)
         logger.error("node %d refuses this node: %s", node_id, refused.message)
 
@@ -158,7 +190,8 @@ class NodePeerHandler:
             self._step(node_id, message)
             return
         if kind == PULSE:
-            self.pulses.receive(node_id, message)
+            if self.pulses.receive(node_id, message):
+                self._dispatcher.hear_leader(node_id, self.pulses.peers[node_id].leads)
             return
         if kind in FORWARD_KINDS:
             self._forwarding.receive(node_id, message)
@@ -168,6 +201,9 @@ class NodePeerHandler:
             return
         if kind == NEWS:
             self.news.hear(node_id, message)
+            return
+        if kind == CONFIGURATIONS:
+            self.configurations.hear(message)
             return
         if kind == REPORT:
             self.reports.receive(node_id, message)
@@ -195,11 +231,14 @@ class NodePeerHandler:
             self._request_turn(number)
 
     def find_who_takes_part(self) -> None:
-        """Call it after a replica was added."""
+        """Call it after a replica was added or deleted."""
+        self._takes_part &= self._partitions.keys()
         for number, partition in self._partitions.items():
             if number not in self._takes_part:
-                replicas = partition.group.config.replicas
-                partition.takes_part = self._directory.may_vote(replicas)
+                directory, founders = self._directory, self._topology.founding_groups[number]
+                has_own_id = partition.group.members.own.number != FOUNDING
+                is_known = has_own_id or not directory.is_founder
+                partition.takes_part = is_known or directory.may_vote(founders)
                 if partition.takes_part:
                     self._takes_part.add(number)
                     self._request_turn(number)

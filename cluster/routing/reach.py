@@ -20,8 +20,19 @@ class Reach:
         self._replicas = replicas
         self._is_connected = is_connected
         self._guesses = 0
+        self._terms: dict[int, int] = {}
         self.silent: set[NodeId] = set()
         """Nodes whose pulses have stopped, while their links are not yet given up."""
+
+    def newly_led(self, terms: Mapping[int, int]) -> list[int]:
+        """The partitions for which a pulse names a later term than all pulses before."""
+        new = [
+            partition
+            for partition, term in terms.items()
+            if term > self._terms.get(partition, 0) and partition in self._replicas
+        ]
+        self._terms.update({partition: terms[partition] for partition in new})
+        return new
 
     def answers(self, node: NodeId) -> bool:
         """Whether calls can be forwarded to this other node."""

@@ -43,6 +43,7 @@ _STATE_KEY: Final = b"state"
 # applied_index, stamp_ms, revision, last_session, last_id, dead keys
 _STATE: Final = Struct("<QQQQQQ")
 LEVEL_KEY: Final = b"level"
+CONFIGURATION_KEY: Final = b"replicas"
 
 
 def read_applied_index(txn: ReadTransaction) -> int:
@@ -54,6 +55,18 @@ def read_level(txn: ReadTransaction) -> tuple[int, str]:
     """The level of a stored state, and the first release that knows it. Raises `CorruptState`."""
     row = txn.get(Table.META, LEVEL_KEY)
     return (FIRST, "") if row is None else decode_level(unseal(Table.META, LEVEL_KEY, row))
+
+
+def read_configuration(txn: ReadTransaction) -> bytes | None:
+    """The content of the last configuration entry that a state has applied. Raises
+    `CorruptState`."""
+    row = txn.get(Table.META, CONFIGURATION_KEY)
+    return None if row is None else unseal(Table.META, CONFIGURATION_KEY, row)
+
+
+def write_configuration(txn: WriteTransaction, entry: bytes) -> None:
+    """Applies the content of a configuration entry, so that snapshots carry it."""
+    txn.put(Table.META, CONFIGURATION_KEY, seal(CONFIGURATION_KEY, entry))
 
 
 def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.storage.records import CONFIGURATION_KIND
 from cluster.storage.wal_index import POINT_EVERY_BYTES, POINT_EVERY_ENTRIES, SparseIndex, TermRuns
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ class GroupEntries:
         "_tail_bytes_max",
         "_tail_first",
         "applied_index",
+        "configurations",
         "runs",
     )
 
@@ -42,6 +44,8 @@ class GroupEntries:
         self.runs = TermRuns()
         self.applied_index = _NO_LIMIT
         """Later entries will be read soon."""
+        self.configurations: list[Entry] = []
+        """The configuration entries, so that a start need not read the log again for them."""
         self._group_id = group_id
         self._reader = reader
         self._tail: list[Entry] = []
@@ -62,6 +66,8 @@ class GroupEntries:
         """Add the next entry, whose term `runs` knows already."""
         self._tail.append(entry)
         nbytes = len(entry.data)
+        if nbytes and entry.data[0] == CONFIGURATION_KIND:
+            self.configurations.append(entry)
         self._tail_bytes += nbytes + ENTRY_OVERHEAD_BYTES
         if not self._batch_first:
             self._batch_first = entry.index
@@ -92,6 +98,7 @@ class GroupEntries:
             self._tail_first = index
             self._tail_bytes = 0
         self.runs.truncate_from(index)
+        self.configurations = [each for each in self.configurations if each.index < index]
         if index == first_index:
             self._points.clear()  # a point before the base may remain, for an entry that is gone
         else:
@@ -102,6 +109,7 @@ class GroupEntries:
     def forget_until(self, base_index: int, base_term: int, *, last_index: int) -> None:
         """Drop the entries up to and including `base_index`, which must all be placed."""
         self.runs.forget_until(base_index, base_term)
+        self.configurations = [each for each in self.configurations if each.index > base_index]
         if base_index >= self._placed_last(last_index):
             self._points.clear()  # also the last point, which could lead to a later entry
         else:
@@ -115,6 +123,7 @@ class GroupEntries:
     def start_over(self, base_index: int, base_term: int) -> None:
         """Drop all entries; the next one will follow `base_index`."""
         self.runs.start_over(base_index, base_term)
+        self.configurations = []
         self._points.clear()
         self._tail.clear()
         self._tail_first = base_index + 1

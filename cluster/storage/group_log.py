@@ -8,6 +8,8 @@ from cluster.storage.group_entries import GroupEntries
 from cluster.storage.records import (
     BASE,
     COMPACT_KIND,
+    DROP,
+    DROP_KIND,
     ENTRY,
     ENTRY_KIND,
     HARD_STATE,
@@ -15,9 +17,7 @@ from cluster.storage.records import (
     RESET_KIND,
     TRUNCATE,
     TRUNCATE_KIND,
-    BadRecord,
     Entry,
-    GroupHead,
     HardState,
 )
 
@@ -124,7 +124,7 @@ class GroupLog:
         higher."""
         if commit > self.commit:
             self._buffer.note_commit(self)
-            self.restore_commit(commit)
+            self._set_commit(commit)
 
     def note_applied(self, index: int) -> None:
         """Note the last applied entry: later ones stay longer in memory."""
@@ -179,6 +179,16 @@ class GroupLog:
         assert base_index >= kept, f"reset to {base_index} of a log that must keep {kept}"
         self._add_freeing(BASE.pack(RESET_KIND, self.group_id, base_index, base_term))
         self._start_over(base_index, base_term)
+
+    def drop(self) -> None:
+        """Buffer the removal of everything, also of term and vote: the replica was deleted."""
+        self._add_freeing(DROP.pack(DROP_KIND, self.group_id))
+        self._clear()
+
+    @property
+    def configurations(self) -> list[Entry]:
+        """The configuration entries in the log, oldest first."""
+        return self._entries.configurations
 
     def compaction_index(self, sequence: int) -> int | None:
         """Return the lowest `base_index` that frees segments up to and including `sequence`.
@@ -242,102 +252,6 @@ class GroupLog:
             return self._needed_before
         return self._entries.oldest_sequence
 
-    # Called for each record that is read back at a start.
-
-    def restore_head(self, head: GroupHead) -> None:
-        """Begin with the state in the oldest segment's head; the entries before it are deleted."""
-        self._hard_state = (head.term, head.voted_for, head.commit)
-        self._start_over(head.base_index, head.base_term)
-        self._entries.skip_until(head.last_index)
-        self.last_index = self.durable_index = self._missing_last = head.last_index
-        self._learn_last_term(head.last_term)
-
-    def restore_next_head(self, head: GroupHead) -> None:
-        """Check the head of a later segment; raises `BadRecord` if it contradicts the state so
-        far."""
-        if self._unknown_last and self.last_index == self._unknown_last:
-            self._unknown_last = 0
-            self._learn_last_term(head.last_term)
-        known = GroupHead(*self._make_head())
-        # At the last start, the commit index was limited to the end of the log, so the two may
-        # differ.
-        if known._replace(commit=head.commit) != head:
-            raise BadRecord(
-                f"the segment begins with {head}, but the records before it give {known}"
-            )
-        self.restore_commit(head.commit)
-
-    def restore_hard_state(self, hard_state: HardState) -> None:
-        """Restore a hard state from the log."""
-        self._hard_state = (hard_state.term, hard_state.voted_for, hard_state.commit)
-
-    def restore_commit(self, commit: int) -> None:
-        """Restore a commit index from the log."""
-        self._hard_state = (self._hard_state[0], self._hard_state[1], commit)
-
-    def restore_entry(self, index: int, term: int, data: bytes) -> None:
-        """Restore an entry from the log; raises `BadRecord` when it does not follow the last
-        one."""
-        if index != self.last_index + 1 or term < self.last_term:
-            raise BadRecord(
-                f"entry {index} of term {term} in group {self.group_id} follows "
-                f"entry {self.last_index} of term {self.last_term}"
-            )
-        self._add(index, term, data)
-
-    def restore_truncation(self, index: int) -> None:
-        """Repeat a truncation from the log; raises `BadRecord` when there is nothing to
-        truncate."""
-        if not self.first_index <= index <= self.last_index:
-            raise BadRecord(f"group {self.group_id} has no entry {index} to truncate at")
-        if index <= self._missing_last:
-            # Of the missing entries only the last one's term was known. Until an entry, a base or a
-            # head gives the term, `last_term` is a lower bound.
-            self._missing_last = index - 1
-            self._unknown_last = index - 1 if index > self.first_index else 0
-        self._drop_from(index)
-
-    def restore_compaction(self, base_index: int, base_term: int) -> None:
-        """Repeat a compaction from the log; raises `BadRecord` when it does not match the
-        entries."""
-        fits = self.base_index < base_index <= self.durable_index
-        if fits:
-            term = self._entries.runs.term_at(base_index)
-            is_known = base_index >= self._missing_last and base_index != self._unknown_last
-            fits = base_term == term if is_known else base_term >= term
-        if not fits:
-            raise BadRecord(
-                f"group {self.group_id} has no entry {base_index} of term {base_term} to forget"
-            )
-        if base_index == self._unknown_last:
-            self._unknown_last = 0
-        self._forget_until(base_index, base_term)
-
-    def restore_reset(self, base_index: int, base_term: int) -> None:
-        """Repeat a reset from the log; raises `BadRecord` when it is below the present base."""
-        if base_index < self.base_index:
-            raise BadRecord(
-                f"group {self.group_id} is reset to {base_index}, behind its base {self.base_index}"
-            )
-        self._start_over(base_index, base_term)
-
-    def on_restored_batch(self, location: Location) -> None:
-        """Note that all records of the batch at `location` were restored; they are durable."""
-        self.on_placed(location)
-        self.on_sealed()
-        self.on_synced()
-
-    def finish_restore(self) -> None:
-        """Finish a start after the whole log was read; raises `BadRecord` when entries are
-        missing."""
-        if self._missing_last > self.base_index:
-            raise BadRecord(
-                f"entries {self.first_index} to {self._missing_last} of group {self.group_id} "
-                f"were in earlier segments, which are missing"
-            )
-        self.restore_commit(max(self.base_index, min(self.commit, self.last_index)))
-        self._sealed_hard_state = self._durable_hard_state = self._hard_state
-
     # Effects of the records, both when they are written and when they are read back.
 
     def _add(self, index: int, term: int, data: bytes) -> None:
@@ -369,21 +283,23 @@ class GroupLog:
         self._missing_last = self._unknown_last = 0
         self._set_base(base_index, base_term)
 
+    def _clear(self) -> None:
+        self._hard_state, self.base_index = (0, 0, 0), 0
+        self._start_over(0, 0)
+
+    def _set_commit(self, commit: int) -> None:
+        self._hard_state = (self._hard_state[0], self._hard_state[1], commit)
+
     def _set_base(self, base_index: int, base_term: int) -> None:
         self.base_index, self.base_term = base_index, base_term
         self.first_index = base_index + 1
-        self.restore_commit(max(self.commit, base_index))
+        self._set_commit(max(self.commit, base_index))
 
     def _add_freeing(self, record: bytes) -> None:
         self._buffer.add(self, record)
         if self._freeing_lsn <= self._buffer.durable_lsn:
             self._needed_before = self._entries.oldest_sequence
         self._freeing_lsn = self._buffer.lsn
-
-    def _learn_last_term(self, term: int) -> None:
-        if term > self.last_term:
-            self._entries.runs.append(self.last_index, term)
-            self.last_term = term
 
     def _make_head(self) -> tuple[int, int, int, int, int, int, int, int]:
         term, vote, commit = self._hard_state

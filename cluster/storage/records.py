@@ -21,12 +21,14 @@ OLD_HEAD_KIND: Final = 5  # without the base's term; from when every log began w
 COMPACT_KIND: Final = 6
 RESET_KIND: Final = 7
 HEAD_KIND: Final = 8
+DROP_KIND: Final = 9
 
 ENTRY: Final = struct.Struct("<BHQQI")  # kind, group, index, term, length; the data follow
 TRUNCATE: Final = struct.Struct("<BHQ")  # kind, group, index
 HARD_STATE: Final = struct.Struct("<BHQHQ")  # kind, group, term, voted for, commit
 COMMIT: Final = struct.Struct("<BHQ")  # kind, group, commit
 BASE: Final = struct.Struct("<BHQQ")  # kind of compaction or reset, group, base index, base term
+DROP: Final = struct.Struct("<BH")  # kind, group
 HEAD: Final = struct.Struct("<BHQHQQQQQ")  # kind, then the fields of GroupHead
 _OLD_HEAD: Final = struct.Struct("<BHQHQQQQ")  # the same with the first index instead of the base
 
@@ -37,6 +39,8 @@ NOOP_KIND: Final = 1
 LEVEL_KIND: Final = 4
 """First byte of an entry that raises the partition's level: see `cluster/levels.py`. (2 and 3 have
 other meanings in the consensus library, so peers must never send them.)"""
+CONFIGURATION_KIND: Final = 5
+"""First byte of an entry that names the group's replicas: see `cluster/raft/configuration.py`."""
 
 GROUP_ID_MAX: Final = 0xFFFF
 NODE_ID_MAX: Final = 0xFFFF
@@ -109,6 +113,12 @@ class ResetRecord(NamedTuple):
     base_term: int
 
 
+class DropRecord(NamedTuple):
+    """The group's replica was deleted: its log and hard state are those of a new group."""
+
+    group_id: int
+
+
 class HardStateRecord(NamedTuple):
     """A new hard state of a group."""
 
@@ -130,6 +140,7 @@ Record = (
     | TruncateRecord
     | CompactRecord
     | ResetRecord
+    | DropRecord
     | HardStateRecord
     | CommitRecord
     | GroupHead
@@ -175,6 +186,7 @@ _FIXED: dict[int, tuple[struct.Struct, Callable[..., Record]]] = {
     COMPACT_KIND: (BASE, CompactRecord),
     RESET_KIND: (BASE, ResetRecord),
     HEAD_KIND: (HEAD, GroupHead),
+    DROP_KIND: (DROP, DropRecord),
 }
 
 

@@ -10,8 +10,8 @@ import logging
 from typing import TYPE_CHECKING
 
 from cluster.storage.files import NO_SPACE
-from cluster.storage.group_log import GroupLog
 from cluster.storage.records import ENTRY, GROUP_ID_MAX, BadRecord
+from cluster.storage.restored_log import RestoredLog
 from cluster.storage.wal_buffer import LogBuffer, Position, SyncTicket
 from cluster.storage.wal_errors import WalDamaged, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, UNFINISHED_SUFFIX, segment_name
@@ -23,6 +23,7 @@ from cluster.storage.wal_writer import SegmentWriter
 
 if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
+    from cluster.storage.group_log import GroupLog
     from cluster.storage.wal_buffer import Batch
     from cluster.storage.wal_config import WalConfig
 
@@ -51,7 +52,7 @@ class Wal:
         self._config = config
         self._where = where
         self._found_no_space = False  # by the batch that must be written next
-        self._groups: dict[int, GroupLog] = {}
+        self._groups: dict[int, RestoredLog] = {}
         self._ends: dict[int, int] = {}
         self._ticket: SyncTicket | None = None
         self._synced_sequence = 0  # the segment of the newest batch that is durable
@@ -76,6 +77,11 @@ class Wal:
     def group(self, group_id: int) -> GroupLog:
         """Return the log of a group, the same object each time; a new group's log is empty."""
         return self._groups.get(group_id) or self._new_group(group_id)
+
+    @property
+    def used_groups(self) -> list[int]:
+        """The groups that have entries, a snapshot or a term."""
+        return [at for at, log in self._groups.items() if log.last_index or log.hard_state.term]
 
     @property
     def lsn(self) -> int:
@@ -155,6 +161,13 @@ class Wal:
         for group in ticket.groups:
             group.on_synced()
         self._warn_when_large()
+
+    def sync_now(self) -> None:
+        """Make all records durable, at a start. Blocks; raises what `write_and_sync` raises."""
+        ticket = self.seal()
+        if ticket is not None:
+            self.write_and_sync(ticket)
+            self.complete(ticket)
 
     def has_room(self, nbytes: int) -> bool:
         """Whether an entry of `nbytes` may be appended: false while the disk is full.
@@ -247,14 +260,14 @@ class Wal:
         self._writer.close()
         self._reader.close()
 
-    def _new_group(self, group_id: int) -> GroupLog:
+    def _new_group(self, group_id: int) -> RestoredLog:
         if not 0 <= group_id <= GROUP_ID_MAX:
             raise ValueError(f"group {group_id} is not in 0..{GROUP_ID_MAX}")
         if len(self._groups) >= self._config.groups_max:
             raise ValueError(
                 f"group {group_id} is one more than groups_max {self._config.groups_max}: raise it"
             )
-        group = GroupLog(
+        group = RestoredLog(
             group_id, self._buffer, self._reader, tail_bytes_max=self._config.tail_bytes
         )
         self._groups[group_id] = group

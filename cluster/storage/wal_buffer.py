@@ -14,6 +14,8 @@ from cluster.storage.wal_format import BATCH_HEADER, SEGMENT_HEADER
 from cluster.storage.wal_index import Location
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from cluster.storage.group_log import GroupLog
     from cluster.storage.wal_config import WalConfig
 
@@ -79,7 +81,7 @@ class LogBuffer:
     def __init__(
         self,
         config: WalConfig,
-        groups: dict[int, GroupLog],
+        groups: Mapping[int, GroupLog],
         position: Position,
         ends: dict[int, int],
     ) -> None:

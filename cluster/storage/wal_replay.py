@@ -8,6 +8,7 @@ from cluster.storage.records import (
     BadRecord,
     CommitRecord,
     CompactRecord,
+    DropRecord,
     EntryRecord,
     GroupHead,
     HardState,
@@ -21,20 +22,22 @@ from cluster.storage.wal_format import SEGMENT_HEADER
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.storage.group_log import GroupLog
+    from cluster.storage.restored_log import RestoredLog
     from cluster.storage.wal_index import Location
 
 
 class Replay:
     """Called with each batch, oldest first; raises `BadRecord` if one contradicts another."""
 
-    def __init__(self, groups: dict[int, GroupLog], new_group: Callable[[int], GroupLog]) -> None:
+    def __init__(
+        self, groups: dict[int, RestoredLog], new_group: Callable[[int], RestoredLog]
+    ) -> None:
         self._groups = groups
         self._new_group = new_group
         self._is_first = True
 
     def __call__(self, location: Location, payload: memoryview) -> None:
-        touched: dict[int, GroupLog] = {}
+        touched: dict[int, RestoredLog] = {}
         heads: list[GroupHead] = []
         known = len(self._groups)
         for record in decode_records(payload):
@@ -56,7 +59,7 @@ class Replay:
         for group in self._groups.values():
             group.finish_restore()
 
-    def _take_head(self, group: GroupLog, head: GroupHead) -> None:
+    def _take_head(self, group: RestoredLog, head: GroupHead) -> None:
         if self._is_first:
             group.restore_head(head)
         else:
@@ -64,11 +67,12 @@ class Replay:
 
 
 def _restore(
-    group: GroupLog,
+    group: RestoredLog,
     record: EntryRecord
     | TruncateRecord
     | CompactRecord
     | ResetRecord
+    | DropRecord
     | HardStateRecord
     | CommitRecord,
 ) -> None:
@@ -85,3 +89,5 @@ def _restore(
             group.restore_compaction(record.base_index, record.base_term)
         case ResetRecord():
             group.restore_reset(record.base_index, record.base_term)
+        case DropRecord():
+            group.restore_drop()

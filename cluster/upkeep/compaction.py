@@ -61,10 +61,7 @@ def restore_point(wal: Wal, number: int, latest: SnapshotInfo | None, applied_in
     log = wal.group(number)
     if log.term_at(latest.last_index) != latest.last_term and latest.last_index > log.base_index:
         _set_log_to(log, latest)
-        ticket = wal.seal()
-        assert ticket is not None, "the log has changed"
-        wal.write_and_sync(ticket)
-        wal.complete(ticket)
+        wal.sync_now()
     return applied_index < max(log.base_index, 1)
 
 

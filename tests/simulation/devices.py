@@ -9,6 +9,7 @@ from random import Random
 from threading import Lock
 from typing import ParamSpec, TypeVar
 
+from cluster.control import holdings
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingConfig
 from cluster.storage.files import Storage
@@ -163,19 +164,16 @@ class SimDirectory(DataDirectory):
         self.path = Path("simulated")
         self.founding = founding
         self.node_id = node_id
-        self.generation = generation
+        self.generation = 0
         self.incarnation = f"{node_id:016x}{generation:016x}"
-        self.repairing = self._to_repair() if generation else frozenset()
+        self.held = holdings.of_founder(founding, node_id)
+        self._held_lock = Lock()
         self._peers = {}
         self._storage = storage
         self._level_lock = Lock()
 
     def close(self) -> None:
         """Does nothing, as no file is open."""
-
-    def finish_repair(self, partition: int) -> None:
-        super().finish_repair(partition)
-        self._storage.faults["disk repaired"] += 1
 
     def _write(
         self, name: str, content: Mapping[str, object], file_format: int = FIRST_FORMAT

@@ -1,0 +1,67 @@
+"""Configurations: which replicas of a group vote, and which only keep a copy."""
+
+from struct import Struct
+from typing import Final, NamedTuple
+
+from cluster.raft.types import NodeId
+
+FOUNDING: Final = 0
+"""The number of the replicas that a cluster is founded with."""
+NUMBER_BITS: Final = 61
+
+_HEAD: Final = Struct("<QQQHH")  # term, index, plan, voters, learners
+_REPLICA: Final = Struct("<HQ")
+
+
+class ReplicaId(NamedTuple):
+    """A replica whose data was lost or deleted comes back with another, random number."""
+
+    node: NodeId
+    number: int
+
+
+class Configuration(NamedTuple):
+    """The content of a configuration entry. The founding one has no entry, and index 0."""
+
+    voters: tuple[ReplicaId, ...]
+    """In order of preference; a node is at most once among them."""
+    learners: tuple[ReplicaId, ...] = ()
+    plan: int = 0
+    """The version of the plan that the leader has followed."""
+    term: int = 0
+    entry: int = 0
+    """The index of its entry."""
+
+    @property
+    def nodes(self) -> tuple[NodeId, ...]:
+        """The nodes with a replica, voters first."""
+        return tuple(dict.fromkeys([each.node for each in self.voters + self.learners]))
+
+    def names(self, replica: ReplicaId) -> bool:
+        return replica in self.voters or replica in self.learners
+
+    def is_after(self, other: "Configuration") -> bool:
+        return (self.term, self.entry) > (other.term, other.entry)
+
+
+def founding_configuration(nodes: tuple[NodeId, ...]) -> Configuration:
+    return Configuration(tuple([ReplicaId(node, FOUNDING) for node in nodes]))
+
+
+def encode_configuration(configuration: Configuration) -> bytes:
+    voters, learners, plan, term, entry = configuration
+    head = _HEAD.pack(term, entry, plan, len(voters), len(learners))
+    return head + b"".join([_REPLICA.pack(each.node, each.number) for each in voters + learners])
+
+
+def decode_configuration(data: bytes) -> Configuration:
+    """Raises ValueError."""
+    if len(data) < _HEAD.size:
+        raise ValueError("a configuration without its head")
+    term, entry, plan, voters, learners = _HEAD.unpack_from(data)
+    if len(data) != _HEAD.size + (voters + learners) * _REPLICA.size:
+        raise ValueError("a configuration of another length than its head says")
+    replicas = tuple([ReplicaId(*each) for each in _REPLICA.iter_unpack(data[_HEAD.size :])])
+    if not voters or len({each.node for each in replicas[:voters]}) != voters:
+        raise ValueError("a configuration without voters, or with two on one node")
+    return Configuration(replicas[:voters], replicas[voters:], plan, term, entry)

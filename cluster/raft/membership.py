@@ -1,0 +1,91 @@
+"""Who belongs to a group: the newest configuration in its log, committed or not.
+
+Every replica answers every request. Whoever counts the answers ignores replicas that its own
+newest configuration does not name as voters. So an empty disk can harm nothing.
+"""
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.raft.configuration import (
+    Configuration,
+    ReplicaId,
+    decode_configuration,
+    founding_configuration,
+)
+from cluster.raft.types import GroupConfig, NodeId
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from cluster.storage.records import Entry
+
+_NEVER: Final = 1 << 61
+
+
+def _tell_nobody() -> None:
+    """Ignores a change."""
+
+
+class Membership:
+    """`applied` is the configuration in the replica's state, if it has one; `entries` are the
+    configuration entries in its log."""
+
+    def __init__(
+        self, config: GroupConfig, applied: Configuration | None, entries: "Sequence[Entry]"
+    ) -> None:
+        self.own = ReplicaId(config.node_id, config.replica_number)
+        self.on_change: Callable[[], None] = _tell_nobody
+        self.linked: set[NodeId] = set()
+        """All connected nodes, whether they have a replica or not."""
+        self.current = applied or founding_configuration(config.replicas)
+        self._known = [self.current]
+        self._numbers: dict[NodeId, int] = {}
+        self.voters: tuple[NodeId, ...] = ()
+        """The nodes of the voters, in order of preference."""
+        self.peers: tuple[NodeId, ...] = ()
+        """The same without this node."""
+        self.majority = 0
+        self.votes = False
+        self.named_from = _NEVER
+        """The entry since which all configurations name this replica."""
+        self._derive()
+        for entry in entries:
+            if entry.index > self.current.entry:
+                self.added(entry.data)
+
+    def counts(self, node: NodeId, number: int) -> bool:
+        """Whether the answers of this replica count towards a majority."""
+        return self._numbers.get(node, -1) == number
+
+    def at(self, index: int) -> Configuration:
+        """The configuration in force at an entry that is applied, or a later one."""
+        for each in reversed(self._known):
+            if each.entry <= index:
+                return each
+        return self._known[0]
+
+    def added(self, data: bytes) -> None:
+        """Takes a configuration entry that was appended to the log."""
+        self._known.append(decode_configuration(data[1:]))
+        self._derive()
+
+    def truncated(self, index: int) -> None:
+        """Notes that the entries from `index` on have left the log."""
+        if self.current.entry >= index:
+            self._known = [each for each in self._known if each.entry < index]
+            self._derive()
+
+    def is_one_step(self, voters: tuple[ReplicaId, ...]) -> bool:
+        """Whether at most one voter comes or goes, so that old and new majorities overlap."""
+        return len(set(voters) ^ set(self.current.voters)) <= 1
+
+    def _derive(self) -> None:
+        current = self.current = self._known[-1]
+        self._numbers = {each.node: each.number for each in current.voters}
+        self.voters = tuple(self._numbers)
+        self.peers = tuple([node for node in self.voters if node != self.own.node])
+        self.majority = len(self.voters) // 2 + 1
+        self.votes = self.counts(self.own.node, self.own.number)
+        is_named = current.names(self.own)
+        self.named_from = min(self.named_from, current.entry) if is_named else _NEVER
+        self.on_change()
