@@ -183,6 +183,10 @@ class Chronicle:
         """Logs new leaders and levels."""
         led: dict[str, list[int]] = {}
         levels: dict[int, list[int]] = {}
+        self._seen = {
+            each.partition: self._seen.get(each.partition, each._replace(leader=0, term=0))
+            for each in looks
+        }
         for each in looks:
             before = self._seen[each.partition]
             if not each.leader:

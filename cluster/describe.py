@@ -7,6 +7,7 @@ from cluster import knowledge
 from cluster.findings.rows import Finding
 from cluster.findings.table import find
 from cluster.levels import NEWEST
+from cluster.moves import plan_document
 from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
@@ -108,6 +109,7 @@ class NodeDescription:
         if partition is None:
             vitals = self._vitals()
             document |= {
+                "plan": plan_document(topology),
                 "elsewhere": self._elsewhere(),
                 "reports": [
                     self._report(member.node_id)
@@ -278,6 +280,7 @@ class NodeDescription:
         return {
             "id": member.node_id,
             "zone": member.zone,
+            "state": self._topology.document.nodes[member.node_id].state,
             # The best guess, if it has moved since this node started.
             "peer_address": str(self._topology.addresses_of(member.node_id)[0]),
             "client_address": self._topology.client_addresses.get(member.node_id) or None,

@@ -40,11 +40,13 @@ class LevelWatch:
 
     def __init__(self, sources: "Sources") -> None:
         self._sources = sources
-        self._chases = {number: _Chase() for number in sources.parts.partitions}
+        self._chases: dict[int, _Chase] = {}
 
     def look(self, now: float) -> None:
         reports, told = self._sources.reports, self._commits_elsewhere()
-        for number, partition in self._sources.parts.partitions.items():
+        partitions = self._sources.parts.partitions
+        self._chases = {number: self._chases.get(number) or _Chase() for number in partitions}
+        for number, partition in partitions.items():
             chase, group = self._chases[number], partition.group
             if not self.has_leader(partition):
                 chase.led_since = inf
@@ -70,7 +72,8 @@ class LevelWatch:
         return group.is_leader or self._sources.network.connected(group.leader)
 
     def is_level(self, number: int, now: float) -> bool:
-        return now - self._chases[number].level_at <= LEVEL_WITHIN_S
+        chase = self._chases.get(number)
+        return chase is not None and now - chase.level_at <= LEVEL_WITHIN_S
 
     def behind(self, now: float) -> tuple[int, ...]:
         """Partitions that have had a leader for long, with which this node was not level. Copies
@@ -80,6 +83,7 @@ class LevelWatch:
             number
             for number, chase in self._chases.items()
             if now - max(chase.level_at, chase.led_since) > BEHIND_S
+            and number in partitions
             and not _has_excuse(partitions[number])
         )
 
@@ -140,6 +144,7 @@ class BusyWatch:
             return self._found
         self._looked_at = now
         found: list[Busy] = []
+        self._before = {at: each for at, each in self._before.items() if at in self._partitions}
         for number, partition in self._partitions.items():
             load = partition.load
             if not load.refused:

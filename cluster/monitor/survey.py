@@ -141,8 +141,8 @@ class Surveyor:
         self._last, self._good_until = survey, monotonic() + _REST * survey.worked_s
 
     def _portion(self, survey: Survey, number: int, kind: bytes, after: bytes) -> bytes:
-        partition = self._partitions[number]
-        if self._is_stopping() or not partition.group.is_ready:
+        partition = self._partitions.get(number)
+        if partition is None or self._is_stopping() or not partition.group.is_ready:
             return b""
         began = monotonic()
         last = partition.look(partial(survey.read, number, kind, after))

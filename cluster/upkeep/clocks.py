@@ -103,6 +103,8 @@ class ClockWatch:
         jump_ms = wall_ms - self._checked_ms - (now - self._checked_at) * 1000
         self._checked_at, self._checked_ms = now, wall_ms
         self._compare()
+        self.ahead = {at: each for at, each in self.ahead.items() if at in self._partitions}
+        self._on_time.intersection_update(self._partitions)
         for number, partition in self._partitions.items():
             ahead_ms = partition.stamps.ahead_ms
             if ahead_ms is None:
