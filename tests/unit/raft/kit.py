@@ -7,14 +7,17 @@ look into, to hold back, to repeat.
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.peers.packing import array_header, pack_message, unpack_messages
+from cluster.raft.configuration import Configuration, ReplicaId, decode_configuration
 from cluster.raft.group import RaftGroup
-from cluster.raft.learning import Learner
+from cluster.raft.steps import Step
 from cluster.raft.types import GroupConfig, NodeId, Outgoing, Position
 from cluster.storage.memory_files import Crash, MemoryStorage
+from cluster.storage.records import CONFIGURATION_KIND
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 
@@ -54,23 +57,22 @@ class Member:
         self.alive = False
         self.applies = True
         """False: what is committed waits, as at a replica whose machine has too much to do."""
-        self.learner: Learner | None = None
-        """Set while the disk is a new one."""
         self.start()
 
     def start(self, *, applied_index: int = 0) -> None:
         """A new process, from what the disk holds."""
         self.wal = Wal.open(self.storage, self.cluster.wal_config)
         self.log = self.wal.group(GROUP)
+        # What the log has let go is in a snapshot.
+        applied_index = max(applied_index, self.log.base_index)
         self.group = RaftGroup(
             self.config,
             wal=self.wal,
             log=self.log,
             clock=self.cluster.clock,
             rng=Random(self.node_id),
-            # What the log has let go is in a snapshot.
-            applied_index=max(applied_index, self.log.base_index),
-            learner=self.learner,
+            applied_index=applied_index,
+            configuration=self.cluster.configuration_at(applied_index),
         )
         self.applied: list[bytes] = []
         self.confirmed: list[ReadReady] = []
@@ -82,25 +84,33 @@ class Member:
         self.alive = False
         self.storage.crash(Random(0), mode)
 
-    def lose_disk(self, arrival: int = 1) -> None:
-        """The process dies, all data is gone, and the node is started to be repaired."""
+    def lose_disk(self) -> None:
+        """The process dies, all data is gone, and the node starts a replica with another id."""
         if self.alive:
             self.crash()
         self.storage = MemoryStorage()
-        self.learner = Learner(arrival)
+        self.config = replace(self.config, replica_number=self.config.replica_number + 1)
         self.start()
 
     def install(self, base_index: int, base_term: int) -> None:
         """A snapshot takes the place of log and state; the process goes on with new objects."""
         self.log.reset(base_index, base_term)
         self.sync()
-        self.learner = self.group.learner
         self.start()
         for peer in self.cluster.ids:
             if (self.node_id, peer) in self.cluster.up:
                 self.group.peer_connected(peer)
 
+    @property
+    def replica(self) -> ReplicaId:
+        return self.group.members.own
+
     # --- requests ---
+
+    def reconfigure(self, voters: Iterable[NodeId], learners: Iterable[NodeId] = ()) -> None:
+        """As leader: names the replicas that these nodes have now."""
+        ids = [tuple(self.cluster[node].replica for node in each) for each in (voters, learners)]
+        self.group.reconfigure(Step(*ids), 0)
 
     def propose(self, *payloads: bytes) -> list[Position]:
         return [self.group.propose(payload) for payload in payloads]
@@ -124,8 +134,6 @@ class Member:
         self.group.after_sync()
         self._send(self.group.take_synced())
         self._apply()
-        if self.group.has_learned:
-            self.group.end_learning()
         self.confirmed += self.group.take_reads()
 
     def turn(self) -> None:
@@ -150,6 +158,9 @@ class Member:
             assert entry.index <= self.log.durable_index, "applied what is not synced"
             if entry.data[0] == 0:
                 self.applied.append(entry.data[1:])
+            elif entry.data[0] == CONFIGURATION_KIND:
+                found = decode_configuration(entry.data[1:])
+                assert self.cluster.committed.setdefault(entry.index, found) == found
         if entries:
             self.group.note_applied(entries[-1].index)
 
@@ -190,7 +201,8 @@ def numbered(count: int, prefix: str = "w") -> list[bytes]:
 
 
 class Cluster:
-    """Members, links and time."""
+    """Members, links and time. The first `founders` nodes vote, by default all; the others begin
+    with an empty replica that no configuration names."""
 
     def __init__(
         self,
@@ -199,6 +211,7 @@ class Cluster:
         config: Callable[[NodeId, tuple[NodeId, ...]], GroupConfig] | None = None,
         wal_config: WalConfig = WAL,
         connected: bool = True,
+        founders: int | None = None,
     ) -> None:
         self.clock = ManualClock()
         self.wal_config = wal_config
@@ -211,13 +224,24 @@ class Cluster:
         """Directions that lose what is sent from now on; nobody notices."""
         self.counts: Counter[tuple[NodeId, NodeId, object]] = Counter()
         """How many messages were sent, by sender, receiver and kind."""
-        make = config or default_config
-        self.members = {node: Member(self, make(node, self.ids)) for node in self.ids}
+        self.committed: dict[int, Configuration] = {}
+        """The configuration entries that any replica has applied, by index."""
+        make, founding = config or default_config, self.ids[:founders]
+        self.members = {
+            node: Member(
+                self, replace(make(node, founding), replica_number=int(node not in founding))
+            )
+            for node in self.ids
+        }
         if connected:
             self.connect_all()
 
     def __getitem__(self, node: NodeId) -> Member:
         return self.members[node]
+
+    def configuration_at(self, index: int) -> Configuration | None:
+        """What a state holds that has applied the log up to `index`."""
+        return self.committed.get(max((at for at in self.committed if at <= index), default=0))
 
     # --- links ---
 
@@ -316,8 +340,6 @@ class Cluster:
         self.connect_all()
         for _ in range(_SETTLE_ROUNDS):
             self.run(rounds=1)
-            if any(member.group.learner for member in self.members.values()):
-                continue
             ends = {(m.log.last_index, m.group.applied_index) for m in self.members.values()}
             if len(self.leaders) == 1 and len(ends) == 1 and len(set(ends.pop())) == 1:
                 break
