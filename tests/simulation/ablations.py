@@ -18,7 +18,6 @@ from cluster.raft.core import Core
 from cluster.raft.group import RaftGroup
 from cluster.raft.inbound import Inbound
 from cluster.raft.journal import CoreJournal
-from cluster.raft.learning import Learner, Learning
 from cluster.raft.messages import AppendReply
 from cluster.raft.outbox import Outbox
 from cluster.raft.reads import ReadIndex
@@ -47,7 +46,6 @@ from tests.simulation.plane_ablations import (
 )
 from tests.unit.node import test_compaction as compaction
 from tests.unit.node import test_snapshot_crashes as crashes
-from tests.unit.raft import test_learning as learning
 from tests.unit.raft import test_read_index as reads
 from tests.unit.raft import test_rows_elections as elections
 from tests.unit.raft import test_rows_replication as replication
@@ -109,9 +107,9 @@ def resets_without_cause(patch: pytest.MonkeyPatch) -> None:
     """Row 4: a reset counts, whichever message it answers."""
     take = Replication.on_reply
 
-    def on_reply(self: Replication, peer: NodeId, reply: AppendReply) -> None:
+    def on_reply(self: Replication, peer: NodeId, reply: AppendReply, number: int) -> None:
         reply.sequence = 1 << 60
-        take(self, peer, reply)
+        take(self, peer, reply, number)
 
     patch.setattr(Replication, "on_reply", on_reply)
 
@@ -137,7 +135,7 @@ def votes_counted_by_message(patch: pytest.MonkeyPatch) -> None:
     """Row 14: repeated votes of one voter count."""
 
     def on_vote_reply(self: Inbound, sender: NodeId, fields: list[object]) -> None:
-        term = messages.decode_term(fields)
+        term = messages.decode_vote_reply(fields)[0]
         core_of(self).receive(sender, {"type": "response_vote", "term": term})
 
     patch.setattr(Inbound, "_on_vote_reply", on_vote_reply)
@@ -166,7 +164,7 @@ def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
     """Row 26: candidates skip the pre-vote."""
 
     def campaign(self: RaftGroup, now: float) -> None:
-        cast(Core, inner(self, "_core")).campaign()
+        cast(Core, inner(self, "_core")).campaign(self.members.peers)
 
     patch.setattr(RaftGroup, "_campaign", campaign)
 
@@ -186,7 +184,8 @@ def reads_without_confirmation(patch: pytest.MonkeyPatch) -> None:
     def init(self: ReadIndex, node_id: NodeId, majority: int) -> None:
         build(self, node_id, 1)
 
-    build = ReadIndex.__init__
+    build, count_anew = ReadIndex.__init__, ReadIndex.count_anew
+    patch.setattr(ReadIndex, "count_anew", lambda self, _majority: count_anew(self, 1))
     patch.setattr(ReadIndex, "__init__", init)
 
 
@@ -218,41 +217,6 @@ def dirty_replies_to_reads(patch: pytest.MonkeyPatch) -> None:
         cast(Outbox, inner(self, "_outbox")).send_early((sender, reply))
 
     patch.setattr(Inbound, "_on_probe", on_probe)
-
-
-def learner_counts_at_once(patch: pytest.MonkeyPatch) -> None:
-    """Row 36: a replica votes right after the loss of its disk."""
-
-    def is_done(self: Learner, verified: tuple[int, int], durable_index: int) -> bool:
-        return True
-
-    patch.setattr(Learner, "is_done", is_done)
-
-
-def target_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
-    """Row 36: the right leader is enough, whatever it has sent so far."""
-
-    def is_done(self: Learner, verified: tuple[int, int], durable_index: int) -> bool:
-        return self.target is not None
-
-    patch.setattr(Learner, "is_done", is_done)
-
-
-def any_leader_teaches(patch: pytest.MonkeyPatch) -> None:
-    """Row 36: accepts a leader from before the arrival, which the lost vote may have elected."""
-    take = Learning.on_learn
-
-    def on_learn(self: Learning, sender: NodeId, fields: list[object]) -> None:
-        arrivals = cast(dict[NodeId, tuple[int, int]], inner(self, "_arrivals"))
-        arrivals[sender] = (messages.decode_learn(fields), -1)
-        take(self, sender, fields)
-
-    patch.setattr(Learning, "on_learn", on_learn)
-
-
-def not_everybody_answers_the_teacher(patch: pytest.MonkeyPatch) -> None:
-    """Row 36: another replica may still collect votes that were given before the loss."""
-    patch.setattr(Replication, "all_have_answered", property(lambda self: True))
 
 
 def log_forgets_what_no_snapshot_holds(patch: pytest.MonkeyPatch) -> None:
@@ -409,7 +373,6 @@ ABLATIONS = [
     Ablation("the commit index goes back", commit_index_goes_back),
     Ablation("reads without confirmation", reads_without_confirmation),
     Ablation("reads before the term's first entry", reads_before_the_first_entry_of_the_term),
-    Ablation("a learner counts at once", learner_counts_at_once),
     Ablation("the log forgets what no snapshot holds", log_forgets_what_no_snapshot_holds),
     Ablation("the state before the log", state_replaced_before_the_log_is_durable),
     Ablation("snapshots are believed", snapshots_are_believed),
@@ -421,24 +384,9 @@ ABLATIONS = [
         ),
     ),
     Ablation(
-        "any leader teaches",
-        any_leader_teaches,
-        learning.test_leader_from_before_the_loss_does_not_go_on_with_the_new_replica,
-    ),
-    Ablation(
-        "the target is not awaited",
-        target_is_not_awaited,
-        learning.test_done_when_verified_and_durable_up_to_the_target,
-    ),
-    Ablation(
         "a start leaves the log behind",
         start_leaves_the_log_behind_its_snapshot,
         install_with_power_cuts,
-    ),
-    Ablation(
-        "not everybody answers the teacher",
-        not_everybody_answers_the_teacher,
-        learning.test_vote_given_before_the_loss_elects_nobody_against_what_is_acknowledged_after,
     ),
     Ablation(
         "replies without a term",

@@ -28,8 +28,8 @@ def _hand_over(run, number, leader, target):
 
 
 def _follower(run, hold, rng):
-    config = hold.partition.group.config
-    return rng.choice([each for each in config.peers if each != hold.asked])
+    peers = hold.partition.group.members.peers
+    return rng.choice([each for each in peers if each != hold.asked] or peers)
 
 
 def crash(run, hold, rng):
@@ -83,7 +83,7 @@ def there_and_back(run, hold, rng):
 
 def lost_entry(run, hold, rng):
     """The leader's entry reaches no follower but the asked node, and then it crashes."""
-    for other in hold.partition.group.config.peers:
+    for other in hold.partition.group.members.peers:
         run.world.links[hold.node, other].stalled = other != hold.asked
     yield from _steps(rng.choice((4, 12)))
     if run.world.nodes[hold.node].alive:

@@ -7,13 +7,16 @@ from concurrent.futures import Executor, Future
 from pathlib import Path
 from random import Random
 from threading import Lock
-from typing import ParamSpec, TypeVar
+from typing import NamedTuple, ParamSpec, TypeVar
 
 from cluster.control import holdings
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingConfig
+from cluster.gate.grants import KeyTable
+from cluster.state.memory_store import MemoryStore
 from cluster.storage.files import Storage
 from cluster.storage.memory_files import Crash, MemoryStorage, Operation
+from cluster.storage.memory_snapshots import MemorySnapshots
 from cluster.storage.sealed_files import FIRST_FORMAT, DataDirectoryError
 from cluster.storage.wal_format import segment_sequence, unpack_segment_header
 
@@ -166,6 +169,7 @@ class SimDirectory(DataDirectory):
         self.node_id = node_id
         self.generation = 0
         self.incarnation = f"{node_id:016x}{generation:016x}"
+        self.replaces_one = generation > 0
         self.held = holdings.of_founder(founding, node_id)
         self._held_lock = Lock()
         self._peers = {}
@@ -181,3 +185,13 @@ class SimDirectory(DataDirectory):
         space = self._storage.space_bytes
         if space is not None and space <= 0:
             raise DataDirectoryError(f"cannot write {name}: {errno.errorcode[errno.ENOSPC]}")
+
+
+class Disk(NamedTuple):
+    """Everything that a node stores; states and snapshots are by partition."""
+
+    storage: SimStorage
+    directory: SimDirectory
+    stores: dict[int, MemoryStore]
+    snapshots: dict[int, MemorySnapshots]
+    keys: KeyTable

@@ -161,16 +161,9 @@ def _cut_power(world: World) -> None:
     node.storage.cut_power(after=world.rng.randrange(4))
 
 
-def _may_lose_a_disk(world: World) -> bool:
-    """Only a minority may lose disks at a time: if two of three nodes did, data could be lost for
-    good."""
-    minority = (world.founding.replication - 1) // 2
-    return sum(each.learning or each.damaged for each in world.nodes.values()) < minority
-
-
 def _lose_disk(world: World) -> None:
     node = _victim(world)
-    if node.alive and _may_lose_a_disk(world):
+    if node.alive and world.roll.can_spare(node):
         world.crash(node.node_id, Crash.PROCESS)
         world.replace_disk(node.node_id)
 
@@ -178,7 +171,7 @@ def _lose_disk(world: World) -> None:
 def _flip_bit_on_the_disk(world: World) -> None:
     """The machine is down, so the next start detects it."""
     node = _victim(world)
-    if node.alive and _may_lose_a_disk(world):
+    if node.alive and world.roll.can_spare(node):
         world.crash(node.node_id, world.rng.choice(list(Crash)))
         node.damaged = flip_bit(node.storage, world.rng)
         world.faults["bit flip on the disk"] += node.damaged
@@ -270,13 +263,16 @@ def _space_returns(world: World) -> None:
 def _snapshots_find_no_space(world: World) -> None:
     node = _victim(world)
     count = world.rng.choice((1, 2))
-    world.rng.choice(list(node.all_snapshots.values())).failures += count
-    world.faults[_NO_SPACE] += count
+    if node.all_snapshots:
+        world.rng.choice(list(node.all_snapshots.values())).failures += count
+        world.faults[_NO_SPACE] += count
 
 
 def _snapshot_is_damaged(world: World) -> None:
-    world.rng.choice(list(_victim(world).all_snapshots.values())).flips += 1
-    world.faults[_DAMAGED] += 1
+    node = _victim(world)
+    if node.all_snapshots:
+        world.rng.choice(list(node.all_snapshots.values())).flips += 1
+        world.faults[_DAMAGED] += 1
 
 
 # --- the operator ---

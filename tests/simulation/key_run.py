@@ -106,7 +106,7 @@ class KeyRun(Run):
         if refusal is None:
             self.met["let in"] += 1
             node.router.run(Ask(body, None, Asker(), caller), lambda _answer: None)
-        elif key.created and not key.is_being_removed and not node.directory.generation:
+        elif key.created and not key.is_being_removed and not node.directory.replaces_one:
             is_known = node.node_id not in key.created.unconfirmed
             assert not is_known or refusal is refusals.KEYS_BEHIND, f"{key}: {refusal.message}"
 

@@ -67,15 +67,22 @@ class NodeNetwork:
 
     def __init__(self, world: "World", node_id: "NodeId") -> None:
         self._world = world
-        self._links = {b: link for (a, b), link in world.links.items() if a == node_id}
+        self._links: dict[NodeId, Link] = {}
         self._node_id = node_id
+        self.find_links()
+
+    def find_links(self) -> None:
+        """Call it when a machine has come or gone."""
+        self._links = {b: link for (a, b), link in self._world.links.items() if a == self._node_id}
 
     def connected(self, node_id: "NodeId") -> bool:
         link = self._links.get(node_id)
         return link is not None and link.up
 
     def has_room(self, node_id: "NodeId") -> bool:
-        link = self._links[node_id]
+        link = self._links.get(node_id)
+        if link is None:
+            return False
         room = link.up and len(link.queue) + len(link.unsent) < self._world.link_room
         self._world.faults["link without room"] += link.up and not room
         return room

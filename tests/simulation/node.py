@@ -12,7 +12,7 @@ from cluster.config import Limits, NodeConfig
 from cluster.control.topology import CONTROL, Topology
 from cluster.devices import Devices
 from cluster.gate.grants import KeyTable
-from cluster.levels import ACCESS
+from cluster.levels import ACCESS, MEMBERS
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig
@@ -28,13 +28,14 @@ from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.compaction import INSTALLING, restore_point
-from tests.simulation.devices import NodeClock, SimDirectory, SimStorage, StepExecutor
+from tests.simulation.devices import Disk, NodeClock, SimDirectory, SimStorage, StepExecutor
 from tests.simulation.network import NodeNetwork, unpacked_all
 from tests.simulation.releases import PRESENT, Release
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from cluster.control.document import Document
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
     from cluster.routing.relay import Blocked
@@ -50,6 +51,7 @@ LOG_BYTES_MAX = 2 * WAL.segment_bytes
 """So small that followers often need a snapshot."""
 TRANSFER = TransferConfig(piece_bytes=500, window_bytes=1500)
 REQUEST_TIMEOUT_MS = 1_500
+TAKEOVER_WAIT_S = 0.2
 
 
 def _files(files: "Storage") -> "Storage":
@@ -103,6 +105,10 @@ def address_of(node_id: NodeId) -> str:
     return f"127.0.0.1:{9000 + node_id}"
 
 
+def peer_address_of(node_id: NodeId) -> Address:
+    return Address("127.0.0.1", 9500 + node_id)
+
+
 class SimData:
     """The data of a simulated node; see `cluster.data.NodeData`."""
 
@@ -112,7 +118,7 @@ class SimData:
         self._node = node
         self.directory, self.wal = node.directory, node.wal
         self.replicas, self.snapshots = node.replicas, node.all_snapshots
-        self.is_new = node.setup.is_new_cluster
+        self.is_new = node.setup.is_new_cluster and node.directory.is_founder
 
     def state_bytes(self) -> int:
         return 0
@@ -130,8 +136,21 @@ class SimData:
 
     def open_control(self) -> None:
         self._node.note_level(ACCESS)
-        self._node.add_control()
-        self.replicas[CONTROL] = self._node._replica(CONTROL)
+        if CONTROL not in self.replicas:
+            self._node.open_replica(CONTROL)
+
+    def create_replica(self, number: int, replica_number: int) -> None:
+        self.detach_replica(number)()
+        self._node.open_replica(number)
+        self.directory.set_replica(number, replica_number)
+        self._node.world.faults["replica created"] += 1
+
+    def detach_replica(self, number: int) -> "Callable[[], None]":
+        node = self._node
+        if number in self.replicas:
+            node.world.replica_ends(node.node_id, number)
+            self.replicas.pop(number).abandon()
+        return partial(node.delete_files, number)
 
     def load_keys(self) -> KeyTable:
         return self._node.stored_keys
@@ -147,7 +166,8 @@ class SimNode:
     partitions: dict[int, Partition]
     turns: Turns
 
-    def __init__(self, world: "World", node_id: NodeId) -> None:
+    def __init__(self, world: "World", node_id: NodeId, joined: "Document | None" = None) -> None:
+        """`joined`: the document that has given a new node its id."""
         self.world = world
         self.setup = world.setup
         self.node_id = node_id
@@ -167,45 +187,69 @@ class SimNode:
         self.timers: list[tuple[float, Callable[[], None]]] = []
         self.timers_ran_at = 0.0
         self.network = NodeNetwork(world, node_id)
-        self.new_disk(generation=0)
-        self.start()
+        self.zone = ""
+        """In its settings."""
+        self.replicas: dict[int, Replica] = {}
+        self.new_disk(generation=0, joined=joined)
+        if joined is None:
+            self.start()
 
     # --- disks ---
 
-    def new_disk(self, *, generation: int) -> None:
-        """Creates an empty disk; with a generation above 0, the node starts in repair mode."""
-        placed = enumerate(self.world.founding.replicas)
-        self.numbers = [number for number, ids in placed if self.node_id in ids]
-        self.stored_keys = KeyTable()
-        self.storage = SimStorage(self.world.faults)
-        self.directory = SimDirectory(
-            self.world.founding, self.node_id, generation=generation, storage=self.storage
+    def new_disk(self, *, generation: int, joined: "Document | None" = None) -> None:
+        """Creates an empty disk, whose incarnation differs by `generation`. It is a founder's,
+        unless the node has `joined` with it."""
+        storage = SimStorage(self.world.faults)
+        directory = SimDirectory(
+            self.world.founding, self.node_id, generation=generation, storage=storage
         )
-        self.damaged = False
-        self.lose_state()
-        self.all_snapshots = {
-            number: MemorySnapshots(partial(self._store, number), self.note_level)
-            for number in self.numbers
-        }
+        if joined is not None:
+            directory.succeed()
+            directory.store_document(joined)
+        self.disk = Disk(storage, directory, {}, {}, KeyTable())
 
-    def add_control(self) -> None:
-        if CONTROL not in self.numbers:
-            self.numbers.append(CONTROL)
-            self.stores[CONTROL] = MemoryStore()
-            store = partial(self._store, CONTROL)
-            self.all_snapshots[CONTROL] = MemorySnapshots(store, self.note_level)
+    @property
+    def disk(self) -> Disk:
+        return Disk(self.storage, self.directory, self.stores, self.all_snapshots, self.stored_keys)
+
+    @disk.setter
+    def disk(self, disk: Disk) -> None:
+        self.storage, self.directory, self.stores, self.all_snapshots, self.stored_keys = disk
+        self.damaged = False
+
+    @property
+    def numbers(self) -> list[int]:
+        """The partitions whose replicas a start opens."""
+        return [at for at in self.directory.open_partitions if at != CONTROL or self.setup.has_keys]
+
+    def open_replica(self, number: int) -> None:
+        if number not in self.all_snapshots:
+            self.stores[number] = MemoryStore()
+            store = partial(self._store, number)
+            self.all_snapshots[number] = MemorySnapshots(store, self.note_level)
+        self.replicas[number] = self._replica(number)
+
+    def delete_files(self, number: int) -> None:
+        self.stores.pop(number, None)
+        self.world.faults["replica deleted"] += self.all_snapshots.pop(number, None) is not None
+
+    def _remove_leftovers(self) -> None:
+        """Ends interrupted deletions like `NodeData`."""
+        if self.directory.level < MEMBERS:
+            return
+        for number in set(self.wal.used_groups) - set(self.numbers):
+            self.world.faults["log dropped at the start"] += 1
+            self.wal.group(number).drop()
+        self.wal.sync_now()
+        for number in set(self.all_snapshots) - set(self.numbers):
+            self.delete_files(number)
 
     def _store(self, number: int) -> MemoryStore:
         return self.stores[number]
 
     def lose_state(self) -> None:
         """Empties the stores, which are then rebuilt from snapshot and log."""
-        self.stores = {number: MemoryStore() for number in self.numbers}
-
-    @property
-    def learning(self) -> bool:
-        """Whether its disk was lost, and the repair is not complete."""
-        return bool(self.directory.repairing)
+        self.stores = {number: MemoryStore() for number in self.all_snapshots}
 
     # --- a process ---
 
@@ -218,11 +262,12 @@ class SimNode:
         self.executor = StepExecutor()
         self.snapshot_executor = StepExecutor()
         self.wal = Wal.open(self.setup.files(self.storage), self.setup.wal)
-        self.replicas: dict[int, Replica] = {}
+        self._remove_leftovers()
+        self.replicas = {}
         for number in self.numbers:
-            replica = self.replicas[number] = self._replica(number)
+            self.open_replica(number)
             latest = self.all_snapshots[number].latest
-            if restore_point(self.wal, number, latest, replica.applied_index):
+            if restore_point(self.wal, number, latest, self.replicas[number].applied_index):
                 self.reopen_from_snapshot(number)
         self._assemble()
         self.alive = True
@@ -239,14 +284,12 @@ class SimNode:
         return Replica(self.setup.state(self.stores[number]), machine)
 
     def _assemble(self) -> None:
-        setup = self.setup
+        setup, zones = self.setup, {**self.world.founding.zones, self.node_id: self.zone}
         config = NodeConfig(
             "simulated",
             node_id=self.node_id,
             listen=address_of(self.node_id),
-            members=tuple(
-                Member(n, Address("127.0.0.1", 9500 + n), "") for n in self.world.founding.zones
-            ),
+            members=tuple(Member(n, peer_address_of(n), zone) for n, zone in zones.items()),
             limits=replace(setup.limits, log_bytes_max=self.world.log_bytes_max),
             request_timeout_ms=REQUEST_TIMEOUT_MS,
             level_wait_s=setup.level_wait_s,
@@ -262,8 +305,11 @@ class SimNode:
             self.callbacks.append,
             self._call_later if setup.has_timers else None,
         )
-        topology = Topology(config, self.world.founding)
-        self.handler = NodePeerHandler(self.directory, topology, self.clock)
+        topology = Topology(config, self.world.founding, self.directory.document)
+        self.topology = topology
+        self.handler = NodePeerHandler(
+            self.directory, topology, self.clock, takeover_wait_s=TAKEOVER_WAIT_S
+        )
         data = SimData(self)
         self.parts = parts = Assembly(
             config,

@@ -220,7 +220,11 @@ class Fiber(Client[Call]):
         self._sent_at, number = self.world.clock.now, self.request.partition
         if self.rng.random() < 0.8:
             for node in self.world.nodes.values():
-                if node.runs and number in node.numbers and node.partitions[number].group.is_leader:
+                if (
+                    node.runs
+                    and number in node.partitions
+                    and node.partitions[number].group.is_leader
+                ):
                     return node.node_id
         return super().choose_node()
 

@@ -165,6 +165,8 @@ class Run:
                 node.run_callbacks()
                 node.executor.run_next()
                 node.snapshot_executor.run_next()
+        for pair in world.pairs:
+            world.connect(*pair)  # A new disk is refused at first.
         for a, b in world.links:
             world.deliver(a, b, 1000)
         world.check()
@@ -176,16 +178,22 @@ class Run:
         """Whether all calls are answered, all replicas are up to date, and there is a leader."""
         if any(worker.is_busy for worker in self.workers):
             return False
-        nodes = self.world.nodes
-        if any(node.learning for node in nodes.values()):
-            return False
-        return all(
-            self._is_settled(number, ids) for number, ids in enumerate(self.world.founding.replicas)
-        )
+        return all(self._is_settled(number, ids) for number, ids in enumerate(self.layout))
+
+    @property
+    def layout(self) -> tuple[tuple[NodeId, ...], ...]:
+        """The nodes that should hold each partition in the end."""
+        return self.world.founding.replicas
 
     def _is_settled(self, number: int, node_ids: tuple[NodeId, ...]) -> bool:
         nodes = [self.world.nodes[node_id] for node_id in node_ids]
+        if not all(
+            number in node.partitions and node.topology.is_settled(number) for node in nodes
+        ):
+            return False
         replicas = [node.partitions[number] for node in nodes]
+        if not all(each.group.is_named for each in replicas):
+            return False
         if any(each.broken or each.replica.level != NEXT.newest_level for each in replicas):
             return False
         ends = {node.wal.group(number).last_index for node in nodes}
@@ -198,7 +206,7 @@ class Run:
         self._serve()
         self._until(self._settled, "the replicas do not meet")
         nodes = self.world.nodes
-        for number, node_ids in enumerate(self.world.founding.replicas):
+        for number, node_ids in enumerate(self.layout):
             digests = {nodes[each].partitions[number].replica.digest() for each in node_ids}
             assert len(digests) == 1, f"partition {number}: replicas differ"
         for each in self.crowd.keys:
@@ -234,7 +242,7 @@ class Run:
 
     def _stored(self, key: str) -> object:
         number = self._partition_of(key)
-        node = self.world.nodes[self.world.founding.replicas[number][0]]
+        node = self.world.nodes[self.layout[number][0]]
         answer = _Answer()
         node.partitions[number].read_stale(GET, (NAMESPACE, key.encode()), answer)
         return answer.result[2] if answer.result[0] == 0 else None

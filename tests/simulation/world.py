@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 from cluster.control.admission import own_identity
 from cluster.control.founding import FoundingConfig
+from cluster.control.hosting import DELETED
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame
-from cluster.peers.identity import RefusalCode
+from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.raft.types import NodeId
 from cluster.storage.memory_files import Crash
 from cluster.storage.wal_errors import WalDamaged, WalFailed
@@ -17,6 +18,7 @@ from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import PowerCut, SimClock, StepExecutor
 from tests.simulation.network import Link, is_forwarded, unpacked
 from tests.simulation.node import LOG_BYTES_MAX, RARE_THINGS, TRANSFER, Setup, SimNode, address_of
+from tests.simulation.roll import Roll
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -77,6 +79,7 @@ class World:
         self.leaders: dict[tuple[int, int], NodeId] = {}
         """By partition and term."""
         self.committed: dict[int, dict[int, Entry]] = defaultdict(dict)
+        self.roll = Roll(self)
         self._checked: Counter[tuple[NodeId, int]] = Counter()
         self._stamps_ms: Counter[int] = Counter()
 
@@ -91,7 +94,7 @@ class World:
         if not (self.nodes[a].runs and self.nodes[b].runs):
             return
         ends = ((a, b), (b, a))
-        if not all(self._admits(me, other) for me, other in ends):
+        if not self._shake_hands(a, b):
             return
         for me, other in ends:
             if self.links[me, other].up:
@@ -104,16 +107,41 @@ class World:
         for me, other in ends:
             self.nodes[me].handler.on_connected(other, address_of(other))
 
-    def _admits(self, me: NodeId, other: NodeId) -> bool:
-        level = self.nodes[other].release.newest_level
-        identity = own_identity(self.nodes[other].directory, address_of(other), level)
-        refused = self.nodes[me].handler.verify(identity)
-        if refused is not None:
-            is_old = level < self.nodes[me].directory.level
-            expected = RefusalCode.PROTOCOL_VERSION if is_old else RefusalCode.NOT_READY
-            assert refused.code == expected, refused.message
-            self.faults["old release refused" if is_old else "peer refused"] += 1
-        return refused is None
+    def _shake_hands(self, a: NodeId, b: NodeId) -> bool:
+        """Both present their identities, and then each hears the verdict of the other."""
+        ends = [self.nodes[a], self.nodes[b]]
+        identities = [
+            own_identity(each.directory, address_of(each.node_id), each.release.newest_level)
+            for each in ends
+        ]
+        verdicts = [
+            self._verdict(me, other) for me, other in zip(ends, identities[::-1], strict=True)
+        ]
+        for me, other, refused in zip(ends, (b, a), verdicts[::-1], strict=True):
+            if refused is not None:
+                me.handler.on_refused(other, refused)
+        return verdicts == [None, None]
+
+    def _verdict(self, me: SimNode, other: Identity) -> Refused | None:
+        refused = me.handler.verify(other)
+        if refused is None:
+            return None
+        causes = {
+            RefusalCode.NOT_READY: ("peer refused", True),
+            RefusalCode.PROTOCOL_VERSION: ("old release refused", other.level < me.directory.level),
+            RefusalCode.INCARNATION: (
+                "emptied founder refused",
+                self.nodes[other.node_id].directory.replaces_one,
+            ),
+            RefusalCode.REMOVED: (
+                "removed node refused",
+                other.node_id not in me.topology.document.nodes,
+            ),
+        }
+        name, has_cause = causes.get(refused.code, ("", False))
+        assert has_cause, refused.message
+        self.faults[name] += 1
+        return refused
 
     def disconnect(self, a: NodeId, b: NodeId) -> None:
         """Both ends notice; a paused one does so later."""
@@ -158,10 +186,15 @@ class World:
             for node in self.nodes.values()
             if number in node.replicas
         ]
-        self._stamps_ms[number] = max(self._stamps_ms[number], *found)
+        self._stamps_ms[number] = max([self._stamps_ms[number], *found])
         return self._stamps_ms[number]
 
     # --- nodes ---
+
+    def replica_ends(self, node_id: NodeId, number: int) -> None:
+        """Call it before a replica's memory is lost."""
+        self.stamp_ms(number)
+        self._checked[node_id, number] = 0
 
     def crash(self, node_id: NodeId, mode: Crash) -> None:
         """Ends the process, and with any mode but PROCESS also the machine."""
@@ -169,17 +202,16 @@ class World:
         self.faults[f"crash {mode.value}"] += 1
         self.faults["crash with a sync in flight"] += node.executor.has_jobs
         node.alive = False
-        for number in node.numbers:
-            self.stamp_ms(number)  # Record it before its memory is lost.
-            node.replicas[number].abandon()
+        self.roll.look_at(node)
+        for number, replica in node.replicas.items():
+            self.replica_ends(node_id, number)
+            replica.abandon()
         for other in self.node_ids:
             if other != node_id:
                 self._break_off(node_id, other)
         node.storage.crash(self.rng, mode)
         if mode is not Crash.PROCESS:
             node.lose_state()
-        for number in node.numbers:
-            self._checked[node_id, number] = 0
         self.on_crash(node_id)
 
     def _break_off(self, dead: NodeId, other: NodeId) -> None:
@@ -226,9 +258,9 @@ class World:
             node.release = release
 
     def replace_disk(self, node_id: NodeId) -> None:
-        """Loses all data on the disk; the next start is a repair."""
+        """Loses all data on the disk of a stopped node."""
         self.faults["disk lost"] += 1
-        self.nodes[node_id].new_disk(generation=int(self.clock.now * 1000))
+        self.nodes[node_id].new_disk(generation=int(self.clock.now * 1e6))
 
     def stop_failed(self) -> None:
         """Stops nodes whose disk failed, or whose power was cut."""
@@ -292,10 +324,12 @@ class World:
             assert failure is None or isinstance(failure, OSError | WalFailed), (
                 f"node {node.node_id}: {failure!r}"
             )
+            if node.alive:
+                self.roll.look_at(node)
             if not node.alive or node.has_failed_disk:
                 continue
             for number, partition in node.partitions.items():
-                if partition.broken != INSTALLING:
+                if partition.broken not in (INSTALLING, DELETED):
                     self._check_replica(node, number, partition)
 
     def _check_replica(self, node: SimNode, number: int, partition: "Partition") -> None:
