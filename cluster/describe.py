@@ -11,6 +11,7 @@ from cluster.moves import plan_document
 from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
+from flo.wire.node_messages import NodeList, NodeRow
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -82,6 +83,14 @@ class NodeDescription:
             for leader, nodes in zip(leaders, replicas, strict=True)
         ]
         return PartitionTable(topology.version + self._leader_changes, tuple(rows))
+
+    def node_list(self) -> NodeList:
+        topology = self._topology
+        rows = [
+            NodeRow(node, topology.client_addresses.get(node, ""), node in topology.draining)
+            for node in topology.document.nodes
+        ]
+        return NodeList(topology.node_id, tuple(rows))
 
     def status(self, partition: int | None, *, digest: bool) -> bytes:
         """The status document of this node; see docs/cluster-status.md for its fields.

@@ -28,7 +28,7 @@ from flo.exceptions import (
     ValidationError,
 )
 from flo.retry import RetryPolicy
-from flo.wire.deliveries import report
+from flo.wire.deliveries import TAKES, report
 from flo.wire.messages import (
     Body,
     CallContext,
@@ -112,11 +112,21 @@ class Caller:
 
     def move_from(self, silent: Channel) -> None:
         """Makes the calls on a channel try again, except those that would fail instead."""
-        moved = Moved(UnexpectedEofError, f"{silent.endpoint} has fallen silent")
+        self._move(silent, "has fallen silent", lambda _call: True)
+
+    def move_blocked_from(self, draining: Channel) -> None:
+        """The same for blocked calls that change nothing, or whose late answer is given back. The
+        other calls end soon, or must get their answer from this node."""
+        if draining.unanswered:
+            self._move(draining, "is draining", _may_block_elsewhere)
+
+    def _move(self, channel: Channel, why: str, is_meant: Callable[[Call], bool]) -> None:
+        moved = Moved(UnexpectedEofError, f"{channel.endpoint} {why}")
         soon = self._loop.time() + _MOVE_MIN_S
         for reply, call in self._deadlines.unanswered():
             may_retry = call.attempts < self._retry.max_attempts and call.deadline > soon
-            if call.channel is silent and may_retry and call not in self._for_one_node:
+            is_bound = call in self._for_one_node
+            if call.channel is channel and may_retry and not is_bound and is_meant(call):
                 reply.set_result(moved)
 
     def call(
@@ -357,6 +367,10 @@ class Caller:
                 await self.slots.wait()
         except TimeoutError:
             raise failures.slots_error(call, self._in_flight_max) from None
+
+
+def _may_block_elsewhere(call: Call) -> bool:
+    return call.wait_s > 0 and (type(call.body) in TAKES or not call.changes)
 
 
 def timeout_s(timeout_ms: Duration) -> float:

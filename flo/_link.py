@@ -10,6 +10,7 @@ from flo._endpoints import Endpoint
 from flo._health import ClientHealth
 from flo._observe import ClientObserver, Reporter
 from flo._pool import Pool
+from flo._roster import Roster
 from flo._router import Router
 from flo._tasks import TaskOwner
 from flo._tracing import find_tracer
@@ -146,6 +147,8 @@ class Link:
         self.pool.start()
         detours = Detours(self._router, self._tasks, self.caller.move_from)
         self._tasks.spawn(detours.watch(), "flo detours")
+        roster = Roster(self._router, self.caller.move_blocked_from)
+        self._tasks.spawn(roster.watch(), "flo list of nodes")
         self._tasks.spawn(
             self._router.keep_fresh(self.caller.partition_table), "flo partition table"
         )

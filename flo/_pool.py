@@ -38,9 +38,9 @@ _RECONNECT = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=2_000)
 class Pool:
     """Channels by address.
 
-    The user's `endpoints` are kept forever; other addresses come from the partition table, and are
-    removed with it. `on_change` is called after each connect and disconnect. A pool that `stays`
-    uses no address of the table.
+    The user's `endpoints` are kept forever; other addresses come from the partition table and the
+    list of nodes, and are removed with them. `on_change` is called after each connect and
+    disconnect. A pool that `stays` uses only the `endpoints`.
     """
 
     def __init__(
@@ -118,8 +118,8 @@ class Pool:
             )
 
     def set_known(self, addresses: Iterable[Endpoint]) -> None:
-        """Sets the addresses of the newest partition table, and removes old ones that the user did
-        not give."""
+        """Sets the addresses that nodes have told, and removes old ones that the user did not
+        give."""
         known = {*self._endpoints, *(() if self._stays else addresses)}
         for endpoint in known - self._nodes.keys():
             self._nodes[endpoint] = PoolNode()

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 
 from flo._endpoints import Endpoint, parse_endpoint
 from flo._pool import Pool
@@ -34,8 +34,14 @@ class Router:
         self._chosen: list[Channel | None] = []
         self._wanted = asyncio.Event()
         self._used = False
+        self._was_used = False
+        self._turn = 0
+        self._in_table: set[Endpoint | None] = set()
+        self._in_list: set[Endpoint | None] = set()
         self.silent: set[Channel] = set()
         """Open channels that are chosen only if there is no other."""
+        self._draining: set[Channel] = set()
+        """These come before the silent ones, and after all others."""
 
     def attach(self, pool: Pool) -> None:
         """Sets the connections to choose from; call it first."""
@@ -89,6 +95,20 @@ class Router:
             self.silent.remove(channel)
             self.changed()
 
+    def set_draining(self, channels: set[Channel]) -> None:
+        if channels != self._draining:
+            self._draining = channels
+            self.changed()
+
+    def preferred(self) -> list[Channel]:
+        """The open channels that are neither silent nor draining."""
+        return [each for each in self.pool.channels if not self._shuns(each)]
+
+    def take_use(self) -> bool:
+        """Whether the client has made a call since about the last time that this was asked."""
+        was_used, self._was_used = self._was_used or self._used, False
+        return was_used
+
     def changed(self) -> None:
         """Resets all choices after a connect or disconnect."""
         self._chosen = [None] * len(self._leaders)
@@ -115,10 +135,18 @@ class Router:
         ]
         self._chosen = [None] * count
         replicas = {_endpoint(address) for row in table.partitions for address in row.replicas}
-        known = replicas | set(self._leaders)
-        self.pool.set_known(endpoint for endpoint in known if endpoint is not None)
+        self._in_table = replicas | set(self._leaders)
+        self._tell_known()
         if renumbered:
             self._on_renumbered()
+
+    def learn_nodes(self, addresses: Iterable[str]) -> None:
+        """Replaces the addresses of the list of nodes, which has those without a replica too."""
+        self._in_list = set(map(_endpoint, addresses))
+        self._tell_known()
+
+    def _tell_known(self) -> None:
+        self.pool.set_known(each for each in self._in_table | self._in_list if each is not None)
 
     async def keep_fresh(self, fetch: Callable[[], Awaitable[PartitionTable]]) -> None:
         """Runs forever: fetches the table on request, and every few seconds while the client is
@@ -131,6 +159,7 @@ class Router:
                 if not self._used:
                     continue
             self._wanted.clear()
+            self._was_used |= self._used
             try:
                 self.learn(await fetch())
             except FloError as error:
@@ -151,14 +180,21 @@ class Router:
     def _choose(self, partition: int) -> Channel | None:
         leader = self._leaders[partition]
         channel = None if leader is None else self.pool.channel_to(leader)
-        return self._any() if channel is None or channel in self.silent else channel
+        return self._any() if channel is None or self._shuns(channel) else channel
 
     def _any(self, avoid: Channel | None = None) -> Channel | None:
         channel = self.pool.any_channel(avoid)
-        if channel not in self.silent:
+        if channel is None or not self._shuns(channel):
             return channel
+        preferred = [each for each in self.preferred() if each is not avoid]
+        if preferred:
+            self._turn += 1
+            return preferred[self._turn % len(preferred)]
         others = [each for each in self.pool.channels if each not in self.silent]
         return min(others, key=lambda each: each is avoid, default=channel)
+
+    def _shuns(self, channel: Channel) -> bool:
+        return channel in self.silent or channel in self._draining
 
 
 def _endpoint(address: str | None) -> Endpoint | None:

@@ -21,8 +21,8 @@ class Lost(NamedTuple):
 
 
 class Moved(Lost):
-    """The node is silent, so the call goes on at another one, and gets the same result there if it
-    has a session. The channel stays open."""
+    """The node is silent or draining, so the call goes on at another one, and gets the same result
+    there if it has a session. The channel stays open."""
 
     __slots__ = ()
 

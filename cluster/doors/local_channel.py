@@ -7,7 +7,7 @@ all answers are passed on without encoding.
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.doors.given import give_back
 from cluster.gate.ask import Ask, Asker
@@ -21,8 +21,9 @@ from flo.wire.messages import (
     PartitionTable,
     PartitionTableRequest,
 )
+from flo.wire.node_messages import NodeListRequest
 from flo.wire.rules import checked
-from flo.wire.status import Ran, Refusal
+from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.config import Limits
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
     from cluster.routing.relay import Blocked
     from flo._endpoints import Endpoint
+
+_ONLY_HERE: Final = "the client of an embedded node asks that node only"
 
 
 class LocalConnector:
@@ -61,7 +64,7 @@ class LocalConnector:
 
     async def connect(self, endpoint: "Endpoint", on_lost: LostCallback) -> Channel:
         if endpoint != self._endpoint:
-            raise OSError("the client of an embedded node asks that node only")
+            raise OSError(_ONLY_HERE)
         self._channel = LocalChannel(
             endpoint, self._router, self._limits, self._table, on_lost, caller=self._caller
         )
@@ -201,6 +204,10 @@ class LocalChannel:
             return
         if isinstance(body, PartitionTableRequest):
             self._answer(reply, self._table)
+            return
+        if isinstance(body, NodeListRequest):
+            # The client asks no more after this refusal.
+            self._answer(reply, Refusal(Reason.UNKNOWN_OP, Ran.NO, _ONLY_HERE))
             return
         try:
             body = checked(body, self._value_bytes_max)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.doors.door import Received, Replied
 from cluster.doors.wrong_port import not_flo
 from flo.wire.messages import PartitionRow, PartitionTable, PartitionTableRequest
+from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -16,10 +17,12 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
     from flo.wire.status import Refusal
 
+_WITH_ADDRESSES: Final = (PartitionTableRequest, NodeListRequest)
+
 
 class _Nameless:
-    """Encodes a partition table without the nodes' addresses, at which they speak TLS. At an empty
-    address a client stays with the nodes that it was given."""
+    """Encodes a partition table or a list of nodes without the addresses, at which they speak TLS.
+    At an empty address a client stays with the nodes that it was given."""
 
     __slots__ = ("_encode",)
 
@@ -27,6 +30,9 @@ class _Nameless:
         self._encode = encode
 
     def encode(self, answer: Answer) -> bytes:
+        if isinstance(answer, NodeList):
+            nodes = [NodeRow(row.node_id, "", row.is_draining) for row in answer.nodes]
+            return self._encode(NodeList(answer.node_id, tuple(nodes)))
         if not isinstance(answer, PartitionTable):
             return self._encode(answer)
         rows = [
@@ -57,7 +63,7 @@ class PlainDoor:
                 return [Replied(refusal, "")]
         items = self._flo.receive(data)
         for item in items:
-            if isinstance(item, Received) and type(item.body) is PartitionTableRequest:
+            if isinstance(item, Received) and type(item.body) in _WITH_ADDRESSES:
                 item.encode = _Nameless(item.encode).encode
         return items
 

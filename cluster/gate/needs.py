@@ -20,6 +20,7 @@ from flo.wire.export_messages import ExportRead, ImportRows
 from flo.wire.export_runs import OF_POSTS
 from flo.wire.group_messages import GroupDlqPurge
 from flo.wire.kv_messages import NamespaceList, NamespaceSet
+from flo.wire.node_messages import NodeListRequest
 from flo.wire.queue_messages import QueueDelete, QueueDlqPurge, QueuePurge
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.run_messages import Commit, RunReport, TxnCommitPosts
@@ -43,7 +44,13 @@ AUDITED: Final[dict[type, tuple[str, ...]]] = {
 """What needs `admin` outside of the control partition, with the fields that name its object."""
 
 OF_NODE: Final[frozenset[type]] = frozenset(
-    (wire.Ping, wire.PartitionTableRequest, wire.ClusterStatusRequest, wire.CancelWait)
+    (
+        wire.Ping,
+        wire.PartitionTableRequest,
+        NodeListRequest,
+        wire.ClusterStatusRequest,
+        wire.CancelWait,
+    )
 )
 """Requests that touch no data."""
 

@@ -41,6 +41,7 @@ from flo.wire.export_messages import (
 )
 from flo.wire.kv_messages import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.kv_watch_messages import KvDeletePrefix, KvWatch
+from flo.wire.node_messages import NodeList, NodeListRequest
 from flo.wire.queue_messages import QueueList
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of, partition_of_slot
@@ -75,6 +76,8 @@ class Describe(Protocol):
     """Describes this node and the cluster to clients."""
 
     def partition_table(self) -> wire.PartitionTable: ...
+
+    def node_list(self) -> NodeList: ...
 
     def level(self) -> int: ...
 
@@ -149,6 +152,7 @@ class Router:
             QueueList: listings.queues,
             StreamList: listings.streams,
             wire.PartitionTableRequest: self._partition_table,
+            NodeListRequest: self._node_list,
             wire.OpenSession: self._open_session,
             TxnBegin: self._transactions.begin,
             TxnCommit: self._transactions.commit,
@@ -272,6 +276,9 @@ class Router:
 
     def _partition_table(self, _ask: "Ask", done: "DoneCallback") -> None:
         done(self._describe.partition_table())
+
+    def _node_list(self, _ask: "Ask", done: "DoneCallback") -> None:
+        done(self._describe.node_list())
 
     def _cluster_status(self, ask: "Ask", done: "DoneCallback") -> None:
         body = cast(wire.ClusterStatusRequest, ask.body)

@@ -37,6 +37,7 @@ from flo.wire.kv_watch_messages import (
     KvTtlLeft,
     KvWatch,
 )
+from flo.wire.node_messages import NodeList, NodeListRequest
 from flo.wire.queue_messages import QueueBody, QueueResult
 from flo.wire.redis_messages import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.run_messages import RunBody, RunResult
@@ -328,6 +329,7 @@ Body: TypeAlias = (
     | AccessBody
     | BackupBody
     | PartitionTableRequest
+    | NodeListRequest
     | OpenSession
     | CancelWait
     | ClusterStatusRequest
@@ -366,6 +368,7 @@ Result: TypeAlias = (
     | AccessResult
     | BackupResult
     | PartitionTable
+    | NodeList
     | SessionOpened
     | ClusterStatus
     | ExportPage

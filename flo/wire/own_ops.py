@@ -3,6 +3,8 @@
     partition table  value   empty
                      answer  table_version:u64 partitions:u16, and for each partition
                              ?leader:b16 replicas:u8 (address:b16)*
+    node list        value   empty
+                     answer  node_id:u32 nodes:u16 (node_id:u32 address:b16 draining:u8)*
     open session     value   partition:u16
                      answer  session:u64
     cancel wait      value   request_id:u64
@@ -17,7 +19,7 @@ from __future__ import annotations
 
 from flo.wire.codec import Codec
 from flo.wire.errors import unreadable
-from flo.wire.fields import Reader, b16, flag, optional_b16, optional_u16, u8, u16, u64
+from flo.wire.fields import Reader, b16, flag, optional_b16, optional_u16, u8, u16, u32, u64
 from flo.wire.messages import (
     CancelWait,
     ClusterStatus,
@@ -31,6 +33,7 @@ from flo.wire.messages import (
     Pong,
     SessionOpened,
 )
+from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from flo.wire.payload import EMPTY_PAYLOAD, Payload
 
 
@@ -38,7 +41,7 @@ def _decode_ping(_payload: Payload, _value_bytes_max: int) -> Ping:
     return Ping()
 
 
-def _encode_empty(_request: Ping | PartitionTableRequest) -> Payload:
+def _encode_empty(_request: Ping | PartitionTableRequest | NodeListRequest) -> Payload:
     return EMPTY_PAYLOAD
 
 
@@ -83,6 +86,26 @@ def _address(encoded: bytes) -> str:
         return encoded.decode()
     except UnicodeDecodeError as error:
         raise unreadable(f"an address of {len(encoded)} bytes is not UTF-8") from error
+
+
+def _decode_nodes_request(payload: Payload, _value_bytes_max: int) -> NodeListRequest:
+    Reader(payload.value).finish()
+    return NodeListRequest()
+
+
+def _encode_nodes(found: NodeList) -> bytes:
+    parts = [u32(found.node_id), u16(len(found.nodes))]
+    for row in found.nodes:
+        parts += [u32(row.node_id), b16(row.address.encode()), flag(row.is_draining)]
+    return b"".join(parts)
+
+
+def _decode_nodes(data: bytes, _request: NodeListRequest) -> NodeList:
+    reader = Reader(data)
+    node_id, count = reader.u32(), reader.u16()
+    rows = [NodeRow(reader.u32(), _address(reader.b16()), reader.flag()) for _ in range(count)]
+    reader.finish()
+    return NodeList(node_id, tuple(rows))
 
 
 def _decode_open_session(payload: Payload, _value_bytes_max: int) -> OpenSession:
@@ -149,6 +172,9 @@ def _decode_status(data: bytes, _request: ClusterStatusRequest) -> ClusterStatus
 PING: Codec[Ping, Pong] = Codec(_decode_ping, _encode_empty, _encode_pong, _decode_pong)
 PARTITION_TABLE: Codec[PartitionTableRequest, PartitionTable] = Codec(
     _decode_table_request, _encode_empty, _encode_table, _decode_table
+)
+NODE_LIST: Codec[NodeListRequest, NodeList] = Codec(
+    _decode_nodes_request, _encode_empty, _encode_nodes, _decode_nodes
 )
 OPEN_SESSION: Codec[OpenSession, SessionOpened] = Codec(
     _decode_open_session, _encode_open_session, _encode_session, _decode_session

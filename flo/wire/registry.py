@@ -80,6 +80,7 @@ from flo.wire.messages import (
     Value,
     Values,
 )
+from flo.wire.node_messages import NodeList, NodeListRequest
 from flo.wire.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
 
 # Operations with two names and a body in v2. Only ping and auth keep the v1 payload there.
@@ -197,6 +198,12 @@ _ROWS = (
         "cluster.import",
         Traits("write", "partition", False),
         messages(ImportRows, Imported, export.IMPORT, None),
+    ),
+    row(
+        0xF00E,
+        "cluster.node_list",
+        NODE,
+        messages(NodeListRequest, NodeList, own_ops.NODE_LIST, None),
     ),
     row(
         0xF030,

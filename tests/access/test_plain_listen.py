@@ -11,6 +11,7 @@ from cluster import StartError
 from cluster.gate.grants import KeyTable
 from cluster.testing import HOST
 from flo import FloClient, FloError
+from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, Nodes, running
 from tests.access.tls_kit import answer_to, plain_address, resp, served
@@ -94,6 +95,8 @@ async def test_our_client_is_not_sent_to_the_addresses_with_tls(tmp_path, caplog
             await asyncio.gather(*(client.kv.put(f"key {n}", b"v") for n in range(20)))
             table = await client._open_caller().partition_table()
             assert {row.replicas for row in table.partitions} == {("", "")}
+            listed = await client._open_caller().call(NodeListRequest())
+            assert listed == NodeList(1, (NodeRow(1, "", False), NodeRow(2, "", False)))
             assert len(client.health().nodes) == 1
     finally:
         await nodes.stop_all()

@@ -62,6 +62,7 @@ from flo.wire import (
     encode_request,
 )
 from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows, Place
+from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from flo.wire.worker_messages import (
     WorkerDeregister,
     WorkerHeartbeat,
@@ -175,6 +176,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(TxnRollback, NAMESPACES, LONG_ROUTING_KEYS, U64),
     st.builds(WorkerDeregister, NAMESPACES, KEYS),
     st.builds(PartitionTableRequest),
+    st.builds(NodeListRequest),
     st.builds(OpenSession, U16),
     st.builds(CancelWait, U64),
     st.builds(ClusterStatusRequest, st.none() | U16, st.booleans()),
@@ -301,6 +303,12 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
             ).map(tuple),
         ),
     ),
+    st.tuples(
+        st.just(NodeListRequest()),
+        st.builds(
+            NodeList, U32, st.lists(st.builds(NodeRow, U32, ADDRESSES, st.booleans())).map(tuple)
+        ),
+    ),
     st.tuples(st.just(OpenSession(1)), st.builds(SessionOpened, U64)),
     st.tuples(st.just(CancelWait(1)), st.just(Done())),
     st.tuples(st.just(ClusterStatusRequest()), st.builds(ClusterStatus, BLOBS)),
@@ -387,6 +395,7 @@ def test_every_operation_is_tried(code: int) -> None:
     tried = {KvPut, KvGet, KvMget, KvDelete, KvScan, KvIncr, KvExpire, KvExists, Ping}
     tried |= {KvHistory, KvJsonGet, KvJsonSet, KvJsonDelete, TxnBegin, TxnCommit, TxnRollback}
     tried_v1 = {PartitionTableRequest, OpenSession, CancelWait, ClusterStatusRequest}
+    tried_v1 |= {NodeListRequest}
     tried |= {WorkerRegister, WorkerHeartbeat}
     tried_v1 |= {ExportRead, ImportRows} | wire_runs.TRIED_V1 | wire_access.TRIED_V1
     tried |= wire_queues.TRIED | wire_streams.TRIED | wire_runs.TRIED | wire_access.TRIED

@@ -13,6 +13,7 @@ from typing import TypeAlias, cast
 from cluster.listening import stop_listening
 from flo.wire import messages as wire
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
+from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from flo.wire.status import Ran, Reason, Refusal
 
 Answer: TypeAlias = wire.Result | Refusal
@@ -133,6 +134,8 @@ class FakeNode:
         self.connections: list[_ServerSide] = []
         self.connections_total = 0
         self.address = ""
+        self.is_draining = False
+        self.is_member = True
         self.status: dict[str, object] = {}
         self._server: asyncio.Server | None = None
         self._news = asyncio.Event()
@@ -192,6 +195,8 @@ class FakeNode:
         store = self.cluster.store
         if isinstance(body, wire.PartitionTableRequest):
             return self.cluster.table()
+        if isinstance(body, NodeListRequest):
+            return self.cluster.node_list(self)
         if isinstance(body, wire.OpenSession):
             return wire.SessionOpened(store.open_session())
         if isinstance(body, wire.ClusterStatusRequest):
@@ -221,12 +226,20 @@ class FakeCluster:
         return ",".join(node.address for node in self.nodes)
 
     def table(self) -> wire.PartitionTable:
-        addresses = tuple(node.address for node in self.nodes)
+        addresses = tuple(node.address for node in self.nodes if node.is_member)
         leaders = self.leaders or [
             addresses[partition % len(addresses)] for partition in range(self.store.partition_count)
         ]
         rows = tuple(wire.PartitionRow(leader, addresses) for leader in leaders)
         return wire.PartitionTable(self.table_version, rows)
+
+    def node_list(self, asked: FakeNode) -> NodeList:
+        rows = tuple(
+            NodeRow(number, node.address, node.is_draining)
+            for number, node in enumerate(self.nodes, start=1)
+            if node.is_member
+        )
+        return NodeList(self.nodes.index(asked) + 1, rows)
 
     def lead(self, leader: str | None) -> None:
         """From now on the tables name this leader for every partition."""

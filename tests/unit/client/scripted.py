@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from flo import FloClient
 from flo.wire import messages as wire
 from flo.wire.connection import Request
+from flo.wire.node_messages import NodeListRequest
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode
 
 
@@ -38,7 +39,7 @@ class Scripted:
 
     def _last(self) -> Request:
         """But for what the client asks for itself, from time to time."""
-        own = (wire.PartitionTableRequest, wire.Ping)
+        own = (wire.PartitionTableRequest, NodeListRequest, wire.Ping)
         return next(each for each in reversed(self.node.requests) if not isinstance(each.body, own))
 
     def _script(self, request: Request) -> Action:

@@ -50,6 +50,15 @@ def test_the_table_names_leaders_and_replicas() -> None:
     assert rows[1].leader is None
 
 
+def test_the_list_names_all_nodes_and_those_that_drain() -> None:
+    described = Described()
+    described.topology.learn_address(2, "b:9000")
+    described.topology.draining = frozenset({2})
+    node_id, rows = described.describe.node_list()
+    assert node_id == 1
+    assert rows[:3] == ((1, "a:9000", False), (2, "b:9000", True), (3, "", False))
+
+
 def test_table_version_increases_when_a_leader_or_an_address_changes() -> None:
     described = Described()
     versions = [described.describe.partition_table().table_version]

@@ -75,6 +75,7 @@ from flo.wire.messages import (
     ValueEntry,
     Values,
 )
+from flo.wire.node_messages import NodeListRequest
 from flo.wire.op import Op
 from flo.wire.outcomes import Retries
 from flo.wire.queue_messages import (
@@ -158,6 +159,7 @@ BODIES: dict[int, Body] = {
     0xF003: ClusterStatusRequest(),
     0xF005: ExportRead(0),
     0xF006: ImportRows(0, 1, 0, ()),
+    0xF00E: NodeListRequest(),
     0xF030: NamespaceList(0, 10),
     0xF031: NamespaceSet(0, NS, 0),
     0xF034: KvTtl(NS, b"k"),

@@ -47,6 +47,7 @@ from flo.wire import (
     ValueEntry,
     Values,
 )
+from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from tests.unit.wire import (
     vectors_access,
     vectors_action,
@@ -206,6 +207,8 @@ def request_of(vector: Vector) -> Body:
             return KvExists(namespace, key, routing_key, txn)
         case "cluster.partition_table":
             return PartitionTableRequest()
+        case "cluster.node_list":
+            return NodeListRequest()
         case "cluster.open_session":
             return OpenSession(as_integer(args, "partition") or 0)
         case "cluster.cancel_wait":
@@ -294,6 +297,9 @@ def _result(vector: Vector, ok: Json) -> Result | Refusal:
                 as_integer(fields, "table_version") or 0,
                 tuple(_row(as_dict(row)) for row in as_list(fields["partitions"])),
             )
+        case "cluster.node_list":
+            nodes = tuple(_node(as_dict(row)) for row in as_list(fields["nodes"]))
+            return NodeList(as_integer(fields, "node_id") or 0, nodes)
         case "cluster.open_session":
             return SessionOpened(as_integer(fields, "session") or 0)
         case "cluster.cancel_wait":
@@ -341,6 +347,10 @@ def _counter(vector: Vector, ok: Json) -> Counter:
     # The v1 SDK shows no version: it is 20 at the first increment and 21 at the second.
     assert isinstance(ok, int)
     return Counter(20 if ok == 1 else 21, ok)
+
+
+def _node(row: dict[str, object]) -> NodeRow:
+    return NodeRow(as_integer(row, "node_id") or 0, str(row["address"]), row["draining"] is True)
 
 
 def _row(row: Args) -> PartitionRow:
