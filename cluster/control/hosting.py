@@ -69,6 +69,8 @@ class Hosting:
         self._look_at = self._not_before = 0.0
         self._job: tuple[int, Future[None]] | None = None
         self._dropped_lsn = 0
+        self.failure = ""
+        """Why the last replica could not be created or deleted; empty after a success."""
         self._copies: dict[int, tuple[tuple[int, int], float]] = {}
         """The replicas that catch up: how far each was, and when it last got further."""
 
@@ -176,6 +178,7 @@ class Hosting:
         self.hurry()
         try:
             job.result()
+            self.failure = ""
         except (OSError, DataDirectoryError) as error:
             self._failed(number, error)
         if number in self._directory.replica_numbers:
@@ -184,4 +187,5 @@ class Hosting:
 
     def _failed(self, number: int, error: Exception) -> None:
         self._not_before = self._devices.clock.monotonic() + _AGAIN_S
+        self.failure = str(error)
         logger.error("partition %d: cannot create or delete its replica yet: %s", number, error)
