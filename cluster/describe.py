@@ -7,7 +7,7 @@ from cluster import knowledge
 from cluster.findings.rows import Finding
 from cluster.findings.table import find
 from cluster.levels import NEWEST
-from cluster.moves import plan_document
+from cluster.moves import Plan, present_plan
 from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable
@@ -65,12 +65,24 @@ class NodeDescription:
         self.vitals = knowledge.Vitals()
         self.traffic: tuple[int, ...] = ()
         """Both are set by the monitor, and told to other nodes."""
-        self.with_last_cut: Callable[[knowledge.Vitals], knowledge.Vitals] = lambda vitals: vitals
-        """Set by the monitor. It is read anew each time, so a backup shows as soon as it ends."""
+        self.refreshed: Callable[[knowledge.Vitals], knowledge.Vitals] = lambda vitals: vitals
+        """Set by the monitor. It adds what must show at once, such as the end of a backup."""
+        self._plan = Plan()
+        self._plan_at = 0
+        topology.on_document.append(self._forget_removed)
+
+    def plan(self) -> Plan:
+        if self._plan_at != self._topology.version:
+            self._plan, self._plan_at = present_plan(self._topology), self._topology.version
+        return self._plan
+
+    def _forget_removed(self) -> None:
+        self._reports.forget(self._topology.document.is_removed)
 
     def partition_table(self) -> PartitionTable:
         topology = self._topology
-        replicas, addresses = topology.replicas, topology.client_addresses
+        replicas = [topology.configurations[at].nodes for at in range(topology.partition_count)]
+        addresses = topology.client_addresses
         leaders = [self._dispatcher.leader_of(partition) for partition in range(len(replicas))]
         if leaders != self._leaders:
             self._leaders = leaders
@@ -118,7 +130,7 @@ class NodeDescription:
         if partition is None:
             vitals = self._vitals()
             document |= {
-                "plan": plan_document(topology),
+                "plan": self.plan().document(),
                 "elsewhere": self._elsewhere(),
                 "reports": [
                     self._report(member.node_id)
@@ -159,7 +171,7 @@ class NodeDescription:
         own = self._topology.node_id
         others = [each.node_id for each in self._topology.members if each.node_id != own]
         missing = tuple(node for node in others if not self._network.connected(node))
-        return self.with_last_cut(self.vitals)._replace(missing=missing)
+        return self.refreshed(self.vitals)._replace(missing=missing)
 
     def _apart(self, node: "NodeId") -> tuple[int, ...]:
         """The nodes that lack a connection to `node`, although this one has one to both."""
@@ -176,7 +188,7 @@ class NodeDescription:
         own = topology.node_id
         told: dict[int, list[list[object]]] = {}
         there = {own}
-        nodes = [knowledge.Node(own, version=self._version, vitals=self.with_last_cut(self.vitals))]
+        nodes = [knowledge.Node(own, version=self._version, vitals=self.refreshed(self.vitals))]
         for member in topology.members:
             node = member.node_id
             if node == own:
@@ -194,7 +206,13 @@ class NodeDescription:
                 told[node] = report.rows
         partitions = self._known_partitions(told, there, {each.node: each.apart for each in nodes})
         differ_s = self._reports.releases_differ_s(self._version)
-        return knowledge.Known(nodes, partitions, differ_s)
+        records = topology.document.nodes
+        nodes = [
+            each._replace(state=records[each.node].state, zone=records[each.node].zone)
+            for each in nodes
+            if each.node in records
+        ]
+        return knowledge.Known(nodes, partitions, differ_s, self.plan())
 
     def _known_partitions(
         self, told: dict[int, list[list[object]]], there: set[int], cuts: dict[int, tuple[int, ...]]
@@ -203,7 +221,7 @@ class NodeDescription:
         topology = self._topology
         own = {number: self._row(number) for number in self._partitions}
         elsewhere = [n for n in range(topology.partition_count) if n not in own]
-        basis: list[object] = [own, told, there, cuts]
+        basis: list[object] = [own, told, there, cuts, topology.version]
         basis += [self._dispatcher.leader_of(number) for number in elsewhere]
         if basis == self._basis:
             return self.known.partitions
@@ -213,44 +231,30 @@ class NodeDescription:
             for cells in report:
                 row = dict(zip(COLUMNS, cells, strict=False))
                 rows.setdefault(cast("int", row["partition"]), {})[node] = row
+        heard = {topology.node_id, *told}
         return [
-            self._partition(number, replicas, rows.get(number, {}), there, cuts)
-            for number, replicas in enumerate(topology.replicas)
+            self._partition(number, rows.get(number, {}), there, heard, cuts)
+            for number in range(topology.partition_count)
         ]
 
     def _partition(
         self,
         number: int,
-        nodes: "tuple[NodeId, ...]",
         rows: dict[int, dict[str, object]],
         there: set[int],
+        heard: set[int],
         cuts: dict[int, tuple[int, ...]],
     ) -> knowledge.Partition:
-        told = {node: row for node, row in rows.items() if node in nodes and node in there}
+        topology = self._topology
+        named = {*topology.configurations[number].nodes, *topology.document.plan[number].nodes}
+        told = {node: row for node, row in rows.items() if node in named and node in there}
         leader = max(
             [(cast("int", row["term"]), cast("int", row["leader"])) for row in told.values()],
             default=(0, self._dispatcher.leader_of(number)),
         )[1]
-        commit = max([cast("int", row["commit_index"]) for row in told.values()], default=0)
-        return knowledge.Partition(
-            number,
-            leader,
-            tuple(
-                knowledge.Replica(
-                    node,
-                    behind=commit - cast("int", row["applied_index"]),
-                    takes_part=row["takes_part"] is not False,
-                    learning=row["learning"] is True,
-                    disk_full=row["disk_full"] is True,
-                    broken=cast("str | None", row["broken"]),
-                    time_ahead_ms=cast("int", row["time_ahead_ms"]),
-                    time_ahead_by=cast("int", row["time_ahead_by"]),
-                )
-                for node, row in sorted(told.items())
-            ),
-            away=tuple(sorted(node for node in nodes if node not in there)),
-            untold=tuple(sorted(node for node in nodes if node in there and node not in told)),
-            cut=tuple(node for node in cuts.get(leader, ()) if node in nodes),
+        voters, cut = topology.groups[number], cuts.get(leader, ())
+        return knowledge.partition_of(
+            number, leader, voters, told, there=there, heard=heard, cut=cut
         )
 
     def _absence(self, node: "NodeId") -> str:
@@ -264,8 +268,9 @@ class NodeDescription:
         return [
             {
                 "partition": number,
-                "replicas": list(nodes),
+                "replicas": list(self._topology.configurations[number].nodes),
                 "leader": self._dispatcher.leader_of(number),
+                "voters": list(nodes),
             }
             for number, nodes in enumerate(self._topology.replicas)
             if number not in self._partitions
@@ -314,16 +319,19 @@ class NodeDescription:
         partition = self._partitions[number]
         group = partition.group
         time_ahead = self._clocks.ahead.get(number)
+        # A new copy knows only the founding configuration, and no leader.
+        own, committed = group.members.current, self._topology.configurations[number]
+        newest = own if own.is_after(committed) else committed
+        copied_bytes, copy_bytes = partition.transfer.received
         return {
             "partition": number,
-            "replicas": list(group.members.current.nodes),
-            "leader": group.leader,
+            "replicas": list(newest.nodes),
+            "leader": group.leader if group.term else self._dispatcher.leader_of(number),
             "term": group.term,
             "role": group.role.name.lower(),
             # False until enough other replicas have accepted this node's data directory.
             "takes_part": self._takes_part(number),
-            # True after the loss of its disk, until it has caught up: it neither votes nor
-            # acknowledges.
+            # True for a new copy, until it has caught up.
             "learning": not group.is_named,
             "commit_index": group.commit_index,
             "applied_index": group.applied_index,
@@ -338,6 +346,10 @@ class NodeDescription:
             # clock was wrong.
             "time_ahead_ms": 0 if time_ahead is None else time_ahead.ahead_ms,
             "time_ahead_by": 0 if time_ahead is None else time_ahead.node_id,
+            "voters": [each.node for each in newest.voters],
+            "votes": group.members.own in newest.voters,
+            "copied_bytes": copied_bytes,
+            "copy_bytes": copy_bytes,
         }
 
 

@@ -1,11 +1,15 @@
 """What nodes know of their cluster, in the form in which findings are looked for."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
+
+from cluster.moves import LEAVING, Plan
 
 ENGINE_STARTING: Final = "starting"
 ENGINE_UP: Final = "up"
 ENGINE_DOWN: Final = "down"
+CONTROL_LED: Final = "led"
+CONTROL_UNLED: Final = "unled"
 
 
 class Replica(NamedTuple):
@@ -32,7 +36,7 @@ _WELL: Final = tuple(Replica(0))[1:]
 
 
 class Partition(NamedTuple):
-    """One partition. `leader` is 0 if no node knows one."""
+    """One partition. `leader` is 0 if no node knows one. All but `copies` are about its voters."""
 
     number: int
     leader: int
@@ -43,17 +47,34 @@ class Partition(NamedTuple):
     """Nodes with a replica that are there, but have not told its state."""
     cut: tuple[int, ...] = ()
     """Nodes with a replica that run without a connection to the leader."""
+    lost: tuple[int, ...] = ()
+    """Nodes that run without the replica that votes: a new one does not stand for it."""
+    copies: tuple[Replica, ...] = ()
+    """Replicas that do not vote."""
+    level: int = 0
+    """The highest of its replicas; 0 if none has told it."""
+    furthest: int = 0
+    """The node with the longest log, of those that run with all their data."""
 
     @property
     def is_well(self) -> bool:
         """Whether it has a leader, and every replica has told the defaults."""
         if not self.leader or self.away or self.untold or self.cut or not self.replicas:
             return False
-        return all(each[1:] == _WELL for each in self.replicas)
+        return not self.lost and all(each[1:] == _WELL for each in self.all_replicas)
+
+    @property
+    def all_replicas(self) -> tuple[Replica, ...]:
+        return self.replicas + self.copies
+
+    @property
+    def being_repaired(self) -> tuple[int, ...]:
+        """Nodes that have lost a voter, and get a new copy."""
+        return tuple(sorted({*self.lost, *[each.node for each in self.replicas if each.learning]}))
 
     @property
     def size(self) -> int:
-        return len(self.replicas) + len(self.away) + len(self.untold)
+        return len(self.replicas) + len(self.away) + len(self.untold) + len(self.lost)
 
     @property
     def majority(self) -> int:
@@ -66,18 +87,62 @@ class Partition(NamedTuple):
         if not self.replicas and len(self.untold) >= self.majority:
             return True
         stopped = {each.node for each in self.replicas if each.broken is not None}
-        return self.leader != 0 and self.leader not in stopped.union(self.away)
+        return self.leader != 0 and self.leader not in stopped.union(self.away, self.lost)
 
     @property
     def unfit(self) -> tuple[int, ...]:
         """Nodes with a replica on which the leader cannot count."""
         silent = [each.node for each in self.replicas if not each.votes]
-        return tuple(sorted({*self.away, *self.cut, *silent}))
+        return tuple(sorted({*self.away, *self.cut, *self.lost, *silent}))
 
     @property
     def spare_voters(self) -> int:
         """How many more replicas may fail; negative if too many have."""
         return self.size - len(self.unfit) - self.majority
+
+
+def partition_of(
+    number: int,
+    leader: int,
+    voters: Sequence[int],
+    rows: Mapping[int, Mapping[str, Any]],
+    *,
+    there: Collection[int],
+    heard: Collection[int],
+    cut: Collection[int],
+) -> Partition:
+    """`rows` are those of the status document, by node. Of the nodes that are `there`, the `heard`
+    ones have told all their replicas; the `cut` ones have no connection to the leader."""
+    commit = max([row["commit_index"] for row in rows.values()], default=0)
+    told = [
+        Replica(
+            node,
+            behind=commit - row["applied_index"],
+            takes_part=row["takes_part"] is not False,
+            learning=row["learning"] is True,
+            disk_full=row["disk_full"] is True,
+            broken=row["broken"],
+            time_ahead_ms=row["time_ahead_ms"],
+            time_ahead_by=row["time_ahead_by"],
+        )
+        for node, row in sorted(rows.items())
+    ]
+    voting = {node for node in voters if node in rows and rows[node].get("votes") is not False}
+    others = sorted([node for node in voters if node not in voting])
+    whole = [each.node for each in told if each.votes]
+    levels = [row["level"] for row in rows.values() if type(row["level"]) is int]
+    return Partition(
+        number,
+        leader,
+        tuple([each for each in told if each.node in voting]),
+        away=tuple([node for node in others if node not in there]),
+        untold=tuple([node for node in others if node in there and node not in heard]),
+        cut=tuple([node for node in sorted(cut) if node in voters]),
+        lost=tuple([node for node in others if node in there and node in heard]),
+        copies=tuple([each for each in told if each.node not in voting]),
+        level=max(levels, default=0),
+        furthest=-max([(rows[node]["last_index"], -node) for node in whole], default=(0, 0))[1],
+    )
 
 
 class Busy(NamedTuple):
@@ -146,7 +211,7 @@ class Vitals(NamedTuple):
     lacks_keys: bool = False
     """Whether another node has newer API keys, so that this one serves no data."""
     learns_keys: bool = False
-    """Whether its replica of the control partition is under repair, and does not vote yet."""
+    """Whether its replica of the control partition is new, and has to catch up."""
     control_stopped: bool = False
     """Whether its replica of the control partition has stopped."""
     last_cut_ms: int = 0
@@ -155,6 +220,12 @@ class Vitals(NamedTuple):
     """Since then, by its own clock."""
     backup_every_ms: int = 0
     """After how long the next one is expected; 0 for never."""
+    control: str = ""
+    """`CONTROL_LED` or `CONTROL_UNLED`; empty without a replica of the control partition."""
+    uncopied: tuple[int, ...] = ()
+    """Partitions that the plan gives it, while it gets no further with their copies."""
+    copy_problem: str = ""
+    """Why."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""
@@ -168,6 +239,7 @@ class Vitals(NamedTuple):
             **self._asdict(),
             "missing": list(self.missing),
             "behind": list(self.behind),
+            "uncopied": list(self.uncopied),
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
         }
@@ -185,6 +257,8 @@ class Node(NamedTuple):
     apart: tuple[int, ...] = ()
     """Nodes that run as well, to which it has no connection."""
     vitals: Vitals = Vitals()
+    state: str = "active"
+    zone: str = ""
 
 
 class Known(NamedTuple):
@@ -194,6 +268,12 @@ class Known(NamedTuple):
     partitions: Sequence[Partition]
     releases_differ_s: float = 0.0
     """For how long nodes of different releases have been seen."""
+    plan: Plan = Plan()
+
+    @property
+    def leaving(self) -> list[int]:
+        """The nodes that are being removed."""
+        return [each.node for each in self.nodes if each.state == LEAVING]
 
 
 def newest_cut(told: Iterable[Vitals]) -> Vitals:
@@ -210,8 +290,8 @@ def vitals_of(document: object) -> Vitals:
     """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
     form is passed over."""
     told = _fields(document, Vitals())
-    told["missing"] = tuple(each for each in _items(told, "missing") if type(each) is int)
-    told["behind"] = tuple(each for each in _items(told, "behind") if type(each) is int)
+    for name in ("missing", "behind", "uncopied"):
+        told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))
     return Vitals(**told)

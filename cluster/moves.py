@@ -1,29 +1,133 @@
-"""How far a cluster is from its plan, as one node knows it."""
+"""How far a cluster is from its plan: as a node knows it, and as its status document tells it."""
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping  # mypyc needs it
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
 
+CONTROL: Final = 65_535
+LEAVING: Final = "leaving"
+"""Both as in `cluster/control/document.py`, which the command line does not load for a status."""
 
-def plan_document(topology: "Topology") -> dict[str, object]:
-    """`plan` of the status document."""
+
+class Move(NamedTuple):
+    """A partition that has not reached the plan. All others are node ids."""
+
+    partition: int
+    voters: tuple[int, ...]
+    learners: tuple[int, ...]
+    planned: tuple[int, ...]
+    planned_voters: tuple[int, ...]
+
+    @property
+    def is_control(self) -> bool:
+        return self.partition == CONTROL
+
+    @property
+    def awaited(self) -> tuple[int, ...]:
+        """The planned nodes without which it cannot reach the plan."""
+        there = self.voters + tuple([at for at in self.learners if at not in self.planned_voters])
+        return tuple([node for node in self.planned if node not in there])
+
+
+class Crowded(NamedTuple):
+    """Two nodes of one zone that the plan gives a partition, although a zone has none of it."""
+
+    partition: int
+    nodes: tuple[int, ...]
+    free_zone: str
+
+
+class Plan(NamedTuple):
+    """The defaults stand for a node before 0.12.0."""
+
+    revision: int = 0
+    """The version of the document of members."""
+    version: int = 0
+    replication: int = 0
+    level: int = 0
+    is_held: bool = False
+    moving: tuple[Move, ...] = ()
+    crowded: tuple[Crowded, ...] = ()
+    control_voters: tuple[int, ...] = ()
+
+    def document(self) -> dict[str, object]:
+        """`plan` of the status document."""
+        return {
+            "version": self.version,
+            "replication": self.replication,
+            "level": self.level,
+            "held": self.is_held,
+            "moving": [each._asdict() for each in self.moving],
+            "revision": self.revision,
+            "crowded": [each._asdict() for each in self.crowded],
+            "control_voters": self.control_voters,
+        }
+
+
+def plan_of(told: Mapping[str, Any] | None) -> Plan:
+    """Reads `Plan.document` after its way through JSON."""
+    if not told:
+        return Plan()
+    moving = [
+        Move(
+            each["partition"],
+            tuple(each["voters"]),
+            tuple(each["learners"]),
+            tuple(each["planned"]),
+            tuple(each["planned_voters"]),
+        )
+        for each in told["moving"]
+    ]
+    crowded = [
+        Crowded(each["partition"], tuple(each["nodes"]), each["free_zone"])
+        for each in told.get("crowded", ())
+    ]
+    return Plan(
+        told.get("revision", 0),
+        told["version"],
+        told["replication"],
+        told["level"],
+        told["held"],
+        tuple(moving),
+        tuple(crowded),
+        tuple(told.get("control_voters", ())),
+    )
+
+
+def present_plan(topology: "Topology") -> Plan:
     document = topology.document
-    return {
-        "version": document.plan_version,
-        "replication": document.replication,
-        "level": document.level,
-        "held": document.is_held,
-        "moving": [_move(topology, at) for at in document.plan if not topology.is_settled(at)],
-    }
+    return Plan(
+        document.version,
+        document.plan_version,
+        document.replication,
+        document.level,
+        document.is_held,
+        tuple([_move(topology, at) for at in document.plan if not topology.is_settled(at)]),
+        _crowded(topology),
+        topology.groups[CONTROL],
+    )
 
 
-def _move(topology: "Topology", number: int) -> dict[str, object]:
+def _move(topology: "Topology", number: int) -> Move:
     reached, wanted = topology.configurations[number], topology.document.plan[number]
-    return {
-        "partition": number,
-        "voters": [each.node for each in reached.voters],
-        "learners": [each.node for each in reached.learners],
-        "planned": list(wanted.nodes),
-        "planned_voters": list(wanted.voters),
-    }
+    learners = tuple([each.node for each in reached.learners])
+    return Move(number, topology.groups[number], learners, wanted.nodes, wanted.voters)
+
+
+def _crowded(topology: "Topology") -> tuple[Crowded, ...]:
+    """Nothing is known of a node without a zone: it shares none, and offers none."""
+    document = topology.document
+    zones = {at: e.zone for at, e in document.nodes.items() if e.zone and e.state != LEAVING}
+    found: list[Crowded] = []
+    for number in range(document.partition_count if zones else 0):
+        by_zone: dict[str, list[int]] = {zone: [] for zone in sorted(set(zones.values()))}
+        for node in sorted(document.plan[number].nodes):
+            if node in zones:
+                by_zone[zones[node]].append(node)
+        free = [zone for zone, nodes in by_zone.items() if not nodes]
+        shared = [nodes for nodes in by_zone.values() if len(nodes) > 1]
+        if free and shared:
+            found.append(Crowded(number, tuple(shared[0][:2]), free[0]))
+    return tuple(found)

@@ -57,6 +57,8 @@ def keys_behind(known: Known) -> list[Trouble]:
 
 
 def learns_keys(known: Known) -> list[Trouble]:
+    """A node that has just joined catches up, too, but nothing is lost."""
+    voters = known.plan.control_voters
     return [
         Trouble(
             f"node {each.node} is being repaired, and does not vote on changes of API keys yet",
@@ -64,7 +66,7 @@ def learns_keys(known: Known) -> list[Trouble]:
             (each.node,),
         )
         for each in known.nodes
-        if each.vitals.learns_keys
+        if each.vitals.learns_keys and (not voters or each.node in voters)
     ]
 
 

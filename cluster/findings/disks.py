@@ -19,7 +19,7 @@ def full(known: Known) -> list[Trouble]:
                 f"free space on the disk of node {each.node}; it then goes on by itself",
                 (each.node,),
             )
-            for each in partition.replicas
+            for each in partition.all_replicas
             if each.disk_full
         ]
 

@@ -17,7 +17,7 @@ def unreachable(known: Known) -> list[Trouble]:
             (each.node,),
         )
         for each in known.nodes
-        if each.away is not None
+        if each.away is not None and each.node not in known.leaving
     ]
 
 

@@ -3,10 +3,8 @@
 from collections.abc import Iterable
 
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
-from cluster.findings.rows import Trouble, listed, span
+from cluster.findings.rows import RESTORE, Trouble, listed, span
 from cluster.knowledge import Partition
-
-_RESTORE = "make a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
 
 
 def no_leader(partition: Partition) -> Iterable[Trouble]:
@@ -16,13 +14,16 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
     if not partition.size:
         yield Trouble(
             "no leader: no node that answers has a replica",
-            f"start the other nodes; if they are lost for good, {_RESTORE}",
+            f"start the other nodes; if they are lost for good, {RESTORE}",
         )
+        return
+    if able + len(partition.away) < partition.majority:
+        yield _lost_majority(partition)
         return
     if able < partition.majority:
         they, are = ("it", "is") if len(partition.away) == 1 else ("they", "are")
         yield Trouble(
-            f"no leader: {listed('node', partition.away)} {are} unreachable,"
+            f"no leader: {listed('node', partition.away)} {are} unreachable,{_lost(partition)}"
             f" {partition.majority} of {partition.size} replicas are needed",
             f"start {listed('node', partition.away, last='or')}; if {they} {are} lost for good,"
             f" {_way_out(able)}",
@@ -49,26 +50,36 @@ def no_leader(partition: Partition) -> Iterable[Trouble]:
         yield Trouble("no leader: an election is under way", "wait a few seconds")
 
 
+def _lost(partition: Partition) -> str:
+    nodes = partition.lost
+    has_lost = "has lost its" if len(nodes) == 1 else "have lost their"
+    return f" {listed('node', nodes)} {has_lost} data," if nodes else ""
+
+
+def _lost_majority(partition: Partition) -> Trouble:
+    """New replicas get no vote without a leader, so waiting does not help."""
+    if partition.furthest:
+        left = f", or the data directory of node {partition.furthest}, the best remaining replica"
+    elif partition.away:
+        left = f", or the data directory of {listed('node', partition.away, last='or')}"
+    else:
+        left = ""
+    return Trouble(
+        f"no leader:{_lost(partition)} {partition.majority} of {partition.size} replicas are"
+        " needed",
+        f"stop all nodes and {RESTORE}{left}",
+        partition.lost,
+    )
+
+
 def _way_out(replicas_left: int) -> str:
     if not replicas_left:
-        return _RESTORE
-    return f"stop the other nodes and {_RESTORE}, or the data directories that are left"
-
-
-def no_spare(partition: Partition) -> Iterable[Trouble]:
-    # With one or two replicas there is never one to spare.
-    if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
-        names = partition.unfit
-        yield Trouble(
-            f"no spare replica while {listed('node', names)} {'is' if len(names) == 1 else 'are'}"
-            " missing: another failure would stop it",
-            f"bring back {listed('node', names)}, and stop no other node until then",
-            names,
-        )
+        return RESTORE
+    return f"stop the other nodes and {RESTORE}, or the data directories that are left"
 
 
 def stopped(partition: Partition) -> Iterable[Trouble]:
-    for each in partition.replicas:
+    for each in partition.all_replicas:
         if each.broken is not None:
             yield Trouble(
                 f"the replica on node {each.node} has stopped: {each.broken}",
@@ -79,7 +90,7 @@ def stopped(partition: Partition) -> Iterable[Trouble]:
 
 def not_accepted(partition: Partition) -> Iterable[Trouble]:
     others = partition.away
-    for each in partition.replicas:
+    for each in partition.all_replicas:
         if each.takes_part:
             continue
         if others:
@@ -94,18 +105,19 @@ def not_accepted(partition: Partition) -> Iterable[Trouble]:
                 f"node {each.node} does not take part: not enough replicas have accepted its data"
                 " directory (its log says why)",
                 f"start node {each.node} with its former data directory; if that is lost, on an"
-                " empty one with `flo node --repair`",
+                " empty one, which is accepted within seconds",
                 (each.node,),
             )
 
 
 def learning(partition: Partition) -> Iterable[Trouble]:
-    for each in partition.replicas:
-        if each.learning:
+    for node in partition.being_repaired:
+        # Without a majority of former replicas, nothing repairs it.
+        if partition.size - len(partition.lost) >= partition.majority:
             yield Trouble(
-                f"node {each.node} is being repaired, and does not vote yet",
+                f"node {node} is being repaired, and does not vote yet",
                 "keep the other nodes running until it has caught up",
-                (each.node,),
+                (node,),
             )
 
 

@@ -8,6 +8,7 @@ from cluster.knowledge import Known, Partition
 Severity: TypeAlias = Literal["critical", "warning"]
 """`critical`: some requests fail now. `warning`: none does, but somebody should look."""
 
+RESTORE = "make a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
 _RUN = 3
 """Longer runs of numbers are written as a range."""
 _PARTS_MAX = 12

@@ -14,11 +14,17 @@ from cluster.findings.access import (
 )
 from cluster.findings.backups import late
 from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
+from cluster.findings.members import (
+    copies_waiting,
+    no_control_leader,
+    no_spare,
+    upgrade_awaited,
+    zones_shared,
+)
 from cluster.findings.nodes import apart, clocks, releases, unreachable
 from cluster.findings.partitions import (
     learning,
     no_leader,
-    no_spare,
     not_accepted,
     stopped,
     time_ahead,
@@ -47,6 +53,10 @@ def _repairs(known: Known) -> list[Trouble]:
     return found + [each for each in learns_keys(known) if each.nodes[0] not in named]
 
 
+def _copies(known: Known) -> list[Trouble]:
+    return stalled(known) + copies_waiting(known)
+
+
 TABLE: tuple[Row, ...] = (
     Row(
         "node_unreachable",
@@ -72,6 +82,13 @@ TABLE: tuple[Row, ...] = (
         pages=True,
     ),
     Row(
+        "no_control_leader",
+        "critical",
+        "the control partition has no leader",
+        no_control_leader,
+        "start the missing nodes; until then members and API keys cannot be changed",
+    ),
+    Row(
         "replica_stopped",
         "critical",
         "a replica stopped because of damage",
@@ -91,14 +108,15 @@ TABLE: tuple[Row, ...] = (
         "warning",
         "the others do not know a data directory",
         _each(not_accepted),
-        "start the node with its former data directory, or with `flo node --repair`",
+        "start the node with its former data directory, or on an empty one",
     ),
     Row(
         "no_spare_voter",
         "warning",
         "another failure would stop a partition",
-        _each(no_spare),
-        "bring the missing node back, and stop no other until then",
+        no_spare,
+        "start the missing node, or add a node and run `flo cluster remove`; stop no other until"
+        " then",
     ),
     Row(
         "replica_learning",
@@ -106,6 +124,13 @@ TABLE: tuple[Row, ...] = (
         "a replica is copied after a lost disk",
         _repairs,
         "keep the other nodes running until it has caught up",
+    ),
+    Row(
+        "upgrade_awaited",
+        "warning",
+        "a new replica cannot vote before a held or incomplete upgrade has ended",
+        upgrade_awaited,
+        "start the newest release on all nodes, and run `flo cluster upgrade --now`",
     ),
     Row(
         "replica_behind",
@@ -117,9 +142,17 @@ TABLE: tuple[Row, ...] = (
     Row(
         "copy_stalled",
         "warning",
-        "a snapshot for a replica has got no further for a minute",
-        stalled,
-        "free space for a snapshot on both nodes, and check the network between them",
+        "a copy has got no further for a minute, or its node is away",
+        _copies,
+        "start the node; free space for a snapshot on both nodes, and check the network between"
+        " them",
+    ),
+    Row(
+        "zone_shared",
+        "warning",
+        "two replicas are in one zone, while another zone has none",
+        zones_shared,
+        "run `flo cluster rebalance`",
     ),
     Row(
         "partition_overloaded",

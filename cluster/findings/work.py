@@ -13,7 +13,8 @@ def behind(known: Known) -> list[Trouble]:
     for_long = {(each.node, number) for each in known.nodes for number in each.vitals.behind}
     lacks: dict[int, dict[int, int]] = {}
     for partition in known.partitions:
-        for each in partition.replicas:
+        # A new copy begins far behind.
+        for each in (*partition.replicas, *[c for c in partition.copies if not c.learning]):
             is_behind = each.behind > BEHIND_MAX or (each.node, partition.number) in for_long
             if is_behind and each.broken is None:
                 lacks.setdefault(each.node, {})[partition.number] = each.behind

@@ -4,6 +4,7 @@ from ipaddress import collapse_addresses
 from typing import TYPE_CHECKING, Any
 
 from cluster.control.topology import CONTROL
+from cluster.knowledge import CONTROL_LED, CONTROL_UNLED
 from cluster.upkeep.compaction import INSTALLING
 
 if TYPE_CHECKING:
@@ -27,11 +28,9 @@ class AccessWatch:
         network = self._everybody if gate.is_closed else ""
         is_open = (needs_none or network != "") and not config.is_open
         address = sources.gateway.outer_address if is_open else ""
-        access, control = sources.parts.access, sources.parts.groups.get(CONTROL)
+        access = sources.parts.access
         vitals = vitals._replace(
             lacks_keys=access is not None and access.is_outdated,
-            learns_keys=sources.parts.members.learns_control,
-            control_stopped=control is not None and control.broken not in (None, INSTALLING),
             open_address=address,
             open_network=network if address else "",
             keys_in_clear=config.access == "required" and config.tls is None,
@@ -44,6 +43,19 @@ class AccessWatch:
             certificate_left_s=(certificates.ends_ms - sources.clock.wall_ms()) // 1000,
             certificate_problem=certificates.problem,
         )
+
+
+def with_control(sources: "Sources", vitals: "Vitals") -> "Vitals":
+    """`vitals` with the state of this node's replica of the control partition."""
+    control, state = sources.parts.groups.get(CONTROL), ""
+    if control is not None and control.serves:
+        is_led = control.group.is_leader or sources.network.connected(control.group.leader)
+        state = CONTROL_LED if is_led else CONTROL_UNLED
+    return vitals._replace(
+        control=state,
+        learns_keys=sources.parts.members.learns_control,
+        control_stopped=control is not None and control.broken not in (None, INSTALLING),
+    )
 
 
 def every_address(trusted: "Sequence[TrustedNetwork]") -> str:

@@ -2,21 +2,21 @@
 
 import asyncio
 import re
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
 from cluster.monitor import readings
-from cluster.monitor.access import AccessWatch
+from cluster.monitor.access import AccessWatch, with_control
 from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
-from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch
+from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch
 from cluster.monitor.survey import Survey, Surveyor
 
 if TYPE_CHECKING:
+    from cluster.knowledge import Vitals
     from cluster.monitor.sources import Sources
 
 TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -30,7 +30,14 @@ _ISSUES_GOOD_S: Final = 0.05
 """However often clients ask, the answer is worked out only so often."""
 _STOPPING: Final = "this node is stopping"
 _OF_REPLICA: Final = frozenset(
-    ("replica_stopped", "not_accepted", "replica_learning", "replica_behind", "disk_full")
+    (
+        "replica_stopped",
+        "not_accepted",
+        "replica_learning",
+        "upgrade_awaited",
+        "replica_behind",
+        "disk_full",
+    )
 )
 """Findings that say why a replica is not ready, if they name its node."""
 _QUALITY: Final = re.compile(r";\s*q=([01](?:\.\d{0,3})?)")
@@ -53,6 +60,7 @@ class Monitor:
         self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
+        self._plan = PlanWatch(sources)
         self._busy = BusyWatch(sources)
         self._rates = Rates()
         self._surveyor = Surveyor(sources.parts.partitions, self._is_closed)
@@ -60,7 +68,13 @@ class Monitor:
         """Those under way, by content type and namespaces."""
         self._issues: list[str] = []
         self._issues_until = 0.0
-        self._parts.describe.with_last_cut = partial(with_last_cut, sources)
+        self._is_complete = False
+        """Whether it has had all its planned replicas, at any time since its start."""
+        self._told_version = 0
+        self._parts.describe.refreshed = self._refreshed
+
+    def _refreshed(self, vitals: "Vitals") -> "Vitals":
+        return with_control(self._sources, with_last_cut(self._sources, vitals))
 
     def tick(self, late_s: float) -> None:
         """`late_s`: by how much this tick is late."""
@@ -71,7 +85,9 @@ class Monitor:
         self._next_look = now + LOOK_EVERY_S
         describe = self._parts.describe
         self._level.look(now)
-        describe.vitals = self._disk.look(now, self._access.look(describe.vitals))._replace(
+        self._lacking()
+        vitals = self._plan.look(now, self._access.look(describe.vitals))
+        describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=now < self._rests_until,
             behind=self._level.behind(now),
@@ -80,6 +96,10 @@ class Monitor:
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)
+        if self._told_version != self._sources.topology.version:
+            # By an older report, a replica that has got its vote would seem to be lost.
+            self._told_version = self._sources.topology.version
+            self._sources.reports.hurry()
 
     def _hear_others(self, now: float) -> None:
         topology = self._sources.topology
@@ -127,14 +147,35 @@ class Monitor:
             self._issues, self._issues_until = self._find_issues(now), now + _ISSUES_GOOD_S
         return list(self._issues)
 
-    def _find_issues(self, now: float) -> list[str]:
+    def _lacking(self) -> list[int]:
+        """The planned replicas that a start waits for. Later ones do not count: a removal gives
+        all other nodes new copies at once, and a load balancer would be left without any."""
+        if self._is_complete:
+            return []
+        lacking = self._plan.lacking()
+        # Until then it may not know the plan, or that its founding replicas replace lost ones.
+        is_sure = all(each.takes_part for each in self._parts.groups.values())
+        self._is_complete = not lacking and is_sure and not self._parts.members.learns_control
+        return lacking
+
+    def _unready(self, now: float) -> dict[int, str]:
         self._level.look(now)
-        unready: dict[int, str] = {}
-        for number, partition in sorted(self._parts.partitions.items()):
+        topology = self._sources.topology
+        unready = dict.fromkeys(self._lacking(), "this node is still getting its copy")
+        for number, partition in self._parts.partitions.items():
+            group = partition.group
+            is_kept = topology.node_id in topology.document.plan[number].nodes
+            # A leader sends nothing more to a replica that has left.
+            if not group.is_named or not (is_kept or topology.node_id in topology.groups[number]):
+                continue
             if not self._level.has_leader(partition):
                 unready[number] = "this node knows no leader"
-            elif not partition.group.is_named or not self._level.is_level(number, now):
+            elif not self._level.is_level(number, now):
                 unready[number] = "this node has not been level with the leader for five seconds"
+        return dict(sorted(unready.items()))
+
+    def _find_issues(self, now: float) -> list[str]:
+        unready = self._unready(now)
         if not unready:
             return []
         own, told = self._sources.topology.node_id, _OF_REPLICA

@@ -100,7 +100,8 @@ def read_node(sources: "Sources", into: Readings) -> None:
     for reason, count in sources.network.failed_handshakes.items():
         into.add("flo_peer_handshake_failures_total", (reason,), count)
     for node, offset_ms in sorted(parts.clocks.offsets_ms.items()):
-        into.add("flo_peer_clock_offset_seconds", (str(node),), offset_ms / 1000)
+        if node in sources.topology.document.nodes:
+            into.add("flo_peer_clock_offset_seconds", (str(node),), offset_ms / 1000)
     into.add_histogram("flo_log_sync_duration_seconds", (), parts.turns.policy.durations)
     into.add("flo_log_bytes", (), sources.data.wal.bytes_in_use)
     free = free_bytes(sources.config.data_dir)

@@ -3,8 +3,10 @@
 from math import ceil, inf
 from typing import TYPE_CHECKING, cast
 
-from cluster.knowledge import Busy, Stalled
+from cluster.control.topology import CONTROL
+from cluster.knowledge import Busy, Stalled, Vitals
 from cluster.monitor.labels import text_of
+from cluster.upkeep.compaction import INSTALLING
 from cluster.upkeep.reports import COLUMNS
 
 if TYPE_CHECKING:
@@ -19,6 +21,7 @@ _BUSY_LOOKS = 3
 """Intervals in a row with refusals that make a finding: clients get over a burst by themselves."""
 _BUSY_MAX = 8
 _NAMES_MAX = 3
+_CAUGHT_UP = (-1,)
 _COMMIT = COLUMNS.index("commit_index")
 
 
@@ -125,6 +128,53 @@ class CopyWatch:
                 if now - since > STALLED_S:
                     found.append(Stalled(number, node, most, size))
         return tuple(found)
+
+
+class PlanWatch:
+    """Notices that this node gets no further with the replicas that the plan gives it."""
+
+    def __init__(self, sources: "Sources") -> None:
+        self._sources = sources
+        self._reached: list[tuple[int, ...]] = []
+        self._since = 0.0
+
+    def lacking(self) -> list[int]:
+        """The planned partitions without a replica here that has caught up, in the planned role."""
+        topology, partitions = self._sources.topology, self._sources.parts.partitions
+        own = topology.node_id
+        found: list[int] = []
+        for number in range(topology.partition_count):
+            placement, partition = topology.document.plan[number], partitions.get(number)
+            if own in placement.nodes and (
+                partition is None
+                or not partition.group.is_named
+                or (own in placement.voters and not partition.group.members.votes)
+            ):
+                found.append(number)
+        return found
+
+    def look(self, now: float, vitals: Vitals) -> Vitals:
+        parts = self._sources.parts
+        wanted = self.lacking() if parts.describe.plan().moving else []
+        if parts.members.learns_control:
+            wanted.append(CONTROL)
+        reached = [(at, *_progress(parts.groups.get(at))) for at in wanted]
+        reached = [each for each in reached if each[1:] != _CAUGHT_UP]
+        if reached != self._reached:
+            self._reached, self._since = reached, now
+        failure = parts.members.hosting.failure
+        if not reached or not (failure or now - self._since > STALLED_S):
+            return vitals._replace(uncopied=(), copy_problem="")
+        why = f"it cannot create a replica ({failure})" if failure else "it receives nothing"
+        return vitals._replace(uncopied=tuple([each[0] for each in reached]), copy_problem=why)
+
+
+def _progress(partition: "Partition | None") -> tuple[int, ...]:
+    if partition is None:
+        return ()
+    if partition.group.is_named or partition.broken == INSTALLING:
+        return _CAUGHT_UP
+    return partition.group.last_index, partition.group.applied_index, partition.transfer.received[0]
 
 
 class BusyWatch:

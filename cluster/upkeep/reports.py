@@ -16,7 +16,7 @@ from cluster.peers.packing import pack_message
 from cluster.raft.messages import MalformedMessageError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from cluster.clock import Clock
     from cluster.raft.types import NodeId
@@ -49,8 +49,14 @@ COLUMNS = (
     "level",
     "time_ahead_ms",
     "time_ahead_by",
+    "voters",
+    "votes",
+    "copied_bytes",
+    "copy_bytes",
 )
 """The fields of a row, as in the status document. Later releases may only add some at the end."""
+_COLUMNS_MIN = 18
+"""Those of the releases before 0.12.0."""
 
 
 class Report(NamedTuple):
@@ -104,6 +110,18 @@ class Reports:
         self._connected.discard(node_id)
         self._reports.pop(node_id, None)
         self._heard_at[node_id] = self._lost_at[node_id] = self._clock.monotonic()
+
+    def forget(self, is_removed: Callable[[NodeId], bool]) -> None:
+        """Forgets removed nodes, and with them their releases."""
+        for node_id in {*self._levels, *self._heard_at, *self.refused_by}:
+            if is_removed(node_id):
+                self._levels.pop(node_id, None)
+                self._versions.pop(node_id, None)
+                self._reports.pop(node_id, None)
+                self._heard_at.pop(node_id, None)
+                self._lost_at.pop(node_id, None)
+                self._joins.pop(node_id, None)
+                self.refused_by.discard(node_id)
 
     # --- sending ---
 
@@ -215,7 +233,7 @@ def _numbers(told: object) -> tuple[int, ...]:
 
 
 def _is_row(row: object) -> bool:
-    if not isinstance(row, list) or len(row) < len(COLUMNS):
+    if not isinstance(row, list) or len(row) < _COLUMNS_MIN:
         return False
     number, replicas, leader, term = row[:4]
     indexes = row[7:13]

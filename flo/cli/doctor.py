@@ -35,7 +35,8 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
     """Say what is wrong with the cluster, and what helps.
 
     Asks every node that can be reached; one is enough. Critical findings come first: with them,
-    requests fail now. docs/monitoring.md lists all codes.
+    requests fail now. docs/monitoring.md lists all codes. Drains, removals and moves of replicas
+    are no findings: notes tell of them.
 
     The exit code is 0 without a finding, 1 with one, and 3 if no node answered or took the key.
 
@@ -44,7 +45,7 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
       "nodes": [{"id", "reachable", "connected", "error"}],
       "findings": [{"code", "severity", "sentence", "advice", "nodes": [ids],
         "partitions": [numbers]}],
-      "upgrade": text or null}
+      "upgrade": text or null, "changes": [texts]}
 
     \b
     Example: flo doctor
@@ -93,6 +94,7 @@ def _document(views: Views, found: "list[Finding]") -> Object:
         ],
         "findings": [each._asdict() for each in found],
         "upgrade": overview.pending_upgrade(views),
+        "changes": overview.changes(views),
     }
 
 
@@ -108,6 +110,8 @@ def _print(views: Views, found: "list[Finding]") -> None:
     upgrade = overview.pending_upgrade(views)
     if upgrade is not None:
         click.echo(escaped(f"note: the upgrade is not complete: {upgrade}"))
+    for change in overview.changes(views):
+        click.echo(escaped(f"note: {change}"))
     asked = f"{len(views.documents)} of {len(_node_ids(views))} nodes answered"
     if found:
         click.echo(f"{len(found)} finding{'s' * (len(found) > 1)}; {asked}")

@@ -17,6 +17,7 @@ from flo.exceptions import FloError, ProtocolError
 if TYPE_CHECKING:
     from cluster.findings import Finding
     from cluster.knowledge import Known, Vitals
+    from cluster.moves import Plan
 
 Object: TypeAlias = Mapping[str, object]
 
@@ -40,13 +41,17 @@ class Replica(NamedTuple):
     level: int | None = None
     """None from a node of the first release, which does not report it."""
     learning: bool = False
-    """Whether it is being repaired after a lost disk, and does not vote yet."""
+    """Whether it is a new copy that has to catch up."""
     waiting: int = 0
     """Commands and reads that it has not answered yet."""
     time_ahead_ms: int = 0
     """By how much the partition's time is ahead of the node's clock."""
     time_ahead_by: int = 0
     """The node whose clock was wrong, 0 if it is not known."""
+    votes: bool = True
+    copied_bytes: int = 0
+    copy_bytes: int = 0
+    """Both of a snapshot that it receives."""
 
 
 class Partition(NamedTuple):
@@ -60,6 +65,8 @@ class Partition(NamedTuple):
     """Nodes with a replica whose state nobody has told."""
     untold: tuple[int, ...] = ()
     """Those of them that a node which answered is connected to."""
+    voters: tuple[int, ...] = ()
+    """Empty if only nodes before 0.12.0 have told: there all replicas vote."""
 
     def lag(self, replica: Replica) -> int:
         """Number of committed entries that the replica has not applied."""
@@ -198,29 +205,67 @@ async def ask(
 
 def partitions(views: Views) -> list[Partition]:
     """Combines what the replicas of each partition report."""
-    replica_ids: dict[int, tuple[int, ...]] = {}
+    newest: dict[int, tuple[int, Object]] = {}
+    """The row that knows most about the members, after its commit index."""
     leaders: dict[int, tuple[int, int]] = {}
     replicas: dict[int, list[Replica]] = {}
     for node_id, document in (*views.documents.items(), *views.told.items(), (0, views.first)):
         for row in _objects(document, "partitions"):
-            partition = number(row, "partition")
-            replica_ids[partition] = tuple(cast(list[int], row.get("replicas", [])))
+            partition, commit = number(row, "partition"), number(row, "commit_index")
+            if commit >= newest.get(partition, (0, row))[0]:
+                newest[partition] = commit, row
             known = (number(row, "term"), number(row, "leader"))
             leaders[partition] = max(leaders.get(partition, (0, 0)), known)
-            if node_id in replica_ids[partition]:
+            # A new copy is not among the members before the leader has heard of it.
+            if node_id and (node_id in _ids(row, "replicas") or row.get("learning") is True):
                 replicas.setdefault(partition, []).append(_replica(node_id, row))
         for row in cast("list[Object]", document.get("elsewhere") or ()):
             partition = number(row, "partition")
-            replica_ids.setdefault(partition, tuple(cast(list[int], row["replicas"])))
+            newest.setdefault(partition, (0, row))
             leaders.setdefault(partition, (0, number(row, "leader")))
     found: list[Partition] = []
-    for partition, ids in sorted(replica_ids.items()):
+    for partition, (_, row) in sorted(newest.items()):
         there = tuple(sorted(replicas.get(partition, ())))
-        missing = tuple(sorted(set(ids) - {each.node for each in there}))
+        missing = tuple(sorted(set(_ids(row, "replicas")) - {each.node for each in there}))
         untold = tuple(node for node in missing if views.is_there(node))
         term, leader = leaders[partition]
-        found.append(Partition(partition, leader, term, there, missing, untold))
+        voters = _ids(row, "voters")
+        found.append(Partition(partition, leader, term, there, missing, untold, voters))
     return found
+
+
+def _ids(row: Object, name: str) -> tuple[int, ...]:
+    return tuple(cast("list[int]", row.get(name) or ()))
+
+
+def best_informed(views: Views) -> Object:
+    """The status document with the newest members, and of those the one nearest to the plan."""
+
+    def rank(document: Object) -> tuple[int, int]:
+        told = cast("Object", document.get("plan") or {"revision": -1})
+        return cast("int", told.get("revision", 0)), -len(_ids(told, "moving"))
+
+    return max([views.first, *views.documents.values()], key=rank)
+
+
+def plan(views: Views) -> "Plan":
+    """The plan, and how far the cluster is from it."""
+    from cluster.moves import plan_of
+
+    return plan_of(cast("Object | None", best_informed(views).get("plan")))
+
+
+def changes(views: Views) -> list[str]:
+    """What is under way without being wrong, a sentence each: drains, removals and moves."""
+    from cluster.findings.members import moves_in_words
+
+    states = {"draining": "is drained: it leads nothing", "leaving": "is being removed"}
+    said = [
+        f"node {node.get('id')} {states[str(node['state'])]}"
+        for node in nodes(best_informed(views))
+        if node.get("state") in states
+    ]
+    return said + moves_in_words(plan(views).moving)
 
 
 def find(views: Views, all_partitions: Iterable[Partition]) -> "list[Finding]":
@@ -239,7 +284,7 @@ def problems(views: Views, all_partitions: Iterable[Partition]) -> list[str]:
 def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
     from cluster import knowledge
 
-    members = [number(node, "id") for node in nodes(views.first)] if views.first else []
+    members = {number(e, "id"): e for e in nodes(best_informed(views))} if views.first else {}
     return knowledge.Known(
         [
             knowledge.Node(
@@ -249,33 +294,20 @@ def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
                 views.ahead_ms(node),
                 views.apart(node),
                 knowledge.vitals_of(views.program(node, "vitals")),
+                str(row.get("state") or "active"),
+                str(row.get("zone") or ""),
             )
-            for node in members
+            for node, row in members.items()
         ],
         [
-            knowledge.Partition(
+            knowledge.partition_of(
                 each.number,
                 each.leader,
-                tuple(
-                    knowledge.Replica(
-                        replica.node,
-                        each.lag(replica),
-                        takes_part=replica.takes_part,
-                        learning=replica.learning,
-                        disk_full=replica.disk_full,
-                        broken=replica.broken,
-                        time_ahead_ms=replica.time_ahead_ms,
-                        time_ahead_by=replica.time_ahead_by,
-                    )
-                    for replica in each.replicas
-                ),
-                each.away,
-                each.untold,
-                tuple(
-                    replica.node
-                    for replica in each.replicas
-                    if each.leader in views.apart(replica.node)
-                ),
+                each.voters or [*[replica.node for replica in each.replicas], *each.missing],
+                {replica.node: replica._asdict() for replica in each.replicas},
+                there={*[replica.node for replica in each.replicas], *each.untold},
+                heard={*[r.node for r in each.replicas], *views.documents, *views.told},
+                cut=[r.node for r in each.replicas if each.leader in views.apart(r.node)],
             )
             for each in all_partitions
         ],
@@ -286,6 +318,7 @@ def _known(views: Views, all_partitions: Iterable[Partition]) -> "Known":
             ),
             default=0.0,
         ),
+        plan(views),
     )
 
 
@@ -347,6 +380,9 @@ def _replica(node_id: int, row: Object) -> Replica:
         waiting=cast("int", row.get("waiting") or 0),
         time_ahead_ms=cast("int", row.get("time_ahead_ms") or 0),
         time_ahead_by=cast("int", row.get("time_ahead_by") or 0),
+        votes=row.get("votes") is not False,
+        copied_bytes=cast("int", row.get("copied_bytes") or 0),
+        copy_bytes=cast("int", row.get("copy_bytes") or 0),
     )
 
 

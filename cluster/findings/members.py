@@ -1,0 +1,162 @@
+"""Findings about members and the plan: spare voters, copies, zones and the control partition."""
+
+from collections.abc import Iterable, Sequence
+
+from cluster.findings.nodes import release
+from cluster.findings.rows import RESTORE, Trouble, about, by_partition, listed
+from cluster.knowledge import CONTROL_LED, CONTROL_UNLED, Known, Partition
+from cluster.levels import MEMBERS, release_of
+from cluster.moves import Move
+
+
+def no_spare(known: Known) -> list[Trouble]:
+    def look(partition: Partition) -> Iterable[Trouble]:
+        # With one or two voters there is never one to spare.
+        if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
+            names = partition.unfit
+            yield Trouble(
+                f"no spare replica while {_are(names)} missing: another failure would stop it",
+                f"{_way_to_spare(known, partition)}; stop no other node until then",
+                names,
+            )
+
+    return by_partition(known, look)
+
+
+def _way_to_spare(known: Known, partition: Partition) -> str:
+    away = [node for node in partition.away if node not in known.leaving]
+    if away:
+        return _start_or_remove(known, away)
+    copied = {*partition.away, *partition.being_repaired}
+    others = [node for node in partition.unfit if node not in copied]
+    if others:
+        return f"bring back {listed('node', others)}, as the other findings say"
+    return "wait for the new copies with `flo cluster wait`"
+
+
+def _start_or_remove(known: Known, away: Sequence[int]) -> str:
+    staying = len(known.nodes) - len(known.leaving) - 1
+    first = "" if 0 < known.plan.replication <= staying else "add a node and "
+    return f"start {listed('node', away)}, or {first}run {_remove(away[0])}"
+
+
+def _remove(node: int) -> str:
+    return "`flo cluster remove NODE`".replace("NODE", str(node))
+
+
+def _are(nodes: Sequence[int]) -> str:
+    return f"{listed('node', nodes)} {'is' if len(nodes) == 1 else 'are'}"
+
+
+def copies_waiting(known: Known) -> list[Trouble]:
+    """Copies that the plan wants on a node which is away, or which gets no further."""
+    leaders = {each.number for each in known.partitions if not each.has_leader}
+    awaited = {node for each in upgrade_awaited(known) for node in each.nodes}
+    told = {(copy.partition, copy.node) for each in known.nodes for copy in each.vitals.stalled}
+    found: list[Trouble] = []
+    for each in known.nodes:
+        node, vitals = each.node, each.vitals
+        moves = [move for move in known.plan.moving if move.partition not in leaders]
+        if each.away is not None and node not in known.leaving:
+            moves = [move for move in moves if node in move.awaited]
+            why, advice = "it is unreachable", _start_or_remove(known, [node])
+        elif vitals.copy_problem and node not in awaited:
+            moves = [move for move in moves if node in move.planned]
+            moves = [move for move in moves if move.partition in vitals.uncopied]
+            moves = [move for move in moves if (move.partition, node) not in told]
+            why = vitals.copy_problem
+            advice = f"see the log of node {node}, and check its disk and its connections"
+        else:
+            continue
+        if moves:
+            sentence = f"the copy to node {node} stands still: {why}{_removals(known, moves)}"
+            found.append(_about_moves(moves, Trouble(sentence, advice, (node,))))
+    return found
+
+
+def _removals(known: Known, moves: Sequence[Move]) -> str:
+    held = sorted({node for move in moves for node in move.voters if node in known.leaving})
+    return f"; the removal of {listed('node', held)} waits for it" if held else ""
+
+
+def _about_moves(moves: Sequence[Move], trouble: Trouble) -> Trouble:
+    numbers = [move.partition for move in moves if not move.is_control]
+    if numbers:
+        return about(numbers, trouble)
+    return trouble._replace(sentence=f"the control partition: {trouble.sentence}")
+
+
+def moves_in_words(moving: Sequence[Move]) -> list[str]:
+    """A sentence for all partitions that make the same move."""
+    alike: dict[str, list[Move]] = {}
+    for move in moving:
+        held = {*move.voters, *move.learners}
+        repaired = [node for node in move.learners if node in move.voters]
+        coming, going = sorted({*move.awaited, *repaired}), sorted(held - set(move.planned))
+        source = f" from {listed('node', going)}" if going else ""
+        if coming:
+            words = f"moving{source} to {listed('node', coming)}"
+        else:
+            words = f"leaving {listed('node', going)}" if going else "taking up the plan"
+        alike.setdefault(words, []).append(move)
+    return [_about_moves(moves, Trouble(words, "")).sentence for words, moves in alike.items()]
+
+
+def zones_shared(known: Known) -> list[Trouble]:
+    zones = {each.node: each.zone for each in known.nodes}
+    found: dict[Trouble, list[int]] = {}
+    for each in known.plan.crowded:
+        sentence = (
+            f"{_are(each.nodes)} both in zone {zones.get(each.nodes[0], '')}, while zone"
+            f" {each.free_zone} has no replica"
+        )
+        trouble = Trouble(sentence, "run `flo cluster rebalance`", each.nodes)
+        found.setdefault(trouble, []).append(each.partition)
+    return [about(numbers, trouble) for trouble, numbers in found.items()]
+
+
+def no_control_leader(known: Known) -> list[Trouble]:
+    there = [each for each in known.nodes if each.away is None]
+    said = {each.vitals.control for each in there}
+    if CONTROL_LED in said or CONTROL_UNLED not in said:
+        return []
+    voters = known.plan.control_voters
+    able = {e.node for e in there if not e.vitals.learns_keys and not e.vitals.control_stopped}
+    missing = tuple(sorted(node for node in voters if node not in able))
+    sentence = "the control partition has no leader, so members and API keys cannot be changed"
+    majority = len(voters) // 2 + 1
+    if len(voters) - len(missing) >= majority or not missing:
+        return [Trouble(f"{sentence}: an election is under way", "wait a few seconds")]
+    return [
+        Trouble(
+            f"{sentence}: {listed('node', missing)} cannot vote, {majority} of {len(voters)}"
+            " replicas are needed",
+            f"start {listed('node', missing, last='or')} with its data directory; if the data is"
+            f" lost for good, stop the other nodes and {RESTORE}, or the data directories that are"
+            " left",
+            missing,
+        )
+    ]
+
+
+def upgrade_awaited(known: Known) -> list[Trouble]:
+    versions = {each.node: release(each.version or "") for each in known.nodes}
+
+    def look(partition: Partition) -> Iterable[Trouble]:
+        if not 0 < partition.level < MEMBERS:
+            return
+        for node in partition.lost:
+            late = [
+                each.node
+                for each in known.nodes
+                if each.away is not None or versions[each.node] != versions.get(node)
+            ]
+            sentence = f"the new replica on node {node} cannot vote before the upgrade is complete"
+            if late:
+                advice = f"start Flo {release_of(MEMBERS)} or newer on {listed('node', late)}"
+                yield Trouble(sentence, advice, (node,))
+            elif known.plan.is_held:
+                advice = "end the upgrade with `flo cluster upgrade --now`; it cannot be undone"
+                yield Trouble(f"{sentence}, and the upgrade is held", advice, (node,))
+
+    return by_partition(known, look)
