@@ -49,7 +49,7 @@ class Copies:
         def serve(asked: AtNode, tell: Tell) -> None:
             partition = self._groups.get(asked.partition)
             where = f"partition {asked.partition} on node {asked.node}"
-            if partition is None or partition.broken or not partition.takes_part:
+            if partition is None or not partition.serves:
                 result = refused(Reason.SHARD_BUSY, f"{where} has no replica that works")
             else:
                 try:

@@ -60,10 +60,21 @@ class Cut:
         held = {node: number for number in numbers for node in self._replicas[number]}
         self._unasked = len(held)
         for node, number in held.items():
-            self._ask(node, (number,), LEADS, _SURVEY_S, partial(self._surveyed, node))
+            self._survey(node, number)
 
-    def _surveyed(self, node: NodeId, outcome: Outcome) -> None:
+    def _survey(self, node: NodeId, number: int) -> None:
+        self._ask(node, (number,), LEADS, _SURVEY_S, partial(self._surveyed, node, number))
+
+    def _surveyed(self, node: NodeId, asked_at: int, outcome: Outcome) -> None:
         if not self._unled:
+            return
+        if (
+            asked_at != CONTROL
+            and CONTROL in self._wanted
+            and outcome == no_replica(node, asked_at)
+        ):
+            # It has lost or deleted that replica, and may still lead others.
+            self._survey(node, CONTROL)
             return
         self._unasked -= 1
         if not isinstance(outcome, Refusal):

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Ask
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
+    from cluster.raft.configuration import Configuration
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import Forwarding
     from cluster.routing.router import Router
@@ -99,12 +100,31 @@ class Backups:
         self._digests.stop()
         self._copies.stop()
 
+    @property
+    def _has_control(self) -> bool:
+        """Whether the cluster has a control partition; a new directory may lack its replica yet."""
+        return CONTROL in self._groups or not self._directory.is_founder
+
     def _holders(self) -> list[wire.Holders]:
         return [
-            wire.Holders(number, self._dispatcher.leader_of(number), nodes)
-            for number, nodes in self._topology.groups.items()
-            if number != CONTROL or CONTROL in self._groups
+            wire.Holders(number, self._dispatcher.leader_of(number), _sources(configuration))
+            for number, configuration in self._topology.configurations.items()
+            if number != CONTROL or self._has_control
         ]
+
+    def _directories(self) -> tuple[tuple[int, int, bytes], ...]:
+        """Those that have founded the cluster: one that replaces a lost disk is no sign of another
+        cluster. A node that has met nobody yet may be such a one."""
+        directory = self._directory
+        is_unsure = directory.is_new and len(directory.founding.zones) > 1
+        has_founded = directory.is_founder and not is_unsure
+        return tuple(
+            [
+                (node, generation, name.encode())
+                for node, generation, name in directory.incarnations()
+                if has_founded or node != directory.node_id
+            ]
+        )
 
     def _plan(self, _asked: Ask, done: DoneCallback) -> None:
         topology, last = self._topology, self.last_cut
@@ -113,12 +133,12 @@ class Backups:
             for node, address in topology.client_addresses.items()
             if self._calls.reaches(node)
         ]
-        known = tuple([(n, age, name.encode()) for n, age, name in self._directory.incarnations()])
+        known = self._directories()
         identity = (topology.cluster_id.encode(), topology.partition_count)
         done(wire.Sources(*identity, tuple(self._holders()), tuple(nodes), *last, known))
 
     def _cut(self, asked: Ask, done: DoneCallback) -> None:
-        replicas, has_control = self._topology.groups, CONTROL in self._groups
+        replicas, has_control = self._topology.groups, self._has_control
         with_digests = cast(wire.CutMake, asked.body).with_digests
         token = self._rng.getrandbits(64) | 1
         Cut(
@@ -127,7 +147,7 @@ class Backups:
 
     def _at_node(self, asked: Ask, done: DoneCallback) -> None:
         body: Any = asked.body
-        if body.node not in self._topology.groups.get(body.partition, ()):
+        if not self._may_hold(body.node, body.partition):
             done(out_of_range(f"node {body.node} has no replica of partition {body.partition}"))
             return
         op = OP_OF_REQUEST[type(body)]
@@ -135,11 +155,26 @@ class Backups:
         answered = answering(lambda result: kind(*result[1:]), done)
         self._calls.ask((body.node, body.partition), op.code, tuple(body), _ANSWER_S, answered)
 
+    def _may_hold(self, node: int, number: int) -> bool:
+        """Once replicas move, the request may be right although this node knows otherwise."""
+        document, nodes = self._topology.document, self._topology.groups.get(number)
+        if nodes is None:
+            return False
+        is_member = node in document.nodes or (node > 0 and document.is_removed(node))
+        has_changed = document.version > 0 or self._topology.configurations[number].entry > 0
+        return node in nodes or (has_changed and is_member)
+
     def _note(self, asked: Ask, done: DoneCallback) -> None:
-        if CONTROL not in self._groups:
+        if not self._has_control:
             # Creating it would end the time in which the former release can be started again.
             done(Done())
             return
         commit = commit_of(self._topology.cluster_id, LastCut(*cast(wire.BackupNote, asked.body)))
         noted = translating(lambda _: Done(), done)
         self._control.send(commit, without_session(asked.context), noted)
+
+
+def _sources(configuration: Configuration) -> tuple[int, ...]:
+    """The nodes of the voters, but for those that get a new copy in place of a lost one."""
+    copying = {each.node for each in configuration.learners}
+    return tuple([each.node for each in configuration.voters if each.node not in copying])

@@ -16,7 +16,8 @@ from cluster.data import INITIALIZED, snapshot_folder
 from cluster.levels import ACCESS
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.states import States
-from cluster.state.machine import skip_numbers
+from cluster.state.machine import CONFIGURATION_KEY, skip_numbers
+from cluster.state.store import Table
 from cluster.storage.files import DiskStorage, sync_path
 from cluster.storage.records import HardState
 from cluster.storage.sealed_files import write_sealed
@@ -93,6 +94,9 @@ def _write_snapshots(states: States, number: int, paths: list[Path]) -> Snapshot
             # What clients remember from after the cut must name nothing else: versions, tasks, and
             # sessions, whose ids count in their lower half.
             skip_numbers(txn, VERSIONS_APART, session=(1 + secrets.randbits(30)) << 32)
+            # The former replicas would be the only voters. The row of members may stay: it names
+            # the former cluster's id, so nodes ignore it.
+            txn.delete(Table.META, CONFIGURATION_KEY)
     finally:
         store.discard()
     snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)

@@ -50,7 +50,9 @@ class NodeCopies:
         self._warn = warn
         self._allow_empty = allow_empty
         self.partition_count = self._nodes[0].founding.partition_count
-        numbers = set(range(self.partition_count)).union(*(n.partitions for n in self._nodes))
+        numbers = set(range(self.partition_count))
+        if any(each.has_control for each in self._nodes):
+            numbers.add(CONTROL)
         self._copies: dict[int, list[NodeReplica]] = {number: [] for number in sorted(numbers)}
         """The best first."""
         self._troubles: dict[int, list[str]] = {number: [] for number in self._copies}
@@ -119,10 +121,7 @@ class NodeCopies:
             try:
                 if number in repairing:
                     raise BackupError(f"{node.path} is still under repair")
-                copy = NodeReplica(node, wal, number)
-                if copy.last <= 1:  # Every log begins with an entry that no leader wrote.
-                    raise BackupError(f"{node.path} has never heard from a leader")
-                self._copies[number].append(copy)
+                self._copies[number].append(NodeReplica(node, wal, number))
             except BackupError as error:
                 self._troubles[number].append(str(error))
 
@@ -165,12 +164,9 @@ class NodeCopies:
         missing = [number for number, copies in self._copies.items() if not copies]
         if not missing or self._allow_empty:
             return
-        founding = self._nodes[0].founding
-        holders = {
-            node
-            for n in missing
-            for node in (founding.zones if n == CONTROL else founding.replicas[n])
-        } - {each.node_id for each in self._nodes}
+        plan = max((each.document() for each in self._nodes), key=lambda each: each.version).plan
+        given = {each.node_id for each in self._nodes}
+        holders = {node for number in missing for node in plan[number].nodes} - given
         troubles = list(dict.fromkeys(each for n in missing for each in self._troubles[n]))
         text = f"no intact copy of {_named(missing)}"
         text += (

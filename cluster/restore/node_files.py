@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Any, cast
 
 from cluster.config import PARTITIONS_MAX
+from cluster.control import holdings
 from cluster.control.data_directory import read_founding
+from cluster.control.document import Document, document_of, founding_document
 from cluster.control.topology import CONTROL
 from cluster.data import snapshot_folder
 from cluster.levels import ACCESS, FIRST
@@ -20,6 +22,7 @@ from cluster.storage.wal_errors import WalDamaged
 from flo._backup.files import BackupError
 
 FOUNDING = "founding.json"
+_MEMBERS = "members.json"
 _TAILS_BYTES = 32 << 20
 """Of entries in memory. For the others, each partition reads the files again."""
 _SNAPSHOT = re.compile(r"(\d{1,20})-(\d{1,20})-[0-9a-f]{32}\.snapshot\Z")
@@ -36,33 +39,50 @@ class NodeFiles:
         try:
             founding = read_founding(path)
             content = read_sealed(path / FOUNDING)
+            assert founding is not None
+            self.node_id = cast("int", content["node_id"])
+            level = cast("int", content.get("level", FIRST))
+            self._has_ids = (path / holdings.FILE).exists()
+            self.held = (
+                holdings.load(path, founding, self.node_id, level)
+                if self._has_ids
+                else holdings.of_founder(founding, self.node_id)
+            )
         except DataDirectoryError as error:
             raise BackupError(str(error)) from error
-        assert founding is not None
         self.founding = founding
-        self.node_id = cast("int", content["node_id"])
         self.incarnation = cast("str", content["incarnation"])
         self.generation = cast("int", content["generation"])
-        self.partitions = {n for n, ids in enumerate(founding.replicas) if self.node_id in ids}
-        if cast("int", content.get("level", FIRST)) >= ACCESS:
-            self.partitions.add(CONTROL)
+        self.has_control = level >= ACCESS
+        """Whether its cluster has the control partition."""
+        self.partitions = {at for at in self.held.numbers if at != CONTROL or self.has_control}
+        self.has_changed = self._has_ids or (path / _MEMBERS).exists()
+        """Whether the members may be others than at the founding."""
+
+    def document(self) -> Document:
+        """The last members and plan that it has known."""
+        try:
+            return document_of(read_sealed(self.path / _MEMBERS))
+        except DataDirectoryError:
+            return founding_document(self.founding)
 
     def known_nodes(self) -> dict[tuple[int, int], str]:
-        """The incarnations of this node and its peers, by node id and generation."""
-        known = {(self.node_id, self.generation): self.incarnation}
+        """The incarnations of the founders that it knows, by node id and generation."""
+        known = {(self.node_id, self.generation): self.incarnation} if self.held.is_founder else {}
         with suppress(DataDirectoryError):
             peers = cast("dict[str, Any]", read_sealed(self.path / "peers.json"))
             known |= {(int(n), row["generation"]): row["incarnation"] for n, row in peers.items()}
         return known
 
     def repairing(self) -> list[int]:
-        """Raises BackupError."""
-        if not self.generation:
+        """The partitions whose repair a release before 0.12.0 has begun. Raises BackupError."""
+        if not self.generation or self._has_ids:
             return []
+        path = self.path / holdings.REPAIR_FILE
         try:
-            return cast("list[int]", read_sealed(self.path / "repair.json")["partitions"])
+            return cast("list[int]", read_sealed(path)["partitions"])
         except DataDirectoryError as error:
-            raise BackupError(f"{self.path / 'repair.json'} is damaged or missing") from error
+            raise BackupError(f"{path} is damaged or missing") from error
 
     def open_log(self) -> Wal:
         """Reads all of it. Raises BackupError."""

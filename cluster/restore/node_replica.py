@@ -6,6 +6,7 @@ from pathlib import Path
 
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
+from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES
 from cluster.restore.states import States
@@ -17,6 +18,8 @@ from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.upkeep.damage import state_folder
 from flo._backup.files import BackupError, DamagedError, verified_blocks
+
+_UNFINISHED = "has not finished its copy"
 
 
 class NodeReplica:
@@ -39,7 +42,13 @@ class NodeReplica:
             self.base, self.last, self.term = index, index, term
         founding = node.founding
         is_alone = (len(founding.zones) if number == CONTROL else founding.replication) == 1
+        is_alone = is_alone and not node.has_changed and not log.configurations
         self.committed = self.last if is_alone else max(self.committed, index)
+        self._own = ReplicaId(node.node_id, node.held.numbers[number])
+        if self.last <= 1:  # Every log begins with an entry that no leader wrote.
+            is_new = self._own.number != FOUNDING
+            why = _UNFINISHED if is_new else "has never heard from a leader"
+            raise BackupError(f"{node.path} {why}")
 
     def lacks_what(self, other: "NodeReplica") -> bool:
         """Whether `other` has a committed entry that is not here, however late the term is."""
@@ -47,11 +56,18 @@ class NodeReplica:
         return index > self.base and self._term_at(index) != other._term_at(index)
 
     def begin(self, states: States) -> Replica:
-        """Adds a state that the log continues. Raises what `States.add` raises.
+        """Adds a state that the log continues. Raises what `States.add` raises."""
+        replica = self._first_state(states)
+        # A new replica is complete once it has the entry that names it.
+        known = [decode_configuration(each.data[1:]) for each in self._log.configurations]
+        is_named = any(each and each.names(self._own) for each in (replica.configuration, *known))
+        if not is_named and self._own.number != FOUNDING:
+            raise BackupError(f"{self.node.path} {_UNFINISHED}")
+        return replica
 
-        The node's own state is the last choice: it has no digest, and in a snapshot of a volume it
-        may be torn although it has the present boot id.
-        """
+    def _first_state(self, states: States) -> Replica:
+        """The node's own state is the last choice: it has no digest, and in a snapshot of a volume
+        it may be torn although it has the present boot id."""
         lack = f"{self.node.path} lacks the snapshot of entry {self.base:,} or a later one"
         if self._snapshot is not None and self._snapshot[0] >= self.base:
             try:

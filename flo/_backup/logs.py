@@ -50,7 +50,7 @@ async def _read(source: Source, request: LogRead) -> bytes:
     failure: Exception = UnavailableError(
         f"no replica of partition {request.partition} has the cut"
     )
-    for node in source.replicas(request.partition):
+    for node in source.in_turn(request.partition):
         until = time.monotonic() + _BEHIND_S
         try:
             while time.monotonic() < until:

@@ -57,8 +57,7 @@ class Recorder:
         self._advance = advance
         self._warn = warn
         self._cluster_id = source.cluster_id
-        self._directories = source.directories
-        target.check_cluster(self._cluster_id, self._directories)
+        self._directories = target.check_cluster(self._cluster_id, source.directories)
         newest = target.newest()
         self._last_ms = 0 if newest is None else time_of(newest)
         self._clocks_differ = False
@@ -150,5 +149,5 @@ class Recorder:
                 f"cluster {self._source.cluster_id} answers now in place of {self._cluster_id}:"
                 f" back it up to another directory than {self._target.path}"
             )
-        check_founding(self._directories, self._source.directories, self._target.path)
-        self._directories = self._source.directories
+        present = self._source.directories
+        self._directories = check_founding(self._directories, present, self._target.path)

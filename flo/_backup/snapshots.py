@@ -1,6 +1,7 @@
 """Copies a snapshot of each partition into the folder of a set."""
 
 import asyncio
+from itertools import chain
 from pathlib import Path
 
 from flo._backup.files import UNFINISHED, Advance, DamagedError, NewFile, in_thread, verify
@@ -41,7 +42,7 @@ async def copy_snapshots(source: Source, folder: Path, advance: Advance) -> dict
 async def _copy(source: Source, partition: int, folder: Path, advance: Advance) -> Snapshot:
     failure: FloError = UnavailableError(f"no replica of partition {partition} can be reached")
     begun = await _find_begun(source, partition, folder)
-    for node, offered in [*begun, *((node, None) for node in source.replicas(partition))]:
+    for node, offered in chain(begun, ((node, None) for node in source.in_turn(partition))):
         try:
             newest = offered or await _take(source, node, partition, advance)
             request = SnapshotRead(node, partition, newest.digest, 0)

@@ -2,9 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 from flo._backup.addresses import Addresses
 from flo._backup.files import Advance
@@ -25,6 +25,7 @@ from flo.wire import backup_messages as wire
 
 _AVOID_S = 60.0
 """How long a node that has failed is asked last."""
+_NEXT_REPLICA_S = 0.5
 _DIGEST_POLL_S = 0.05
 _RETRY = RetryPolicy(max_backoff_ms=500)
 _PASSING = (
@@ -110,6 +111,13 @@ class Source:
 
         return sorted(nodes, key=rank)
 
+    def in_turn(self, partition: int) -> Iterator[int]:
+        """Like `replicas`, with those to which the partition turns out to have moved meanwhile."""
+        tried: list[int] = []
+        while left := [node for node in self.replicas(partition) if node not in tried]:
+            tried.append(left[0])
+            yield left[0]
+
     async def ask(self, request: wire.AtNode) -> Any:  # noqa: ANN401
         """The answer of the node that the request names."""
         try:
@@ -124,7 +132,7 @@ class Source:
         self._avoided[node] = time.monotonic() + _AVOID_S
 
     async def _call(self, body: wire.BackupBody, node: int = 0) -> Any:  # noqa: ANN401
-        until, tries = time.monotonic() + self._timeout_ms / 1000, 0
+        begun, tries = time.monotonic(), 0
         refusal: FloError | None = None
         while True:
             try:
@@ -132,12 +140,24 @@ class Source:
             except _PASSING as error:
                 # What a node has said tells more than that another one is away.
                 refusal = error if isinstance(error, ServerError) else refusal
-                if time.monotonic() >= until or (node and await self._is_away(node)):
+                waited_s = time.monotonic() - begun
+                is_over = waited_s >= self._timeout_ms / 1000
+                if is_over or (node and await self._gives_up(cast("wire.AtNode", body), waited_s)):
                     raise refusal or error from None
             tries += 1
             await asyncio.sleep(_RETRY.pause_s(tries))
 
-    async def _is_away(self, node: int) -> bool:
-        """A node that reaches no other cannot tell: it may have started just now."""
+    async def _gives_up(self, request: wire.AtNode, waited_s: float) -> bool:
+        """Whether to leave the node that a request names, as it does not serve it."""
         await self.refresh()
+        node, holders = request.node, self._holders.get(request.partition, ())
+        if node not in holders:
+            return True
+        # A node that has lost its disk is a holder until its new copy begins, which may take long.
+        is_copy = isinstance(request, wire.SnapshotTake | wire.LogRead)
+        if is_copy and waited_s >= _NEXT_REPLICA_S:
+            now, others = time.monotonic(), self._reachable.intersection(holders) - {node}
+            if any(self._avoided.get(each, 0.0) <= now for each in others):
+                return True
+        # A node that reaches no other cannot tell who is away: it may have started just now.
         return node not in self._reachable and len(self._reachable) > 1

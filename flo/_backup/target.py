@@ -22,8 +22,11 @@ from flo._display import now_ms
 _NEXT_LOG = f"log{UNFINISHED}"
 
 
-def check_founding(former: Collection[str], present: Collection[str], backup: Path) -> None:
-    """Raises BackupError if a node has another data directory without having been repaired.
+def check_founding(
+    former: Collection[str], present: Collection[str], backup: Path
+) -> tuple[str, ...]:
+    """Returns the directories of both, as a node that came later knows only some founders. Raises
+    BackupError if another data directory has founded the cluster as one of its nodes.
 
     Nodes that all start empty found a cluster with the former id. Its backups would be taken for
     the newest, and in time replace those that have the data.
@@ -34,6 +37,7 @@ def check_founding(former: Collection[str], present: Collection[str], backup: Pa
             f"{backup} is of another cluster with the same settings, or this one was founded anew"
             " on empty disks: restore that backup, or choose another directory"
         )
+    return tuple(dict.fromkeys([*former, *present]))
 
 
 @contextmanager
@@ -74,8 +78,8 @@ class Target:
     def __exit__(self, *_: object) -> None:
         os.close(self._lock)
 
-    def check_cluster(self, cluster_id: str, directories: Collection[str]) -> None:
-        """Raises BackupError if it has a backup of another cluster."""
+    def check_cluster(self, cluster_id: str, directories: Collection[str]) -> tuple[str, ...]:
+        """Like `check_founding`, for the newest backup here; that of another cluster is refused."""
         for path in (path for each in reversed(self._finished()) for path in reversed(each)):
             try:
                 cut = read_manifest(path)
@@ -86,8 +90,8 @@ class Target:
                     f"{cut.path} is a backup of cluster {cut.cluster_id}, this one is {cluster_id}:"
                     " choose another directory"
                 )
-            check_founding(cut.directories, directories, cut.path)
-            return
+            return check_founding(cut.directories, directories, cut.path)
+        return tuple(directories)
 
     def newest(self) -> Path | None:
         """The manifest of the cut that was made last."""

@@ -1,6 +1,7 @@
 """Clusters that are restored from the directories of stopped nodes."""
 
 import asyncio
+import os
 import shutil
 from contextlib import closing, contextmanager
 from types import SimpleNamespace
@@ -15,6 +16,7 @@ from cluster.primitives.runs.posts import read_batch, read_count
 from cluster.state.commands import encode_entry
 from cluster.storage.files import DiskStorage
 from cluster.storage.records import HardState
+from cluster.storage.sealed_files import LEVEL_FORMAT, read_sealed, write_sealed
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from flo.functions import _secrets
@@ -238,13 +240,21 @@ async def test_partitions_that_nobody_has_are_named_or_begin_empty(tmp_path):
             await client.secrets.set("NEEDS", "the level")
 
 
-async def test_a_node_under_repair_is_no_copy(old, tmp_path):
+async def test_an_emptied_node_is_no_copy(old, tmp_path):
     async with restored([old[1]], tmp_path / "new", 3, start=[]) as nodes:
         shutil.rmtree(tmp_path / "new" / "node-1")
-        await nodes.start(1, repair=True)
+        await nodes.start(1)
     said = refusal(tmp_path / "new" / "node-1", "--data-dir", tmp_path / "again")
     assert "partitions 0, 1" in said
-    assert "under repair" in said
+    assert "has never heard from a leader" in said
+
+
+def test_what_an_earlier_release_still_repairs_is_no_copy(old, tmp_path):
+    founding = old[1] / "founding.json"
+    write_sealed(founding, {**read_sealed(founding), "generation": 1}, os.fsync, LEVEL_FORMAT)
+    write_sealed(old[1] / "repair.json", {"partitions": [1]}, os.fsync)
+    said = refusal(old[1], "--data-dir", tmp_path / "new")
+    assert f"partition 1 ({old[1]} is still under repair)" in said
 
 
 def test_a_damaged_log_is_named_and_another_node_used(old, tmp_path):
