@@ -11,9 +11,9 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.claims import check_inserts
-from tests.old_release import before_runs, old_release
+from tests.old_release import before_members, before_runs, old_release
 
-__all__ = ["before_runs", "old_release"]
+__all__ = ["before_members", "before_runs", "old_release"]
 
 # With --long: fresh examples, also where CI is set and Hypothesis would try the same every time.
 # However long one takes: nothing is timed in a test, and a machine may stand still for seconds.

@@ -18,6 +18,7 @@ from bench.local_cluster import LocalCluster
 ROOT = Path(__file__).parents[1]
 COMMIT = "5df20b33356324895dd9b36efe207b498bbcf47b"
 BEFORE_RUNS = "42237c4d4787e929fd71502b44a48222fdd58b80"
+BEFORE_MEMBERS = "3af10cbe81c5737d238818c907957013fea2f596"
 _PATIENCE_S = 60
 
 
@@ -103,6 +104,12 @@ def old_release(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Old
 def before_runs(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
     """0.4.0, the last release without runs and their tables."""
     return _shared(BEFORE_RUNS, tmp_path_factory, worker_id)
+
+
+@pytest.fixture(scope="session")
+def before_members(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
+    """0.11.0, the last release whose nodes are fixed."""
+    return _shared(BEFORE_MEMBERS, tmp_path_factory, worker_id)
 
 
 def _shared(commit: str, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
