@@ -1,4 +1,4 @@
-"""Tells operators in the log what happens to a node: elections, peers, repairs, and what is wrong.
+"""Tells operators in the log what happens to a node: elections, members, copies, and what is wrong.
 
 It looks at the node once a second and logs the differences, one line for all partitions with the
 same one. So a node with 64 partitions says little more than one with a single partition, and the
@@ -11,6 +11,7 @@ import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.findings import TABLE, Finding, Severity, listed
+from cluster.upkeep.member_news import MemberNews
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -34,8 +35,8 @@ _LASTING = frozenset(row.code for row in TABLE if row.is_lasting)
 _OVER_S = 3.0
 """How long it must be right again."""
 _WAIT_EVERY_S = 30.0
-_REPAIR_EVERY_S = 5.0
-"""Intervals between lines about the same wait, and the same repair."""
+_COPY_EVERY_S = 5.0
+"""Intervals between lines about the same wait, and the same copy."""
 _LOST_LATELY_S = 5.0
 
 
@@ -52,7 +53,7 @@ class Look(NamedTuple):
     level: int = 0
     takes_part: bool = True
     learning: bool = False
-    """Whether it is being repaired after a lost disk. The other fields are about that."""
+    """Whether it is a new copy that has to catch up. The other fields are about that."""
     entries: int = 0
     entries_wanted: int = 0
     """0 until a leader has said how many."""
@@ -107,7 +108,8 @@ class Chronicle:
         self._connected = connected
         self._find = find
         self._clock = clock
-        self._founding = is_new and len(topology.members) > 1
+        self._members = MemberNews(topology)
+        self._founding = is_new and len(topology.members) > 1 and not topology.document.version
         self._next_look = clock.monotonic() + _LOOK_EVERY_S
         self._seen = {each.partition: each._replace(leader=0, term=0) for each in look()}
         """By partition, the last look at which it had a leader."""
@@ -115,7 +117,7 @@ class Chronicle:
         self._learning = {each.partition for each in self._seen.values() if each.learning}
         self._waits_for = ""
         self._wait_said_at = 0.0
-        self._repair_said_at = clock.monotonic()
+        self._copy_said_at = clock.monotonic()
         self._since: dict[tuple[str, tuple[int, ...]], float] = {}
         """When each present finding was first seen, by code and nodes."""
         self._said: dict[tuple[str, tuple[int, ...]], _Said] = {}
@@ -128,9 +130,9 @@ class Chronicle:
         looks = self._look()
         self._next_look = now + _LOOK_EVERY_S * (1 + len(looks) / _PARTITIONS_PER_LOOK)
         self._tell_peers()
+        self._tell_copies(looks, now)
         self._tell_partitions(looks)
-        if self._learning:
-            self._tell_repair(looks, now)
+        self._members.tell_plan(now)
         if self._founding:
             self._tell_founding(looks, now)
         found = self._find()
@@ -155,13 +157,14 @@ class Chronicle:
                 self._joins[node] = joins
                 version = self._reports.version(node) or "of an unknown release"
                 address = self._topology.client_addresses.get(node)
-                logger.info("node %d has joined: Flo %s, clients at %s", node, version, address)
+                logger.info("node %d is connected: Flo %s, clients at %s", node, version, address)
 
     def _tell_founding(self, looks: Sequence[Look], now: float) -> None:
         """Says whom a new node waits for. One that the others refuse has been told why."""
         if all(each.takes_part for each in looks):
             self._founding = False
-            if self._waits_for and not self._learning:
+            # A node that turns out to replace a lost one has given up its founding replicas.
+            if self._waits_for and looks and not self._learning:
                 logger.info("enough nodes are there: the cluster is founded")
             return
         missing = [
@@ -174,8 +177,7 @@ class Chronicle:
         names = _and(missing)
         if names != self._waits_for or now >= self._wait_said_at + _WAIT_EVERY_S:
             self._waits_for, self._wait_said_at = names, now
-            aim = "copy their data" if self._learning else "found the cluster"
-            logger.info("waiting for %s to %s", names, aim)
+            logger.info("waiting for %s to found the cluster", names)
 
     # --- partitions ---
 
@@ -184,16 +186,20 @@ class Chronicle:
         led: dict[str, list[int]] = {}
         levels: dict[int, list[int]] = {}
         self._seen = {
-            each.partition: self._seen.get(each.partition, each._replace(leader=0, term=0))
+            each.partition: self._seen.get(each.partition, Look(each.partition, 0, 0, learning=True))
             for each in looks
         }
         for each in looks:
             before = self._seen[each.partition]
+            if each.learning:
+                # It passes through the levels of the log that it copies.
+                self._seen[each.partition] = before._replace(learning=True)
+                continue
             if not each.leader:
                 continue
             if (each.leader, each.term) != (before.leader, before.term):
                 led.setdefault(self._how(each, before), []).append(each.partition)
-            if each.level != before.level:
+            if each.level != before.level and not before.learning:
                 levels.setdefault(each.level, []).append(each.partition)
             self._seen[each.partition] = each
         for how, numbers in led.items():
@@ -224,20 +230,29 @@ class Chronicle:
         lost_s = self._reports.lost_s(node)
         return lost_s is not None and lost_s < _LOST_LATELY_S
 
-    def _tell_repair(self, looks: Sequence[Look], now: float) -> None:
-        """Logs how far the copy of a lost disk is."""
+    def _tell_copies(self, looks: Sequence[Look], now: float) -> None:
+        """Logs the replicas that come and go, and how far the new ones are."""
         learning = [each for each in looks if each.learning]
-        done = self._learning - {each.partition for each in learning}
-        self._learning -= done
-        if done:
-            logger.info("%s: repaired, this node votes there again", _partitions(done))
-        if not learning or now < self._repair_said_at + _REPAIR_EVERY_S:
+        present, copied = {each.partition for each in looks}, {each.partition for each in learning}
+        # A small copy may begin and end between two looks.
+        done = (self._learning | (present - self._seen.keys())) & (present - copied)
+        for text, numbers in (
+            ("%s: the replica on this node is deleted", self._seen.keys() - present),
+            ("%s: this node gets a copy", copied - self._learning),
+            ("%s: the copy on this node has caught up", done),
+        ):
+            if numbers:
+                logger.info(text, _partitions(numbers))
+        if not self._learning:
+            self._copy_said_at = now
+        self._learning = copied
+        if not learning or now < self._copy_said_at + _COPY_EVERY_S:
             return
-        self._repair_said_at = now
+        self._copy_said_at = now
         size = sum(each.snapshot_size for each in learning)
         received = sum(each.snapshot_bytes for each in learning)
         logger.info(
-            "%s: being repaired, %d of %d log entries%s",
+            "%s: being copied, %d of %d log entries%s",
             _partitions(each.partition for each in learning),
             sum(each.entries for each in learning),
             sum(each.entries_wanted for each in learning),

@@ -82,7 +82,7 @@ class Duties:
 
     def _has_suspects(self, number: int) -> bool:
         partition = self._parts.partitions.get(number)
-        if partition is None:
+        if partition is None or not partition.serves:
             return True
         index, known = partition.replica.applied_index, self._suspected.get(number)
         if known is None or (known[0] != index and self._has_turn(number)):

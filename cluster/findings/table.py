@@ -50,7 +50,8 @@ def _each(look: Callable[[Partition], Iterable[Trouble]]) -> Callable[[Known], l
 def _repairs(known: Known) -> list[Trouble]:
     found = by_partition(known, learning)
     named = {node for each in found for node in each.nodes}
-    return found + [each for each in learns_keys(known) if each.nodes[0] not in named]
+    keys = [] if no_control_leader(known) else learns_keys(known)
+    return found + [each for each in keys if each.nodes[0] not in named]
 
 
 def _copies(known: Known) -> list[Trouble]:

@@ -80,6 +80,10 @@ class Monitor:
         """`late_s`: by how much this tick is late."""
         self._delays.add(max(0.0, late_s))
         now = self._clock.monotonic()
+        if self._told_version != self._sources.topology.version:
+            # By an older report, a replica that has got its vote would seem to be lost.
+            self._told_version = self._sources.topology.version
+            self._sources.reports.tell_soon()
         if now < self._next_look:
             return
         self._next_look = now + LOOK_EVERY_S
@@ -96,10 +100,6 @@ class Monitor:
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)
-        if self._told_version != self._sources.topology.version:
-            # By an older report, a replica that has got its vote would seem to be lost.
-            self._told_version = self._sources.topology.version
-            self._sources.reports.hurry()
 
     def _hear_others(self, now: float) -> None:
         topology = self._sources.topology

@@ -27,6 +27,7 @@ SINCE_LEVEL = 6
 _EVERY_S = 2.0
 _PARTITIONS_PER_INTERVAL = 128
 """A report costs a few microseconds per partition, so with many of them they are less frequent."""
+_SOONER = 20
 _ROWS_MAX = 65_535
 _TEXT_MAX = 500
 
@@ -85,7 +86,7 @@ class Reports:
         self._lost_at: dict[NodeId, float] = {}
         self._connected: set[NodeId] = set()
         self._joins: dict[NodeId, int] = {}
-        self._next_at = 0.0
+        self._next_at = self._soonest_at = 0.0
         self._differ_since: float | None = None
         self.refused_by: set[NodeId] = set()
         """Nodes that do not accept this one."""
@@ -130,12 +131,17 @@ class Reports:
         now = self._clock.monotonic()
         if now < self._next_at:
             return []
-        self._next_at = now + _EVERY_S * (1 + partitions / _PARTITIONS_PER_INTERVAL)
+        interval_s = _EVERY_S * (1 + partitions / _PARTITIONS_PER_INTERVAL)
+        self._next_at, self._soonest_at = now + interval_s, now + interval_s / _SOONER
         return [each for each in self._connected if self._levels.get(each, 0) >= SINCE_LEVEL]
 
     def hurry(self) -> None:
         """Makes the next report due now."""
         self._next_at = 0.0
+
+    def tell_soon(self) -> None:
+        """Brings the next report forward; it may be called at any rate."""
+        self._next_at = min(self._next_at, self._soonest_at)
 
     def encode(
         self,
