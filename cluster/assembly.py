@@ -113,6 +113,7 @@ class Assembly:
         self.access: Access | None = None
         self._assemble(levels)
         self._route(self._serve(), keyring or Keyring())
+        self.members.serve(self.router)
         self.backups = Backups(topology, data, devices, self)
 
     def _assemble(self, levels: Sequence[Level]) -> None:
@@ -329,15 +330,15 @@ class Assembly:
 
     # --- Host, for hosting ---
 
-    @property
-    def may_delete(self) -> bool:
-        return not self.compaction.has_work
+    def is_busy_with(self, number: int) -> bool:
+        return self.compaction.uses(number)
 
     def begin_replica(self, number: int) -> None:
         self._begin(self._add(number))
         self._handler.find_who_takes_part()
 
     def end_replica(self, number: int) -> None:
+        self.compaction.forget(number)
         self.partitions.pop(number, None)
         self.turns.request(self.groups.pop(number))  # The turn syncs the end of its log.
         self._handler.find_who_takes_part()

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 from cluster.control.document import CONTROL
 from cluster.control.hosting import Hosting
 from cluster.control.steering import Steering
-from cluster.errors import NodeFailedError, NodeRemovedError
+from cluster.errors import NodeFailedError, NodeRemovedError, removed_message
 from cluster.peers.identity import RefusalCode
+from cluster.routing.member_calls import MemberCalls
 from cluster.routing.registry import Registry
 from cluster.routing.steward import Steward
 from cluster.storage.sealed_files import DataDirectoryError
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from cluster.raft.types import NodeId
     from cluster.routing.audit import Audit
     from cluster.routing.peer_handler import NodePeerHandler
+    from cluster.routing.router import Router
 
 logger = logging.getLogger("flo.members")
 
@@ -83,6 +85,16 @@ class Members:
         control = self._parts.groups.get(CONTROL)
         return not self._directory.is_founder and (control is None or not control.group.is_named)
 
+    def serve(self, router: Router) -> None:
+        """Lets `flo cluster` in."""
+        parts, access = self._parts, self._parts.access
+        if self.registry is not None and access is not None:
+            is_linked = access.is_linked_elsewhere
+            calls = MemberCalls(
+                self._topology, self.registry, parts.groups, parts.upgrade, is_linked
+            )
+            calls.serve(router)
+
     def tick(self) -> None:
         """Raises WalFailed."""
         if self._steward is not None:
@@ -141,10 +153,3 @@ class Members:
         except DataDirectoryError as error:
             logger.error("cannot mark the data directory as removed: %s", error)
         self._on_failure(NodeRemovedError(removed_message(self._directory.node_id)))
-
-
-def removed_message(node_id: int) -> str:
-    return (
-        f"node {node_id} was removed from its cluster. Its data directory can be deleted; to add"
-        " this machine again, start it on an empty one with --join"
-    )

@@ -9,6 +9,7 @@ from flo.exceptions import Outcome
 from flo.wire.access_messages import KeyCreate, KeyRemove, KeyRequire
 from flo.wire.group_messages import GroupClaim, GroupInfo, GroupRead
 from flo.wire.kv_messages import KvHistory
+from flo.wire.member_messages import MembersChange
 from flo.wire.messages import Body, CallContext, KvGet, KvMget
 from flo.wire.queue_messages import QueueDequeue, QueueEnqueue, QueueEnqueueBatch
 from flo.wire.registry import OP_OF_REQUEST
@@ -26,7 +27,7 @@ _DETAILED: Final = frozenset(
     (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, QueueDequeue)
 )
 """Requests whose answers have fields that earlier clients do not read."""
-_REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire))
+_REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire, MembersChange))
 """Requests that change something, and need no session: a second copy changes nothing."""
 
 

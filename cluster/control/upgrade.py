@@ -133,6 +133,13 @@ class Upgrade:
         """Notes a lost connection, as the node may return with another release."""
         self._connected.discard(node_id)
 
+    def is_connected(self, node_id: NodeId) -> bool:
+        return node_id in self._connected
+
+    def level_of(self, node_id: NodeId) -> int:
+        """The highest level that both a node and this one know; 0 if they have not met."""
+        return max(self._since(node_id), default=0)
+
     def refuse_new(self, partition: LevelledPartition, command: Command) -> Result | None:
         """The refusal of a command that the partition's level does not allow yet; else None."""
         if partition.replica.level >= self._newest:

@@ -11,7 +11,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from flo.wire import access_messages as access
-from flo.wire import backup_ops
+from flo.wire import backup_ops, member_ops
 from flo.wire import messages as wire
 from flo.wire.access_messages import ADMIN, READ, WRITE
 from flo.wire.engine_messages import EngineTake, SystemChange, SystemCommit, SystemRead
@@ -131,7 +131,7 @@ _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     access.KeyRequire: _all_rights,
     access.KeyList: _all_rights,
     access.AuditRead: _all_rights,
-    **dict.fromkeys([op.request for op in backup_ops.ROWS], _all_rights),
+    **dict.fromkeys([op.request for op in backup_ops.ROWS + member_ops.ROWS], _all_rights),
 }
 
 

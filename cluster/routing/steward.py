@@ -76,7 +76,7 @@ class Steward:
             self._zone = ""
         if self._zone:
             edit = partial(changes.set_zone, node_id=own, zone=self._zone)
-            return Change(edit, "node.zone", str(own), self._zone)
+            return Change(edit, "node.zone", str(own), self._zone, may_raise_level=False)
         known = [each for each in topology.own_peer_addresses if not is_every_interface(each.host)]
         if topology.document.version and known and record.address != str(known[0]):
             moved = partial(changes.set_address, node_id=own, address=str(known[0]))

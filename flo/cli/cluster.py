@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING
 import click
 
 from flo._display import moment, span
-from flo.cli import output, overview
+from flo.cli import cluster_changes, output, overview
+from flo.cli.cluster_calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
 from flo.cli.connecting import with_client
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
@@ -16,8 +17,6 @@ from flo.client import FloClient
 if TYPE_CHECKING:
     from cluster.findings import Finding
 
-NODE_TIMEOUT_MS = 2000
-"""Timeout for the status of one node: a node that hangs must not delay all others."""
 _COLOURS = {
     "up": "green",
     "connected": "green",
@@ -30,11 +29,15 @@ _COLOURS = {
 
 @click.group("cluster", cls=Group)
 def cluster_group() -> None:
-    """Show the state of the cluster.
+    """Show the state of the cluster, and change its members.
 
     \b
     Example: flo cluster status
     """
+
+
+for _command in cluster_changes.COMMANDS:
+    cluster_group.add_command(_command)
 
 
 @cluster_group.command("status")

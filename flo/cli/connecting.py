@@ -73,6 +73,8 @@ def access_hint(settings: Settings, error: FloError) -> str:
         return "API keys need release 0.8.0 or later: upgrade all nodes first"
     if error.code == "UNKNOWN_OP" and str(error).startswith("backup."):
         return "Backups need release 0.8.0 or later: upgrade all nodes first"
+    if error.code == "UNKNOWN_OP" and str(error).startswith(("cluster.change", "cluster.members")):
+        return "This command needs a node of release 0.12.0 or later: upgrade one first"
     if error.code == "LEADER_UNKNOWN" and str(error).startswith("backup."):
         return "A backup needs most replicas of each partition: `flo doctor` tells which are away"
     if error.code != "UNAUTHORIZED" or "speaks TLS alone" in str(error):

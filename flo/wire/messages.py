@@ -37,6 +37,7 @@ from flo.wire.kv_watch_messages import (
     KvTtlLeft,
     KvWatch,
 )
+from flo.wire.member_messages import MemberBody, MemberResult
 from flo.wire.node_messages import NodeList, NodeListRequest
 from flo.wire.queue_messages import QueueBody, QueueResult
 from flo.wire.redis_messages import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
@@ -328,6 +329,7 @@ Body: TypeAlias = (
     | SecretOpen
     | AccessBody
     | BackupBody
+    | MemberBody
     | PartitionTableRequest
     | NodeListRequest
     | OpenSession
@@ -367,6 +369,7 @@ Result: TypeAlias = (
     | SecretBytes
     | AccessResult
     | BackupResult
+    | MemberResult
     | PartitionTable
     | NodeList
     | SessionOpened

@@ -19,6 +19,7 @@ from flo.wire import (
     kv_v1,
     kv_v2,
     kv_watch,
+    member_ops,
     namespaces,
     own_ops,
     queue_ops,
@@ -162,6 +163,7 @@ _ROWS = (
     *redis_ops.ROWS,
     *access_ops.ROWS,
     *backup_ops.ROWS,
+    *member_ops.ROWS,
     row(
         0xF000,
         "cluster.partition_table",

@@ -1,0 +1,105 @@
+"""Requests about the members of a cluster and its level. Any node answers them."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, TypeAlias
+
+REMOVE: Final = 1
+SET: Final = 2
+DRAIN: Final = 3
+UNDRAIN: Final = 4
+REBALANCE: Final = 5
+UPGRADE: Final = 6
+FORCE_UPGRADE: Final = 7
+HOLD: Final = 8
+RESUME: Final = 9
+"""The kinds of `MembersChange`."""
+
+NODE_ID_MAX: Final = 65_535
+NODES_MAX: Final = 100
+"""A cluster with so many nodes takes no further one."""
+REPLICATION_MAX: Final = 9
+ZONE_LENGTH_MAX: Final = 64
+CONTROL: Final = 65_535
+"""The number of the control partition."""
+
+
+class MembersChange(NamedTuple):
+    """Says what the cluster should look like, so a second copy changes nothing.
+
+    Refused with CONDITION_FAILED, and a message that says what to do first.
+    """
+
+    kind: int
+    node: int = 0
+    """For REMOVE, DRAIN and UNDRAIN."""
+    replication: int = 0
+    """For SET; 0 keeps it."""
+    zones: tuple[tuple[int, bytes], ...] = ()
+    """For SET: node ids, each with its zone; an empty one is none."""
+    is_dry: bool = False
+
+
+class PlanStep(NamedTuple):
+    """A partition whose plan changes. Voters come with the preferred leader first."""
+
+    partition: int
+    voters: tuple[int, ...]
+    learners: tuple[int, ...]
+    planned_voters: tuple[int, ...]
+    planned_learners: tuple[int, ...]
+
+
+class MembersChanged(NamedTuple):
+    is_changed: bool
+    """False if the cluster was meant to look like that already."""
+    steps: tuple[PlanStep, ...]
+    notes: tuple[str, ...]
+    """Consequences that an operator may not expect."""
+
+
+class MembersRead(NamedTuple):
+    """Asks how far the cluster is on the way to its plan."""
+
+
+class MemberRow(NamedTuple):
+    node: int
+    state: str
+    client_address: str
+    is_connected: bool
+    level: int
+    """The highest one that its program knows; 0 if the answering node has not met it."""
+
+
+class MembersState(NamedTuple):
+    is_current: bool
+    """Whether the control partition has confirmed that there is no later plan."""
+    nodes: tuple[MemberRow, ...]
+    moving: tuple[PlanStep, ...]
+    """The partitions that have not reached the plan."""
+    leaders: tuple[int, ...]
+    """The preferred leader of each partition."""
+    control_leader: int
+    level: int
+    """The lowest among the replicas of the answering node."""
+    wanted_level: int
+    """The cluster goes to this level without waiting."""
+    newest_level: int
+    """The highest that the answering node knows."""
+    is_held: bool
+    waits_for: str
+    """Why `level` is below `newest_level`; empty if it is not."""
+
+
+MemberBody: TypeAlias = MembersChange | MembersRead
+MemberResult: TypeAlias = MembersChanged | MembersState
+
+
+def zone_problem(zone: str) -> str | None:
+    """Why a text is no zone; None if it is one, or empty."""
+    if len(zone) > ZONE_LENGTH_MAX or not zone.isprintable() or any(c in " =@," for c in zone):
+        return (
+            f"{zone[: ZONE_LENGTH_MAX + 1]!r} is no zone: give one word of at most"
+            f" {ZONE_LENGTH_MAX} characters, without a comma, = and @"
+        )
+    return None
