@@ -39,9 +39,8 @@ class Host(Protocol):
     @property
     def groups(self) -> Mapping[int, Partition]: ...
 
-    @property
-    def may_delete(self) -> bool:
-        """Whether no job of another thread uses a replica."""
+    def is_busy_with(self, number: int) -> bool:
+        """Whether a job of another thread uses a replica."""
         ...
 
     def begin_replica(self, number: int) -> None:
@@ -112,7 +111,7 @@ class Hosting:
         for number, partition in self._host.groups.items():
             if number not in numbers or self._has_left(number, partition):
                 self.hurry()
-                if self._host.may_delete:
+                if not self._host.is_busy_with(number):
                     self._delete(number, partition)
                 return
         if self._count_copies(now) > self._topology.partition_count // _PARTITIONS_PER_COPY:
@@ -123,6 +122,8 @@ class Hosting:
             wanted.remove(CONTROL)
             wanted = [CONTROL, *wanted] if self._has_control else wanted
         if wanted and self._data.wal.durable_lsn >= self._dropped_lsn:
+            # The job reads the group's log, but only this thread may add one.
+            self._data.wal.group(wanted[0])
             replica_number = self._devices.rng.getrandbits(NUMBER_BITS) | 1
             self._run(wanted[0], partial(self._data.create_replica, wanted[0], replica_number))
 
@@ -151,7 +152,7 @@ class Hosting:
                 continue
             group = partition.group
             reached = group.last_index + group.applied_index, partition.transfer.received[0]
-            if reached != before or not self._host.may_delete:
+            if reached != before or self._host.is_busy_with(number):
                 self._copies[number] = reached, now
             elif now >= at + _STALLED_S:
                 del self._copies[number]

@@ -125,6 +125,7 @@ class Compaction:
         self._bound = log_bytes_max
         self._guard = LogGuard(wal, partitions, log_bytes_max)
         self._busy = False
+        self._busy_with = _NO_PARTITION
         self._stopped = False
         self._next_look = 0.0
         self._not_before: dict[int, float] = {}
@@ -175,6 +176,21 @@ class Compaction:
             self._wanted[partition] = index
             self._next_look = 0.0
         return may_work
+
+    def uses(self, partition: int) -> bool:
+        """Whether a job of the other thread works on a replica."""
+        return self._busy and self._busy_with == partition
+
+    def forget(self, partition: int) -> None:
+        """Drops the work that waits for a deleted replica."""
+        for number, incoming in self._received:
+            if number == partition:
+                incoming.discard()
+        self._received = [each for each in self._received if each[0] != partition]
+        self._installing.pop(partition, None)
+        self._wanted.pop(partition, None)
+        self._damaged.pop(partition, None)
+        self._not_before.pop(partition, None)
 
     def _go_on(self) -> None:
         installable = self._installable()
@@ -361,7 +377,7 @@ class Compaction:
         number: int = _NO_PARTITION,
         failed: Callable[[Exception], None] | None = None,
     ) -> None:
-        self._busy = True
+        self._busy, self._busy_with = True, number
         future = self._executor.submit(job)
 
         def finished() -> None:
