@@ -117,6 +117,7 @@ class Replica:
         self._usable = True
         with store.read() as txn:
             machine.load(txn)
+            read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
         self.stored_index = machine.applied_index
         """The last entry whose changes are in the store."""
         self._flushed_index = self._finished_index = machine.applied_index

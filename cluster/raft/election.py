@@ -93,7 +93,7 @@ class Election:
         self.is_vouched = self._is_silent = False
 
     def is_due(self, now: float) -> bool:
-        return now >= self._deadline and not self.is_vouched and self._members.votes
+        return now >= self._deadline and not self.is_vouched
 
     # --- asking ---
 

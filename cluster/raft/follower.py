@@ -26,12 +26,14 @@ class Follower:
         "number",
         "resets_after",
         "rests",
+        "votes",
     )
 
     def __init__(self, node: NodeId, number: int) -> None:
         self.node = node
         self.number = number
         """Of the replica that all other fields are about. It gets no entries while UNKNOWN."""
+        self.votes = False
         self.begin(1, 0.0, 0)
 
     def begin(self, next_index: int, now: float, sequence: int) -> None:

@@ -311,6 +311,9 @@ class RaftGroup(Standing):
         return False
 
     def _campaign(self, now: float) -> None:
+        if not self.members.votes:
+            self._call_leader(now)
+            return
         round_number = self._election.start_round(now)
         if not self.members.peers:
             self._core.campaign(())
@@ -318,6 +321,14 @@ class RaftGroup(Standing):
         end = self._log.last_index, self._log.last_term
         ask = (messages.PREVOTE, self.config.group_id, self._core.term + 1, *end, round_number)
         self._ask(self._replication.connected, ask)
+
+    def _call_leader(self, now: float) -> None:
+        """In place of a pre-vote, this makes a resting leader send heartbeats again."""
+        self._election.restart_deadline(now)
+        if self._core.term:
+            message = (messages.TERM, self.config.group_id, self._core.term)
+            for peer in self._replication.connected:
+                self._outbox.send_synced((peer, message))
 
     def _probe(self, round_number: int, peers: tuple[NodeId, ...] | None = None) -> None:
         if round_number:

@@ -76,8 +76,10 @@ class Membership:
             self._derive()
 
     def is_one_step(self, voters: tuple[ReplicaId, ...]) -> bool:
-        """Whether at most one voter comes or goes, so that old and new majorities overlap."""
-        return len(set(voters) ^ set(self.current.voters)) <= 1
+        """Whether at most one voter comes or goes, so that old and new majorities overlap, and no
+        node gets two votes."""
+        has_one_each = len({each.node for each in voters}) == len(voters)
+        return has_one_each and len(set(voters) ^ set(self.current.voters)) <= 1
 
     def _derive(self) -> None:
         current = self.current = self._known[-1]

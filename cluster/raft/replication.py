@@ -164,7 +164,7 @@ class Replication:
     def counts(self, peer: NodeId) -> bool:
         """Whether the replica on a node votes, by its last reply."""
         follower = self._followers.get(peer)
-        return follower is not None and self._members.counts(peer, follower.number)
+        return follower is not None and follower.votes
 
     def acked(self, peer: NodeId) -> int:
         follower = self._followers.get(peer)
@@ -205,6 +205,7 @@ class Replication:
         if number != follower.number:
             follower.number = number
             self._begin(follower)
+            follower.resets_after = reply.sequence - 1
             self._sort()
         follower.answered = follower.has_told = True
         follower.applied = reply.applied_index
@@ -245,9 +246,11 @@ class Replication:
         outgoing: list[Outgoing] = []
         shared: list[_Batch] = []
         self._sequence += 1
-        last_index = self._log.last_index
         for follower in self._linked:
             peer = follower.node
+            last_index = (
+                self._log.last_index if follower.votes else self._learners_end(commit, term)
+            )
             due = heartbeat and not follower.rests
             sent = 0
             if follower.next <= self._log.base_index:
@@ -264,7 +267,7 @@ class Replication:
                 and sent < _TURN_BYTES
                 and self._has_room(peer)
             ):
-                batch = self._batch(shared, follower.next, commit, term)
+                batch = self._batch(shared, follower.next, last_index, commit, term)
                 outgoing.append((peer, batch.message))
                 follower.in_flight.append((batch.last, batch.size))
                 follower.in_flight_bytes += batch.size
@@ -276,20 +279,29 @@ class Replication:
                 outgoing.append((peer, message))
         return outgoing
 
+    def _learners_end(self, commit: int, term: int) -> int:
+        """The last entry for a replica that does not vote here. Others may still need its vote
+        until this leader's term and configuration are committed: with a longer log than theirs it
+        would refuse them, and not campaign either."""
+        is_settled = commit >= self._members.current.entry and self._log.term_at(commit) == term
+        return self._log.last_index if is_settled else commit
+
     def _begin(self, follower: Follower) -> None:
         follower.begin(self._log.last_index + 1, self._now, self._sequence)
 
     def _sort(self) -> None:
         members, followers = self._members, self._followers.values()
         self._linked = [each for each in followers if each.node in members.linked]
-        self._voters = [each for each in followers if members.counts(each.node, each.number)]
+        for follower in followers:
+            follower.votes = members.counts(follower.node, follower.number)
+        self._voters = [each for each in followers if each.votes]
         self.connected = tuple([node for node in members.peers if node in members.linked])
 
-    def _batch(self, shared: list[_Batch], first: int, commit: int, term: int) -> _Batch:
+    def _batch(self, shared: list[_Batch], first: int, end: int, commit: int, term: int) -> _Batch:
         for batch in shared:
-            if batch.first == first:
+            if batch.first == first and batch.last <= end:
                 return batch
-        stop = min(self._log.last_index + 1, first + _ENTRIES_MAX)
+        stop = min(end + 1, first + _ENTRIES_MAX)
         flat: list[object] = []
         size = 0
         for entry in self._log.entries(first, stop, self._message_bytes):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.raft.configuration import decode_configuration, encode_configuration
+from cluster.raft.configuration import Configuration, decode_configuration, encode_configuration
 from cluster.raft.messages import MalformedMessageError
 
 if TYPE_CHECKING:
@@ -42,18 +42,10 @@ class ConfigurationNews:
 
     def hear(self, message: list[object]) -> None:
         """Passes on what is new, as its sender may not reach all. Raises MalformedMessageError."""
-        news: list[int] = []
-        for at in range(1, len(message) - 1, 2):
-            number, data = message[at], message[at + 1]
-            if not isinstance(number, int) or not isinstance(data, bytes):
-                raise MalformedMessageError("configurations of an unknown form")
-            try:
-                configuration = decode_configuration(data)
-            except ValueError as error:
-                raise MalformedMessageError(str(error)) from error
-            if self._topology.learn_configuration(number, configuration):
-                news.append(number)
-        self.tell(news)
+        if not len(message) % 2:
+            raise MalformedMessageError("a partition without its configuration")
+        told = [_decode(message[at], message[at + 1]) for at in range(1, len(message), 2)]
+        self.tell([at for at, each in told if self._topology.learn_configuration(at, each)])
 
     def _send(self, nodes: list[NodeId], numbers: Iterable[int]) -> None:
         message: list[object] = [CONFIGURATIONS]
@@ -65,3 +57,12 @@ class ConfigurationNews:
             for node in nodes:
                 self.network.send(node, message)
             self.network.flush()
+
+
+def _decode(number: object, data: object) -> tuple[int, Configuration]:
+    if not isinstance(number, int) or isinstance(number, bool) or not isinstance(data, bytes):
+        raise MalformedMessageError("configurations of an unknown form")
+    try:
+        return number, decode_configuration(data)
+    except ValueError as error:
+        raise MalformedMessageError(str(error)) from error

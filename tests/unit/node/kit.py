@@ -10,6 +10,7 @@ from cluster.gate.admission import Admission
 from cluster.partition.reads import CallWaiter, Waiter
 from cluster.partition.waiting import Waiting
 from cluster.peers.packing import array_header, pack_message, unpack_messages
+from cluster.raft.membership import Membership
 from cluster.raft.types import GroupConfig, NodeId
 from cluster.routing.calls import Outcome
 from cluster.routing.dispatch import Dispatcher
@@ -78,6 +79,7 @@ class FakeGroup:
     def __init__(self, node_id: NodeId, replicas: tuple[NodeId, ...]) -> None:
         self.node_id = node_id
         self.config = GroupConfig(0, node_id, replicas)
+        self.members = Membership(self.config, None, ())
         self.leader: NodeId = 0
         self.transferring = False
         self.is_ready = True
@@ -95,6 +97,9 @@ class FakeGroup:
     @property
     def accepts_proposals(self) -> bool:
         return self.is_leader and not self.transferring
+
+    def counts(self, peer: NodeId) -> bool:
+        return peer in self.members.peers
 
     def level_of(self, peer: NodeId) -> int:
         return self.levels.get(peer, 0)
@@ -153,6 +158,10 @@ class FakePartition:
         self.sizes: list[int] = []
         self.messages: list[tuple[NodeId, list[object]]] = []
         self.ticks = 0
+
+    @property
+    def serves(self) -> bool:
+        return self.takes_part and not self.broken
 
     def submit(self, command: Command, size: int, waiter: Waiter) -> None:
         if self.broken or not self.group.accepts_proposals:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 from cluster.peers.packing import array_header, pack_message, unpack_messages
 from cluster.raft.configuration import Configuration, ReplicaId, decode_configuration
 from cluster.raft.group import RaftGroup
+from cluster.raft.membership import Membership
 from cluster.raft.steps import Step
 from cluster.raft.types import GroupConfig, NodeId, Outgoing, Position
 from cluster.storage.memory_files import Crash, MemoryStorage
@@ -184,6 +185,11 @@ class Member:
 
 def default_config(node: NodeId, replicas: tuple[NodeId, ...]) -> GroupConfig:
     return GroupConfig(GROUP, node, replicas)
+
+
+def founding_members() -> Membership:
+    """As node 1 of three founders sees them."""
+    return Membership(default_config(1, (1, 2, 3)), None, ())
 
 
 def small_messages(message_bytes: int = 80) -> Callable[[NodeId, tuple[NodeId, ...]], GroupConfig]:

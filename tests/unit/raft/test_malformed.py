@@ -50,7 +50,8 @@ def plausible(kind: int) -> st.SearchStrategy[Message]:
         messages.LEARN: [NUMBERS],
         messages.LEARN_TARGET: [NUMBERS] * 3,
     }
-    return st.tuples(*shapes[kind]).map(lambda fields: [kind, 0, *fields])
+    ids = st.one_of(st.just(list[int]()), st.lists(NUMBERS, max_size=2))
+    return st.tuples(st.tuples(*shapes[kind]), ids).map(lambda two: [kind, 0, *two[0], *two[1]])
 
 
 PLAUSIBLE = st.sampled_from(
@@ -71,7 +72,7 @@ def seen_from_outside(member: Member) -> object:
         group.commit_index,
         member.log.hard_state,
         member.terms,
-        [member.acknowledged_by(peer) for peer in group.config.peers],
+        [member.acknowledged_by(peer) for peer in group.members.peers],
         member.wal.lsn,
     )
 
@@ -126,9 +127,18 @@ def test_unknown_kind_is_malformed(kind: object) -> None:
         follower().group.step(1, [])
 
 
-def test_sender_that_is_no_replica_is_refused() -> None:
-    with pytest.raises(MalformedMessageError, match="node 9 is no replica"):
-        follower().group.step(9, [messages.TERM, 0, 99])
+def test_replies_of_a_node_without_a_replica_change_nothing() -> None:
+    member = leader()
+    member.propose(b"three")
+    member.group.read(1)
+    member.turn()
+    end, term = member.log.last_index, member.group.term
+    before = seen_from_outside(member)
+    member.group.step(9, [messages.APPEND_REPLY, 0, term, 1, end + 1, False, True, 0])
+    member.group.step(9, [messages.PROBE_REPLY, 0, term, 1])
+    member.turn()
+    assert seen_from_outside(member) == before
+    assert member.confirmed == []
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from cluster.raft import messages
 from cluster.raft.election import Election
 from cluster.raft.pulses import Pulses
 from cluster.raft.types import GroupConfig, Role
-from tests.unit.raft.kit import Cluster, Message
+from tests.unit.raft.kit import Cluster, Message, founding_members
 
 
 def ask(cluster: Cluster, voter: int, candidate: int, *, behind: int = 0) -> Message:
@@ -186,7 +186,7 @@ def test_one_broken_connection_deposes_nobody() -> None:
 
 def test_deadlines_are_random_within_their_limits() -> None:
     config = GroupConfig(0, 1, (1, 2, 3))
-    election = Election(config, Random(1), Pulses())
+    election = Election(config, founding_members(), Random(1), Pulses())
     deadlines: set[float] = set()
     for _ in range(200):
         election.restart_deadline(0.0)
@@ -197,7 +197,7 @@ def test_deadlines_are_random_within_their_limits() -> None:
 
 def test_refused_round_is_repeated_soon() -> None:
     config = GroupConfig(0, 1, (1, 2, 3))
-    election = Election(config, Random(1), Pulses())
+    election = Election(config, founding_members(), Random(1), Pulses())
     election.restart_deadline(0.0)
     election.start_round(10.0)
     low, high = config.prevote_retry_s

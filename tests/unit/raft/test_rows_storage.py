@@ -33,7 +33,7 @@ from tests.unit.raft.bare import (
     file_journal,
     pickled,
 )
-from tests.unit.raft.kit import WAL, Cluster, ManualClock, Message
+from tests.unit.raft.kit import WAL, Cluster, ManualClock, Message, founding_members
 
 leaves_files_open = pytest.mark.filterwarnings(
     "ignore:unclosed file:ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning"
@@ -53,7 +53,7 @@ class NoEvents:
 def lone_core(log: GroupLog | None = None) -> Library:
     log = log or Wal.open(MemoryStorage(), WAL).group(0)
     config = GroupConfig(0, 1, (1, 2, 3))
-    return Library(config, CoreJournal(log, 0), ManualClock(), NoEvents())
+    return Library(config, CoreJournal(log, 0, founding_members()), ManualClock(), NoEvents())
 
 
 # --- row 7: membership changes at the same time ---
@@ -88,17 +88,6 @@ def test_row_07_core_changes_no_membership() -> None:
     assert call(core, "_SyncObj__changeCluster", ["add", 4]) is False
     with pytest.raises(InvariantBrokenError):
         call(core, "_applyCommand", pickled(["add", 4]), None, MEMBERSHIP)
-
-
-def test_row_08_membership_is_the_configuration_also_after_a_restart() -> None:
-    cluster = Cluster()
-    cluster.elect(1).propose(b"value")
-    cluster.run()
-    cluster[2].crash()
-    cluster[2].start()
-    assert cluster[2].group.config.peers == (1, 3)
-    with pytest.raises(MalformedMessageError, match="node 4 is no replica"):
-        cluster[2].group.step(4, [messages.VOTE, 0, 9, 9, 9, 0])
 
 
 # --- rows 10 to 13: dump files, compaction, snapshot messages ---
@@ -158,7 +147,7 @@ def test_row_10_state_ahead_of_the_log_is_refused() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
     log.append(1, 0, b"\x01")
     with pytest.raises(InvariantBrokenError, match="lost entries that were synced"):
-        CoreJournal(log, applied_index=2)
+        CoreJournal(log, 2, founding_members())
 
 
 @leaves_files_open
@@ -279,7 +268,7 @@ def test_row_17_commit_index_never_exceeds_the_log() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
     log.append(1, 0, b"\x01")
     log.set_hard_state(HardState(3, 0, 17))
-    assert CoreJournal(log, 0).getRaftCommitIndex() == 1
+    assert CoreJournal(log, 0, founding_members()).getRaftCommitIndex() == 1
 
 
 @leaves_files_open
@@ -316,7 +305,7 @@ def test_row_22_flipped_bit_stops_the_start() -> None:
 
 def test_row_22_gap_in_the_log_breaks_the_replica() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
-    journal = CoreJournal(log, 0)
+    journal = CoreJournal(log, 0, founding_members())
     journal.add(b"\x01", 1, 0)
     with pytest.raises(InvariantBrokenError, match="entry 3 does not follow 1"):
         journal.add(b"\x00", 3, 1)
@@ -431,7 +420,7 @@ def test_row_24_core_applies_nothing_and_sees_no_payload() -> None:
     cluster = Cluster()
     cluster.elect(1).propose(b"value")
     cluster.run()
-    journal = CoreJournal(cluster[1].log, 0)
+    journal = CoreJournal(cluster[1].log, 0, founding_members())
     assert {data for data, _, _ in journal.light_entries(1, 100)} == {b""}
     assert journal[-1][0] == b""
     with pytest.raises(InvariantBrokenError, match="applies nothing"):
