@@ -4,18 +4,20 @@ import argparse
 import logging
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from itertools import islice
 from secrets import randbits
+from textwrap import fill
 from typing import NamedTuple
 
 import pytest
 
 from tests.claims import check_inserts
 from tests.simulation.keeper import Tally, keep, kept
-from tests.simulation.plan import SIZES, Plan, plan_of
-from tests.simulation.shrink import BUDGET_S, failure_of
+from tests.simulation.plan import SIZES, SIZES_OF_MEMBERS, Plan, plan_of
+from tests.simulation.shrink import BUDGET_S, failure_of, run_of
 
 _SEED_BITS = 48
 _NOTE_EVERY_S = 20.0
@@ -25,6 +27,7 @@ class _Outcome(NamedTuple):
     plan: Plan
     cpu_s: float
     failed: bool
+    happened: Counter[str]
 
 
 def main() -> int:
@@ -57,8 +60,8 @@ def _arguments() -> _Arguments:
     parser.add_argument("--jobs", type=int, default=1, help="processes at once (default 1)")
     parser.add_argument(
         "--only",
-        choices=("runs", "events", "redis", "backups", "data"),
-        help="only plans with runs, events, Redis commands, backups, or keys, queues and streams",
+        choices=("runs", "events", "redis", "backups", "members", "data"),
+        help="only plans of this kind; data means keys, queues and streams",
     )
     return parser.parse_args(namespace=_Arguments())
 
@@ -76,6 +79,8 @@ def _spread(seeds: Iterable[int], only: str | None) -> Iterator[Plan]:
                 yield plan_of(seed, size, has_events=True)
             if only in (None, "backups"):
                 yield plan_of(seed, size, has_backups=True)
+        if only in (None, "members"):
+            yield from (plan_of(seed, size, has_members=True) for size in SIZES_OF_MEMBERS)
 
 
 def _simulate(plans: Iterable[Plan], jobs: int) -> bool:
@@ -83,11 +88,13 @@ def _simulate(plans: Iterable[Plan], jobs: int) -> bool:
     tally, runs, cpu_s = Tally(), 0, 0.0
     noted, begun = time.monotonic(), time.monotonic()
     total, total_cpu_s = 0, 0.0
+    happened: Counter[str] = Counter()
     try:
         for outcome in _outcomes(plans, jobs):
             if outcome.failed:
                 _report(outcome.plan)
                 return False
+            happened += outcome.happened
             runs, cpu_s = runs + 1, cpu_s + outcome.cpu_s
             total, total_cpu_s = total + 1, total_cpu_s + outcome.cpu_s
             if time.monotonic() >= noted + _NOTE_EVERY_S:
@@ -102,6 +109,7 @@ def _simulate(plans: Iterable[Plan], jobs: int) -> bool:
     if total:
         wall_s = time.monotonic() - begun
         rate = f"{total / total_cpu_s:.1f} per CPU second"
+        _say(fill(", ".join(f"{name} {count}" for name, count in sorted(happened.items())), 100))
         _say(f"{total} runs in {wall_s:.0f} s, {rate}: none failed")
         _say(f"altogether {tally}")
     return True
@@ -139,8 +147,13 @@ def _outcomes(plans: Iterable[Plan], jobs: int) -> Iterator[_Outcome]:
 
 def _run(plan: Plan) -> _Outcome:
     begun = time.process_time()
-    failure = failure_of(plan)
-    return _Outcome(plan, time.process_time() - begun, failure is not None)
+    run, failed = run_of(plan), False
+    try:
+        run.execute()
+    except Exception:  # `_report` runs it again, and tells the error.
+        failed = True
+    happened = run.world.faults + Counter({"calls answered": run.answered})
+    return _Outcome(plan, time.process_time() - begun, failed, happened)
 
 
 def _prepare() -> None:

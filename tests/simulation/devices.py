@@ -17,7 +17,7 @@ from cluster.state.memory_store import MemoryStore
 from cluster.storage.files import Storage
 from cluster.storage.memory_files import Crash, MemoryStorage, Operation
 from cluster.storage.memory_snapshots import MemorySnapshots
-from cluster.storage.sealed_files import FIRST_FORMAT, DataDirectoryError
+from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_format import segment_sequence, unpack_segment_header
 
 P = ParamSpec("P")
@@ -179,9 +179,10 @@ class SimDirectory(DataDirectory):
     def close(self) -> None:
         """Does nothing, as no file is open."""
 
-    def _write(
-        self, name: str, content: Mapping[str, object], file_format: int = FIRST_FORMAT
-    ) -> None:
+    def _write_founding(self, level: int) -> None:
+        self._write("founding.json", {})
+
+    def _write(self, name: str, content: Mapping[str, object]) -> None:
         space = self._storage.space_bytes
         if space is not None and space <= 0:
             raise DataDirectoryError(f"cannot write {name}: {errno.errorcode[errno.ENOSPC]}")

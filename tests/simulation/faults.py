@@ -53,7 +53,7 @@ def _node(world: World) -> SimNode:
     return world.nodes[world.rng.choice(world.node_ids)]
 
 
-def _victim(world: World) -> SimNode:
+def victim(world: World) -> SimNode:
     """Chooses a leader half of the time, as most faults matter there."""
     leaders = [node for node in world.nodes.values() if node.leads]
     if leaders and world.rng.random() < 0.5:
@@ -103,7 +103,7 @@ def _flip_bit_on_the_way(world: World) -> None:
 
 
 def _isolate(world: World) -> None:
-    node_id = _victim(world).node_id
+    node_id = victim(world).node_id
     for pair in world.pairs:
         if node_id in pair:
             world.disconnect(*pair)
@@ -139,14 +139,14 @@ def _reconnect_at_once(world: World) -> None:
 
 
 def _crash(world: World) -> None:
-    node = _victim(world)
+    node = victim(world)
     if node.alive:
         world.crash(node.node_id, world.rng.choice(list(Crash)))
 
 
 def _crash_and_restart(world: World) -> None:
     """Restarts so fast that the others still handle the node's earlier messages."""
-    node = _victim(world)
+    node = victim(world)
     if node.alive:
         world.crash(node.node_id, world.rng.choice(list(Crash)))
         world.restart(node.node_id)
@@ -157,28 +157,26 @@ def _crash_and_restart(world: World) -> None:
 
 def _cut_power(world: World) -> None:
     """The power fails within a write, between it and its sync, just before, or during a start."""
-    node = _victim(world)
+    node = victim(world)
     node.storage.cut_power(after=world.rng.randrange(4))
 
 
-def _lose_disk(world: World) -> None:
-    node = _victim(world)
-    if node.alive and world.roll.can_spare(node):
-        world.crash(node.node_id, Crash.PROCESS)
+def lose_disk(world: World) -> None:
+    node = victim(world)
+    if world.crash_for_good(node, Crash.PROCESS):
         world.replace_disk(node.node_id)
 
 
 def _flip_bit_on_the_disk(world: World) -> None:
     """The machine is down, so the next start detects it."""
-    node = _victim(world)
-    if node.alive and world.roll.can_spare(node):
-        world.crash(node.node_id, world.rng.choice(list(Crash)))
+    node = victim(world)
+    if world.crash_for_good(node, world.rng.choice(list(Crash))):
         node.damaged = flip_bit(node.storage, world.rng)
         world.faults["bit flip on the disk"] += node.damaged
 
 
 def _pause(world: World) -> None:
-    _victim(world).paused = True
+    victim(world).paused = True
     world.faults["pause"] += 1
 
 
@@ -193,14 +191,14 @@ def _wall_clock_jumps(world: World) -> None:
 def _wall_clock_leaps(world: World) -> None:
     """The jump is long enough to expire sessions if this machine leads; after a jump back,
     timestamps stand still."""
-    _victim(world).clock.wall_offset_ms += world.rng.choice((-_LEAP_MS, _LEAP_MS))
+    victim(world).clock.wall_offset_ms += world.rng.choice((-_LEAP_MS, _LEAP_MS))
     world.faults["clock leap"] += 1
     world.clock_leaps += 1
 
 
 def _wall_clock_is_an_hour_off(world: World) -> None:
     hours = world.rng.choice((-1, 1, 1))
-    _victim(world).clock.wall_offset_ms = RIGHT_OFFSET_MS + hours * 3_600_000
+    victim(world).clock.wall_offset_ms = RIGHT_OFFSET_MS + hours * 3_600_000
     world.faults["clock an hour ahead" if hours > 0 else "clock an hour behind"] += 1
     world.clock_leaps += 1
 
@@ -231,7 +229,7 @@ def _outage(world: World) -> None:
 
 
 def _change_disk_speed(world: World) -> None:
-    node = _victim(world)
+    node = victim(world)
     node.slow_disk = not node.slow_disk
     world.faults["slow disk"] += node.slow_disk
 
@@ -245,7 +243,7 @@ def _disk_fills_up(world: World) -> None:
 
 
 def _state_fills_up(world: World) -> None:
-    for store in _victim(world).stores.values():
+    for store in victim(world).stores.values():
         store.full = True
 
 
@@ -261,7 +259,7 @@ def _space_returns(world: World) -> None:
 
 
 def _snapshots_find_no_space(world: World) -> None:
-    node = _victim(world)
+    node = victim(world)
     count = world.rng.choice((1, 2))
     if node.all_snapshots:
         world.rng.choice(list(node.all_snapshots.values())).failures += count
@@ -269,7 +267,7 @@ def _snapshots_find_no_space(world: World) -> None:
 
 
 def _snapshot_is_damaged(world: World) -> None:
-    node = _victim(world)
+    node = victim(world)
     if node.all_snapshots:
         world.rng.choice(list(node.all_snapshots.values())).flips += 1
         world.faults[_DAMAGED] += 1
@@ -306,7 +304,7 @@ def finish_upgrade(world: World) -> None:
             world.change_release(node.node_id, NEXT)
 
 
-FAULTS = [
+NETWORK_FAULTS = [
     Fault("disconnect", 20, _disconnect),
     Fault("one end disconnects", 5, _one_end_disconnects),
     Fault("one way lost", 5, _lose_one_way),
@@ -317,10 +315,13 @@ FAULTS = [
     Fault("partition", 2, _part),
     Fault("partition ends", 16, _rejoin, is_mild=True),
     Fault("reconnection storm", 3, _reconnect_at_once),
+]
+FAULTS = [
+    *NETWORK_FAULTS,
     Fault("crash", 4, _crash),
     Fault("crash and restart", 4, _crash_and_restart),
     Fault("power cut", 4, _cut_power),
-    Fault("disk lost", 1, _lose_disk),
+    Fault("disk lost", 1, lose_disk),
     Fault("bit flip on the disk", 1, _flip_bit_on_the_disk),
     Fault("pause", 5, _pause),
     Fault("clock jump", 10, _wall_clock_jumps, is_mild=True),

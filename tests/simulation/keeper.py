@@ -54,6 +54,7 @@ def _store(plan: Plan, failure: Failure, folder: Path) -> Path:
     """One file per seed, size and kind of clients, which smaller plans overwrite."""
     kind = "-runs" if plan.has_runs else "-redis" if plan.has_redis else ""
     kind += "-events" if plan.has_events else "-backups" if plan.has_backups else ""
+    kind += "-members" if plan.has_members else ""
     path = folder / "failing" / f"{plan.seed}-{plan.nodes}{kind}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_suffix(f".{os.getpid()}")

@@ -91,6 +91,7 @@ class NodeNetwork:
         return self.send_packed(node_id, pack_message(message))
 
     def send_packed(self, node_id: "NodeId", packed: bytes) -> bool:
+        self._world.sends(self._node_id, packed)
         link = self._links.get(node_id)
         if link is None or not link.up:
             return False

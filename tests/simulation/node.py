@@ -98,6 +98,13 @@ WITH_RUNS = Setup(
 """Reports and deliveries are larger than other commands, and so are the states."""
 WITH_REDIS = Setup(wal=replace(WAL, segment_bytes=6_000, batch_bytes_max=5_000))
 """An entry must hold four flushes or scripts, each with the journal of its database."""
+WITH_MEMBERS = replace(
+    WITH_RUNS,
+    wal=replace(WITH_RUNS.wal, segment_bytes=6_000, batch_bytes_max=5_000),
+    transfer=TransferConfig(piece_bytes=2_000, window_bytes=6_000),
+    has_keys=True,
+)
+"""An entry must hold the document of members."""
 
 
 def address_of(node_id: NodeId) -> str:
@@ -143,11 +150,13 @@ class SimData:
         self.detach_replica(number)()
         self._node.open_replica(number)
         self.directory.set_replica(number, replica_number)
-        self._node.world.faults["replica created"] += 1
+        self._node.last_numbers[number] = replica_number
+        self._node.world.replica_created(self._node.node_id, number)
 
     def detach_replica(self, number: int) -> "Callable[[], None]":
         node = self._node
         if number in self.replicas:
+            node.world.replica_deleted(node, number)
             node.world.replica_ends(node.node_id, number)
             self.replicas.pop(number).abandon()
         return partial(node.delete_files, number)
@@ -231,7 +240,7 @@ class SimNode:
 
     def delete_files(self, number: int) -> None:
         self.stores.pop(number, None)
-        self.world.faults["replica deleted"] += self.all_snapshots.pop(number, None) is not None
+        self.all_snapshots.pop(number, None)
 
     def _remove_leftovers(self) -> None:
         """Ends interrupted deletions like `NodeData`."""
@@ -263,6 +272,8 @@ class SimNode:
         self.snapshot_executor = StepExecutor()
         self.wal = Wal.open(self.setup.files(self.storage), self.setup.wal)
         self._remove_leftovers()
+        self.last_numbers = dict(self.directory.replica_numbers)
+        """Of its replicas, and of those that this process has deleted."""
         self.replicas = {}
         for number in self.numbers:
             self.open_replica(number)
@@ -307,6 +318,7 @@ class SimNode:
         )
         topology = Topology(config, self.world.founding, self.directory.document)
         self.topology = topology
+        topology.on_document.append(partial(self.callbacks.append, self._drop_removed))
         self.handler = NodePeerHandler(
             self.directory, topology, self.clock, takeover_wait_s=TAKEOVER_WAIT_S
         )
@@ -331,6 +343,12 @@ class SimNode:
         )
         self.partitions, self.turns, self.router = parts.groups, parts.turns, parts.router
         self.dispatcher, self.forwarding = parts.dispatcher, parts.forwarding
+
+    def _drop_removed(self) -> None:
+        """Closes links like `PeerNetwork.follow`."""
+        for other in list(self.handler.linked):
+            if self.topology.document.is_removed(other) and self.network.connected(other):
+                self.world.lose(self.node_id, other)
 
     def _call_later(self, delay_s: float, callback: "Callable[[], None]") -> None:
         self.timers.append((self.world.clock.now + delay_s, callback))

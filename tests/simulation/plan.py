@@ -9,6 +9,7 @@ from typing import NamedTuple, NotRequired, TypedDict, cast
 
 from cluster.raft.types import NodeId
 from tests.simulation.faults import FAULTS, FAULTS_OF_EVENTS, FAULTS_OF_RUNS
+from tests.simulation.member_faults import FAULTS_OF_MEMBERS
 
 STEPS = 800
 WORKERS = 11
@@ -27,6 +28,11 @@ _LAYOUTS_OF_RUNS = LAYOUTS | {3: ((1, 2, 3), (2, 3, 1)), 4: (*LAYOUTS[4], (3, 1,
 _LAYOUTS_OF_BACKUPS = _LAYOUTS_OF_RUNS | {5: ((1, 2, 3), (3, 4, 5), (5, 1, 4))}
 _WORKERS_OF_BACKUPS = (0, 3, 5, 7, 9)
 """One of each kind, beside the clients of `BackupRun`."""
+_LAYOUTS_OF_MEMBERS = {1: ((1,), (1,)), 3: _LAYOUTS_OF_RUNS[3], 5: _LAYOUTS_OF_BACKUPS[5][:2]}
+SIZES_OF_MEMBERS = tuple(_LAYOUTS_OF_MEMBERS)
+"""The number of founding nodes."""
+_LONGER = 2
+"""Plans with members have so many times more steps, as a move takes seconds."""
 _CALM = (2, 4, 8, 16)
 """In plans with runs most faults are so many times rarer, as a run needs many calls in a row."""
 
@@ -58,13 +64,17 @@ class Plan:
     """Its clients are the programs of `EventCrowd`."""
     has_backups: bool = False
     """It is for `BackupRun`."""
+    has_members: bool = False
+    """It is for `MemberRun`."""
 
     @property
     def has_posts(self) -> bool:
-        return self.has_runs or self.has_events or self.has_backups
+        return self.has_runs or self.has_events or self.has_backups or self.has_members
 
     @property
     def layout(self) -> tuple[tuple[NodeId, ...], ...]:
+        if self.has_members:
+            return _LAYOUTS_OF_MEMBERS[self.nodes]
         if self.has_backups:
             return _LAYOUTS_OF_BACKUPS[self.nodes]
         return (_LAYOUTS_OF_RUNS if self.has_posts else LAYOUTS)[self.nodes]
@@ -84,7 +94,8 @@ class Plan:
             f"seed {self.seed}, {self.nodes} nodes, {len(self.workers)} clients"
             f"{' of runs' if self.has_runs else ''}{' of Redis' if self.has_redis else ''}"
             f"{' of events' if self.has_events else ''}"
-            f"{' and backups' if self.has_backups else ''},"
+            f"{' and backups' if self.has_backups else ''}"
+            f"{' and changing members' if self.has_members else ''},"
             f" {self.steps} steps, {len(self.events)} faults of {len(kinds)} kinds"
         )
 
@@ -98,6 +109,7 @@ def plan_of(
     has_redis: bool = False,
     has_events: bool = False,
     has_backups: bool = False,
+    has_members: bool = False,
 ) -> Plan:
     """The plan of a seed."""
     rng = Random(f"{seed} faults {nodes}")
@@ -108,6 +120,8 @@ def plan_of(
         calm = rng.choice(_CALM) // 2
     if has_events:
         faults, calm = FAULTS_OF_EVENTS, rng.choice(_CALM)
+    if has_members:
+        faults, calm, steps = FAULTS_OF_MEMBERS, rng.choice(_CALM), steps * _LONGER
     ends = list(accumulate(each.weight * (calm if each.is_mild else 1) for each in faults))
     events: list[Event] = []
     for step in range(steps):
@@ -115,6 +129,8 @@ def plan_of(
         if place < len(faults):
             events.append(Event(step, faults[place].name, rng.getrandbits(_SEED_BITS)))
     plan = Plan(seed, nodes, steps, events=tuple(events))
+    if has_members:
+        return replace(plan, workers=_WORKERS_OF_BACKUPS, has_members=True)
     if has_backups:
         return replace(plan, workers=_WORKERS_OF_BACKUPS, has_backups=True)
     return replace(plan, has_runs=has_runs, has_redis=has_redis, has_events=has_events)
@@ -130,6 +146,7 @@ class _Fields(TypedDict):
     has_redis: NotRequired[bool]
     has_events: NotRequired[bool]
     has_backups: NotRequired[bool]
+    has_members: NotRequired[bool]
 
 
 def to_text(plan: Plan, error: str) -> str:
@@ -145,7 +162,6 @@ def from_text(text: str) -> Plan:
     fields = cast(_Fields, json.loads(text))
     events = tuple(Event(*each) for each in fields["events"])
     workers = tuple(fields["workers"])
-    kinds = [
-        fields.get(each, False) for each in ("has_runs", "has_redis", "has_events", "has_backups")
-    ]
+    names = ("has_runs", "has_redis", "has_events", "has_backups", "has_members")
+    kinds = [fields.get(each, False) for each in names]
     return Plan(fields["seed"], fields["nodes"], fields["steps"], workers, events, *kinds)

@@ -1,4 +1,4 @@
-"""Two releases of the program: the present one, and a next one with one more level.
+"""Releases of the program: a former one, the present one, and a next one with one more level.
 
 One command has another effect from that level on. So replicas differ at the end if one of them
 applies an entry by the rules of the wrong level.
@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from struct import Struct
 from typing import NamedTuple
 
-from cluster.levels import LEVELS, Level
+from cluster.levels import LEVELS, MEMBERS, Level
 from cluster.primitives.context import Context
 from cluster.primitives.kv.layouts import INCR
 from cluster.primitives.table import RULES
@@ -47,5 +47,7 @@ def _incr(context: Context, command: tuple[object, ...]) -> Result:
     return RULES.handlers[INCR](context, command)
 
 
+FORMER = Release([each for each in LEVELS if each.number < MEMBERS], RULES)
+"""It cannot change members."""
 PRESENT = Release(LEVELS, RULES)
 NEXT = Release((*LEVELS, NEXT_LEVEL), RULES._replace(handlers={**RULES.handlers, INCR: _incr}))

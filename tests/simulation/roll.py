@@ -42,6 +42,9 @@ class Roll:
         faults["voter added"] += len(set(new.voters) - before)
         faults["voter removed"] += len(before - set(new.voters))
 
+    def newest(self, number: int) -> Configuration:
+        return max(self.possible(number), key=lambda each: (each.term, each.entry))
+
     def possible(self, number: int) -> list[Configuration]:
         """The committed configuration, and the later ones that no other entry has replaced."""
         committed, entries = self.committed[number], self._world.committed[number]

@@ -18,7 +18,7 @@ from tests.simulation.caller import NAMESPACE, Actor
 from tests.simulation.clients import KEYS
 from tests.simulation.crowd import Crowd
 from tests.simulation.faults import BY_NAME, finish_upgrade, heal
-from tests.simulation.node import RARE_THINGS, WITH_REDIS, WITH_RUNS, Setup
+from tests.simulation.node import RARE_THINGS, WITH_REDIS, WITH_RUNS, Setup, SimNode
 from tests.simulation.plan import WORKERS, Plan
 from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
@@ -39,16 +39,13 @@ _LINK_ROOM = 15
 class Run:
     """Executes one plan."""
 
+    world_class = World
+
     def __init__(self, plan: Plan, sizes: Setup | None = None) -> None:
         self.plan = plan
         usual = WITH_RUNS if plan.has_posts else WITH_REDIS if plan.has_redis else RARE_THINGS
-        setup = replace(
-            sizes or usual,
-            level_wait_s=(0.0, 0.5, 2.0)[plan.seed % 3],
-            is_new_cluster=plan.seed % 2 == 0,
-            release=NEXT if plan.seed % 5 < 2 else PRESENT,
-        )
-        self.world = World(
+        setup = self._vary(sizes or usual)
+        self.world = self.world_class(
             plan.seed,
             plan.nodes,
             log_bytes_max=2 * setup.wal.segment_bytes,
@@ -68,6 +65,15 @@ class Run:
         """Below 1, more happens in the same time."""
         self._rng = Random(f"{plan.seed} schedule")
 
+    def _vary(self, setup: Setup) -> Setup:
+        seed = self.plan.seed
+        return replace(
+            setup,
+            level_wait_s=(0.0, 0.5, 2.0)[seed % 3],
+            is_new_cluster=seed % 2 == 0,
+            release=NEXT if seed % 5 < 2 else PRESENT,
+        )
+
     def execute(self) -> None:
         """Runs the plan. Raises AssertionError, Violation, or an error of the code if a check
         fails."""
@@ -85,12 +91,11 @@ class Run:
             self._step()
             if event is not None and event.step == step:
                 world.rng.seed(event.seed)
-                BY_NAME[event.fault].inject(world)
+                self._inject(event.fault)
                 event = next(events, None)
             world.check()
             world.stop_failed()
-        finish_upgrade(world)
-        heal(world)
+        self._end_faults()
         self.workers += self.crowd.drains()
         self._until(self._settled, "no progress after the faults stopped")
         if self.crowd.runs is not None:
@@ -100,6 +105,16 @@ class Run:
         if self.crowd.events is not None:
             self.crowd.events.judge(self._until)
         self._judge()
+
+    def _inject(self, name: str) -> None:
+        BY_NAME[name].inject(self.world)
+
+    def _end_faults(self) -> None:
+        finish_upgrade(self.world)
+        heal(self.world)
+
+    def _tick(self, node: SimNode) -> None:
+        node.tick()
 
     def _step(self) -> None:
         """Draws the same random numbers in every step, so that removing a fault leaves the rest of
@@ -114,7 +129,7 @@ class Run:
                     world.restart(node.node_id)
                 continue
             if ticks:
-                node.tick()
+                self._tick(node)
             for _ in range(passes):
                 node.run_callbacks()
             if disk < 0.1:

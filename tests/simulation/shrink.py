@@ -7,7 +7,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from tests.simulation.backup_run import BackupRun
-from tests.simulation.plan import LAYOUTS, Event, Plan
+from tests.simulation.member_run import MemberRun
+from tests.simulation.plan import SIZES, SIZES_OF_MEMBERS, Event, Plan
 from tests.simulation.run import Run
 
 BUDGET_S = 60.0
@@ -32,6 +33,8 @@ class Failure(NamedTuple):
 
 
 def run_of(plan: Plan) -> Run:
+    if plan.has_members:
+        return MemberRun(plan)
     return BackupRun(plan) if plan.has_backups else Run(plan)
 
 
@@ -109,7 +112,7 @@ class Shrinker:
             yield replace(self.plan, workers=workers)
 
     def _nodes(self) -> Iterator[Plan]:
-        for nodes in LAYOUTS:
+        for nodes in SIZES_OF_MEMBERS if self.plan.has_members else SIZES:
             if nodes < self.plan.nodes:
                 yield replace(self.plan, nodes=nodes)
 

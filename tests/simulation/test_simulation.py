@@ -48,7 +48,7 @@ def test_what_failed_before(only_seed: int | None) -> None:
     if only_seed is not None:
         pytest.skip("--seed names another")
     for path, plan in kept():
-        simulation = Run(plan)
+        simulation = run_of(plan)
         try:
             simulation.execute()
         except Exception as error:

@@ -79,6 +79,8 @@ class World:
         self.leaders: dict[tuple[int, int], NodeId] = {}
         """By partition and term."""
         self.committed: dict[int, dict[int, Entry]] = defaultdict(dict)
+        self.violation = ""
+        """What was seen inside a call of a node."""
         self.roll = Roll(self)
         self._checked: Counter[tuple[NodeId, int]] = Counter()
         self._stamps_ms: Counter[int] = Counter()
@@ -196,6 +198,19 @@ class World:
         self.stamp_ms(number)
         self._checked[node_id, number] = 0
 
+    def replica_created(self, node_id: NodeId, number: int) -> None:
+        self.faults["replica created"] += 1
+
+    def replica_deleted(self, node: SimNode, number: int) -> None:
+        self.faults["replica deleted"] += 1
+
+    def crash_for_good(self, node: SimNode, mode: Crash) -> bool:
+        """Ends a node that will not return with its disk, unless a majority depends on it."""
+        if not node.alive or not self.roll.can_spare(node):
+            return False
+        self.crash(node.node_id, mode)
+        return True
+
     def crash(self, node_id: NodeId, mode: Crash) -> None:
         """Ends the process, and with any mode but PROCESS also the machine."""
         node = self.nodes[node_id]
@@ -275,6 +290,9 @@ class World:
 
     # --- messages ---
 
+    def sends(self, node_id: NodeId, packed: bytes) -> None:
+        """Sees every message that a node sends."""
+
     def deliver(self, a: NodeId, b: NodeId, count: int) -> None:
         link, node = self.links[a, b], self.nodes[b]
         if not link.queue or link.stalled or not node.runs or not self.links[b, a].up:
@@ -319,10 +337,10 @@ class World:
     def check(self) -> None:
         """Checks that each term has one leader, and that committed entries stay and are the same on
         all nodes."""
+        assert not self.violation, self.violation
         for node in self.nodes.values():
-            failure = node.failure
-            assert failure is None or isinstance(failure, OSError | WalFailed), (
-                f"node {node.node_id}: {failure!r}"
+            assert node.failure is None or self.is_excused(node), (
+                f"node {node.node_id}: {node.failure!r}"
             )
             if node.alive:
                 self.roll.look_at(node)
@@ -331,6 +349,10 @@ class World:
             for number, partition in node.partitions.items():
                 if partition.broken not in (INSTALLING, DELETED):
                     self._check_replica(node, number, partition)
+
+    def is_excused(self, node: SimNode) -> bool:
+        """Whether a fault explains why it has stopped itself."""
+        return isinstance(node.failure, OSError | WalFailed)
 
     def _check_replica(self, node: SimNode, number: int, partition: "Partition") -> None:
         where = f"node {node.node_id}, partition {number}"
