@@ -9,6 +9,7 @@ from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
 from bench.commands.ironflow import ironflow
+from bench.commands.members import members, rolling
 from bench.commands.peers import peers
 from bench.commands.projections import projections
 from bench.commands.redis import redis
@@ -62,6 +63,8 @@ for _command in (
     failover,
     endurance,
     recovery,
+    members,
+    rolling,
     backup,
     idle,
     client_cost,

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import socket
-from typing import TypedDict, cast
+from typing import NotRequired, TypedDict, cast
 
 from bench.local_cluster import LocalCluster
 from flo.wire.connection import ClientConnection
@@ -24,11 +24,30 @@ class Replica(TypedDict):
     role: str
     takes_part: bool
     learning: bool
+    """True for a new copy until the partition's configuration names it."""
     broken: str | None
     commit_index: int
     applied_index: int
     commands: int
     """Applied since its node started."""
+    level: int
+    digest: NotRequired[str | None]
+
+
+class Move(TypedDict):
+    """A partition that has not reached the plan; the lists have node ids."""
+
+    partition: int
+    voters: list[int]
+    learners: list[int]
+    planned: list[int]
+
+
+class Plan(TypedDict):
+    """How far the cluster is, as one node knows it."""
+
+    version: int
+    moving: list[Move]
 
 
 def ask(port: int, body: Body, timeout_s: float = 30.0) -> Result:
@@ -51,6 +70,22 @@ def replicas_of(port: int, timeout_s: float = 30.0) -> list[Replica]:
     """The partitions as the node on `port` sees them. Raises as `ask` does."""
     status = cast(ClusterStatus, ask(port, ClusterStatusRequest(), timeout_s))
     return cast(list[Replica], json.loads(status.document)["partitions"])
+
+
+def plan_of(port: int, timeout_s: float = 30.0) -> Plan:
+    """The plan as the node on `port` sees it. Raises as `ask` does."""
+    status = cast(ClusterStatus, ask(port, ClusterStatusRequest(), timeout_s))
+    return cast(Plan, json.loads(status.document)["plan"])
+
+
+def digests_of(cluster: LocalCluster, partition: int) -> list[tuple[int, str | None]]:
+    """The applied index and the digest of each replica of a partition. Raises as `ask` does."""
+    request = ClusterStatusRequest(partition, digest=True)
+    answers = [cast(ClusterStatus, ask(port, request)) for port in cluster.client_ports.values()]
+    rows: list[Replica] = [
+        row for each in answers for row in json.loads(each.document)["partitions"]
+    ]
+    return [(row["applied_index"], row.get("digest")) for row in rows]
 
 
 async def wait_until_founded(cluster: LocalCluster) -> None:
@@ -87,12 +122,19 @@ async def wait_until_settled(cluster: LocalCluster) -> None:
     After a start this may take seconds, and leaders known before that soon change.
     """
     await wait_until_founded(cluster)
-    preferred: dict[int, int] = {}
-    for port in cluster.client_ports.values():
-        for row in await asyncio.to_thread(replicas_of, port):
-            preferred[row["partition"]] = row["replicas"][0]
-    while await leaders_of(cluster) != preferred:
+    while not await asyncio.to_thread(_is_settled, cluster):
         await asyncio.sleep(0.1)
+
+
+def _is_settled(cluster: LocalCluster) -> bool:
+    """The leader's word counts: the order of the replicas changes while one is copied."""
+    led = {
+        row["partition"]
+        for node, port in cluster.client_ports.items()
+        for row in replicas_of(port)
+        if row["role"] == "leader" and row["replicas"][0] == node
+    }
+    return len(led) == cluster.partitions
 
 
 async def leader_of_database(cluster: LocalCluster, database: int) -> int:

@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.cluster_view import Replica, replicas_of
+from bench.cluster_view import Replica, plan_of, replicas_of
 from bench.footprint import Memory, snapshots_in, written_mb
 from bench.links import Received
 from bench.measured_cluster import MeasuredCluster
@@ -23,7 +23,7 @@ class Comeback:
     ready_s: float
     """When it listens."""
     level_s: float
-    """When it has applied all committed entries, in every partition, and takes part."""
+    """When it has applied all committed entries, in every partition, and votes."""
     memory: Memory
     """At that time."""
     memory_most: Memory
@@ -40,10 +40,11 @@ class Comeback:
 class _Watch:
     """Observations of one restarted node."""
 
-    def __init__(self, cluster: MeasuredCluster, node: int) -> None:
+    def __init__(self, cluster: MeasuredCluster, node: int, held: set[int]) -> None:
         self._cluster = cluster
         self._node = node
         self._others = [other for other in cluster.client_ports if other != node]
+        self._held = held
         self._sent: set[Path] = set()
         """Snapshots of the other nodes. If this node has the same one, it was sent to it."""
         self._own: set[Path] = set()
@@ -69,9 +70,14 @@ class _Watch:
         }
 
     def is_level(self, committed: dict[int, int]) -> bool:
+        port = self._cluster.client_ports[self._node]
         try:
-            rows = replicas_of(self._cluster.client_ports[self._node], timeout_s=_LAG_S)
+            rows = replicas_of(port, timeout_s=_LAG_S)
+            plan = plan_of(port, timeout_s=_LAG_S)
         except OSError:  # It is too busy to answer.
+            return False
+        # After a lost disk the replicas appear one by one, and each is a learner first.
+        if plan["moving"] or {row["partition"] for row in rows} != self._held:
             return False
         return all(
             _counts(row) and row["applied_index"] >= committed.get(row["partition"], 0)
@@ -95,10 +101,11 @@ class _Watch:
 async def start_and_watch(cluster: MeasuredCluster, node: int) -> Comeback:
     """Starts a stopped node; returns when it has caught up. RuntimeError after a timeout."""
     before = snapshots_in(cluster.data_dir(node))
+    held = await asyncio.to_thread(_partitions_of, cluster, node)
     begun = time.perf_counter()
     await asyncio.to_thread(cluster.start, node)
     ready_s = time.perf_counter() - begun
-    watch = _Watch(cluster, node)
+    watch = _Watch(cluster, node, held)
     while time.perf_counter() - begun < _GIVE_UP_S:
         committed = await asyncio.to_thread(watch.committed)
         await asyncio.to_thread(watch.look)
@@ -108,6 +115,13 @@ async def start_and_watch(cluster: MeasuredCluster, node: int) -> Comeback:
             await asyncio.to_thread(watch.look)
             return watch.result(ready_s=ready_s, level_s=level_s, before=before)
     raise RuntimeError(f"node {node} is not level with the others after {_GIVE_UP_S:g} s")
+
+
+def _partitions_of(cluster: MeasuredCluster, node: int) -> set[int]:
+    """Those with a replica on a stopped node, as the other nodes know."""
+    ports = [port for other, port in cluster.client_ports.items() if other != node]
+    rows = [row for port in ports for row in replicas_of(port)]
+    return {row["partition"] for row in rows if node in row["replicas"]}
 
 
 def _counts(row: Replica) -> bool:

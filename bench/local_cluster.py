@@ -45,11 +45,13 @@ class LocalCluster:
         self._keep = keep
         self.directory = Path(tempfile.mkdtemp(prefix="flo-bench-", dir=parent_dir))
         # Held even while nodes are stopped.
-        self._ports = HeldPorts(2 * nodes)
-        ports = self._ports.numbers
+        self._held = [HeldPorts(2 * nodes)]
+        ports = self._held[0].numbers
         self.client_ports = dict(enumerate(ports[:nodes], start=1))
         self.peer_ports = dict(enumerate(ports[nodes:], start=1))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.joined: set[int] = set()
+        """The nodes that are no founders."""
 
     def __enter__(self) -> Self:
         try:
@@ -74,7 +76,8 @@ class LocalCluster:
             except subprocess.TimeoutExpired:
                 process.kill()
             _reap(process)
-        self._ports.close()
+        for ports in self._held:
+            ports.close()
         if error is None and not self._keep:
             shutil.rmtree(self.directory, ignore_errors=True)
         elif error is not None:
@@ -92,17 +95,37 @@ class LocalCluster:
         if not line.startswith(b"flo node ready"):
             raise RuntimeError(f"node {node} did not start: see {self.directory}/node-{node}.log")
 
-    def _command(self, node: int) -> list[str]:
+    def add(self) -> int:
+        """Makes room for a further node, and returns its id. It joins at its first `start`."""
+        node, ports = max(self.peer_ports) + 1, HeldPorts(2)
+        self._held.append(ports)
+        self.joined.add(node)
+        self.client_ports[node], self.peer_ports[node] = ports.numbers
+        return node
+
+    def forget(self, node: int) -> int:
+        """Waits for the end of a removed node, and returns its exit code."""
+        _reap(self.processes[node])
+        del self.client_ports[node]
+        return self.processes.pop(node).returncode
+
+    def _python(self, node: int) -> list[str]:
         other = os.environ.get(NODE_PYTHON)
+        # The current directory may have the sources of this Flo.
+        return [other, "-P"] if other else [sys.executable]
+
+    def _command(self, node: int) -> list[str]:
         command = [
-            # The current directory may have the sources of this Flo.
-            *([other, "-P"] if other else [sys.executable]),
+            *self._python(node),
             *("-m", "flo.cli", "node", "--id", str(node)),
             *("--listen", f"127.0.0.1:{self.client_ports[node]}"),
             *("--peer-listen", f"127.0.0.1:{self.peer_ports[node]}"),
             *("--data-dir", str(self.directory / f"node-{node}")),
-            *("--cluster", self._members(node), "--partitions", str(self.partitions)),
         ]
+        if node in self.joined:
+            command += ["--join", self._contacts(node)]
+        else:
+            command += ["--cluster", self._members(node), "--partitions", str(self.partitions)]
         if node in self._advertised_ports:
             command += ["--advertise", f"127.0.0.1:{self._advertised_ports[node]}"]
         if node in self._secret_files:
@@ -110,8 +133,14 @@ class LocalCluster:
         return command
 
     def _members(self, node: int) -> str:
-        """The peer addresses that a node is given."""
-        return ",".join(f"{n}=127.0.0.1:{port}" for n, port in self.peer_ports.items())
+        """The peer addresses that a founder is given."""
+        founders = [each for each in self.peer_ports if each not in self.joined]
+        return ",".join(f"{each}=127.0.0.1:{self.peer_ports[each]}" for each in founders)
+
+    def _contacts(self, node: int) -> str:
+        """Those that a joining node is given."""
+        others = [each for each in self.client_ports if each != node]
+        return ",".join(f"127.0.0.1:{self.peer_ports[each]}" for each in others)
 
     def _environment(self, node: int) -> dict[str, str] | None:
         """The environment of a node; None inherits that of this process."""

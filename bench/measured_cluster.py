@@ -1,10 +1,14 @@
-"""A cluster with node settings, measurements and repairs."""
+"""A cluster with node settings and measurements, whose nodes may run other releases."""
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from bench.footprint import Memory, disk_mb, memory_of
 from bench.local_cluster import LocalCluster
 from bench.peers.servers import children_of
+
+if TYPE_CHECKING:
+    from bench.programs import Program
 
 
 class MeasuredCluster(LocalCluster):
@@ -21,8 +25,8 @@ class MeasuredCluster(LocalCluster):
         keep: bool = False,
     ) -> None:
         self._settings = settings
-        self.repairing: set[int] = set()
-        """These nodes are started with `--repair`."""
+        self.programs: dict[int, Program] = {}
+        """What these nodes run from their next start on; the others run the present release."""
         super().__init__(nodes, partitions, parent_dir, keep=keep)
 
     @property
@@ -48,6 +52,9 @@ class MeasuredCluster(LocalCluster):
         """See `footprint.disk_mb`."""
         return disk_mb(self.data_dir(node))
 
+    def _python(self, node: int) -> list[str]:
+        program = self.programs.get(node)
+        return super()._python(node) if program is None else list(program.command)
+
     def _command(self, node: int) -> list[str]:
-        repair = ["--repair"] if node in self.repairing else []
-        return ["env", *self._settings, *super()._command(node), *repair]
+        return ["env", *self._settings, *super()._command(node)]

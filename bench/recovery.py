@@ -107,7 +107,6 @@ class _Bench:
 
     async def lose_disk(self) -> None:
         await asyncio.to_thread(shutil.rmtree, self.cluster.data_dir(_VICTIM))
-        self.cluster.repairing.add(_VICTIM)
 
 
 SCENARIOS: dict[str, Callable[[_Bench], Callable[[], Awaitable[None]]]] = {
@@ -133,11 +132,7 @@ async def run_recovery(
     await bench.fill()
     print(f"{plan.keys} keys of {plan.value_bytes} bytes in {time.perf_counter() - begun:.0f} s")
     print(_TITLE, flush=True)
-    rows: list[dict[str, object]] = []
-    for scenario in scenarios:
-        rows.append(await bench.measure(scenario, SCENARIOS[scenario](bench)))
-        cluster.repairing.clear()
-    return rows
+    return [await bench.measure(scenario, SCENARIOS[scenario](bench)) for scenario in scenarios]
 
 
 def _row(comeback: Comeback) -> dict[str, object]:

@@ -1,0 +1,46 @@
+"""Other releases of Flo, for nodes to run."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+_ROOT = Path(__file__).parents[1]
+
+
+class Program(NamedTuple):
+    """`command` is a Python that imports the release; it may begin with variables for `env`."""
+
+    command: tuple[str, ...]
+
+
+class NoSuchProgramError(Exception):
+    """The message says what was tried."""
+
+
+def find_program(name: str, directory: Path) -> Program:
+    """The Python of another environment, or else a commit of this repository, which is unpacked
+    into the new `directory`. Raises NoSuchProgramError."""
+    if Path(name).is_file():
+        return _checked(name, Program((str(Path(name).absolute()), "-P")))
+    git = ["git", "-C", str(_ROOT), "archive", "--end-of-options", name, "flo", "cluster"]
+    try:
+        archive = subprocess.run(git, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise NoSuchProgramError(
+            f"{name!r} is neither a file nor a commit of this clone: give the path of another"
+            " environment's Python, or a commit"
+        ) from error
+    directory.mkdir()
+    subprocess.run(["tar", "-x", "-C", str(directory)], input=archive, check=True)
+    return _checked(name, Program((f"PYTHONPATH={os.fspath(directory)}", sys.executable, "-P")))
+
+
+def _checked(name: str, program: Program) -> Program:
+    command = ["env", *program.command, "-c", "import flo.cli, cluster.node"]
+    ended = subprocess.run(command, capture_output=True, stdin=subprocess.DEVNULL, check=False)
+    if ended.returncode:
+        reason = ended.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        raise NoSuchProgramError(f"{name!r} cannot run a node ({reason}): install Flo there")
+    return program
