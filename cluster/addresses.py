@@ -1,6 +1,6 @@
 """Parses network addresses and the founding member list."""
 
-from ipaddress import ip_address
+from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
 NODE_ID_MAX = 65_535
@@ -18,6 +18,22 @@ def is_every_interface(host: str) -> bool:
         return host in EVERY_INTERFACE or ip_address(host).is_unspecified
     except ValueError:
         return False
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a socket's peer address is on this machine's loopback interface."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return False
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+        return address.ipv4_mapped.is_loopback
+    return address.is_loopback
+
+
+def is_this_machine(host: str) -> bool:
+    """Whether a host of the settings means the loopback interface."""
+    return host.lower() == "localhost" or is_loopback(host)
 
 
 class AddressError(ValueError):
@@ -97,9 +113,21 @@ def own_member(host_name: str, members: tuple[Member, ...]) -> Member:
         )
     raise AddressError(
         f"this machine's host name {host_name!r} is not among the cluster's nodes"
-        f" ({_listed(list(members))}), and a node cannot join a cluster that was founded without"
-        " it. If it is one of them, give its node_id (--id)"
+        f" ({_listed(list(members))}). If it is one of them, give its node_id (--id); a new node"
+        " gets their addresses as join (--join)"
     )
+
+
+def newcomer_host(host_name: str, members: tuple[Member, ...]) -> str:
+    """The name by which the members reach a machine that is none of them: its host name, in the
+    domain that they share. Empty if it is one, or if a host name cannot tell."""
+    hosts = [each.address.host for each in members]
+    is_unnamed = any(_is_ip_address(each) or is_this_machine(each) for each in hosts)
+    if is_unnamed or _members_named(host_name, members):
+        return ""
+    domains = {each.partition(".")[2] for each in hosts}
+    domain = domains.pop() if len(domains) == 1 and "." not in host_name else ""
+    return f"{host_name}.{domain}" if domain else host_name
 
 
 def _listed(members: list[Member]) -> str:
@@ -151,7 +179,9 @@ def _parse_member(part: str, position: int) -> Member:
     id_text, rest = part.split("=", 1) if _has_id(part) else [str(position), part]
     address_text, at_sign, zone = rest.partition("@")
     if at_sign:
-        _check_zone(zone, part)
+        if not zone:
+            raise AddressError(f"member {part!r} has an empty zone: name it or leave out the @")
+        check_zone(zone, f"member {part!r}")
     address = parse_address(address_text)
     if address.port == 0:
         raise AddressError(f"member {part!r} has port 0: other nodes need the real port")
@@ -193,11 +223,10 @@ def _check_host(host: str, whole: str) -> None:
         raise AddressError(f"address {whole!r} has a host that is no valid host name")
 
 
-def _check_zone(zone: str, part: str) -> None:
-    if not zone:
-        raise AddressError(f"member {part!r} has an empty zone: name it or leave out the @")
-    if len(zone) > _ZONE_LENGTH_MAX or not zone.isprintable() or any(c in " =@" for c in zone):
+def check_zone(zone: str, holder: str = "this node") -> None:
+    """Raises AddressError."""
+    if len(zone) > _ZONE_LENGTH_MAX or not zone.isprintable() or any(c in " =@," for c in zone):
         raise AddressError(
-            f"member {part!r} has zone {zone!r}: a zone is one word of at most "
+            f"{holder} has zone {zone!r}: a zone is one word of at most "
             f"{_ZONE_LENGTH_MAX} characters, without = and @"
         )

@@ -1,20 +1,15 @@
 """The configuration of a node: typed, and validated when it is created."""
 
-import socket
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cluster.access_config import TlsConfig, check_access, check_plain_listen, trusted_networks_of
 from cluster.addresses import (
     NODE_ID_MAX,
     Address,
-    AddressError,
     Member,
     is_every_interface,
-    own_member,
-    parse_address,
-    parse_members,
 )
 from cluster.errors import ConfigError as ConfigError
 from cluster.gate.grants import TrustedNetwork
@@ -22,6 +17,8 @@ from cluster.http_config import HttpConfig, ironflow_port_of
 from cluster.limits import Limits as Limits
 from cluster.limits import check_whole
 from cluster.peers.secret import checked_key
+from cluster.place_config import PEER_PORT_DISTANCE as PEER_PORT_DISTANCE
+from cluster.place_config import address_of, optional_address, place_of, zone_of
 from cluster.storage.wal_config import WalConfig
 from flo._sites import is_host_name
 from flo.wire.limits import NAMESPACE_BYTES_MAX
@@ -30,7 +27,6 @@ PARTITIONS_MAX = 1024
 """Maximum number of groups in a write-ahead log. Their LMDB maps share the address space."""
 
 
-PEER_PORT_DISTANCE = 500
 _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
@@ -43,11 +39,16 @@ class NodeConfig:
 
     data_dir: where the node keeps its data; created if missing.
     node_id: one of those in `members`; by default the one with this machine's host name, or 1.
+        With `join` it is the member to replace, and by default 0: the cluster gives one.
     listen: where clients connect, "host:port".
     peer_listen: where other nodes connect; by default the host of `listen` with the port that
         `members` names for this node, or the client port + 500 when it is alone.
     members: peer addresses of all founding nodes, this one included: "1=a:9500,2=b:9500@zone".
-        Without ids they count from 1. Empty: this node alone.
+        Without ids they count from 1. Empty: this node alone. Without `node_id`, a machine whose
+        host name is not among them joins them.
+    join: peer addresses of nodes of a running cluster, "a:9500,b:9500": a node with an empty
+        `data_dir` joins it. From then on the directory tells id, partitions and replication.
+    zone: the place of this node, such as a rack; replicas are kept in different zones.
     partition_count: fixed when the cluster is founded.
     replication: replicas of each partition; 3, or the number of nodes if less.
     secret: what all nodes of the cluster share; without it only local peers are accepted.
@@ -75,8 +76,7 @@ class NodeConfig:
         without the caller, as flo-js does.
     redis_databases: the namespaces that Redis clients get with SELECT instead of `redis0` to
         `redis15`, as {5: "cache"}. The same on all nodes.
-    repair: the node's data is lost, and `data_dir` is a new, empty directory: the node learns
-        from the others before it votes or acknowledges.
+    repair: has no effect, as a node with an empty `data_dir` gets new copies by itself.
     """
 
     data_dir: Path
@@ -104,6 +104,8 @@ class NodeConfig:
     limits: Limits
     wal: WalConfig
     http: HttpConfig
+    join: tuple[Address, ...]
+    zone: str
 
     def __init__(
         self,
@@ -133,16 +135,18 @@ class NodeConfig:
         limits: Limits | None = None,
         wal: WalConfig | None = None,
         http: HttpConfig | None = None,
+        join: Iterable[Address | str] | str = (),
+        zone: str = "",
     ) -> None:
         """Raises ConfigError for invalid settings."""
-        listen = _address("listen", listen)
-        own_id, peer, found = _place(node_id, listen, peer_listen, _members(members))
+        listen = address_of("listen", listen)
+        place = place_of(node_id, listen, peer_listen, members, join)
+        peer, found = place.peer_listen, place.members
         values: dict[str, object] = {
+            **place._asdict(),
             "data_dir": Path(data_dir),
-            "node_id": own_id,
             "listen": listen,
-            "peer_listen": peer,
-            "members": found,
+            "zone": zone_of(zone),
             "partition_count": partition_count,
             "replication": min(_REPLICATION, len(found)) if replication is None else replication,
             "secret": secret.encode() if isinstance(secret, str) else secret,
@@ -151,8 +155,8 @@ class NodeConfig:
             "is_open": is_open,
             "trusted_networks": trusted_networks_of(trusted_networks),
             "tls": tls,
-            "plain_listen": _optional_address("plain_listen", plain_listen),
-            "advertise": _optional_address("advertise", advertise),
+            "plain_listen": optional_address("plain_listen", plain_listen),
+            "advertise": optional_address("advertise", advertise),
             "ironflow_port": ironflow_port_of(ironflow_port, listen, peer, found),
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,
@@ -211,7 +215,7 @@ class NodeConfig:
 
     def _check_founding(self) -> None:
         ids = [member.node_id for member in self.members]
-        if not 1 <= self.node_id <= NODE_ID_MAX:
+        if not (0 if self.join else 1) <= self.node_id <= NODE_ID_MAX:
             raise ConfigError(f"node id {self.node_id} must be 1 to {NODE_ID_MAX}", "node_id")
         if self.node_id not in ids:
             raise ConfigError(
@@ -225,7 +229,7 @@ class NodeConfig:
                 f"partitions must be 1 to {PARTITIONS_MAX}, not {self.partition_count}",
                 "partition_count",
             )
-        if not 1 <= self.replication <= len(self.members):
+        if not 1 <= self.replication <= (NODE_ID_MAX if self.join else len(self.members)):
             raise ConfigError(
                 f"replication {self.replication} needs as many nodes; the cluster has"
                 f" {len(self.members)}: correct replication (--replication) or members (--cluster)",
@@ -240,10 +244,25 @@ class NodeConfig:
                 "segment_bytes",
             )
 
+    def with_place(self, own: Member, partition_count: int, replication: int) -> "NodeConfig":
+        """A copy with what the data directory tells, which may be more than settings can say."""
+        copy = replace(self)
+        members = tuple([own if each == self.own else each for each in self.members])
+        object.__setattr__(copy, "node_id", own.node_id)
+        object.__setattr__(copy, "members", members)
+        object.__setattr__(copy, "partition_count", partition_count)
+        object.__setattr__(copy, "replication", replication)
+        return copy
+
+    @property
+    def own(self) -> Member:
+        """This node's entry in `members`."""
+        return next(each for each in self.members if each.node_id == self.node_id)
+
     @property
     def own_zone(self) -> str:
         """The zone that this start gives the node; "" for none."""
-        return next((each.zone for each in self.members if each.node_id == self.node_id), "")
+        return self.zone or self.own.zone
 
     @property
     def client_address(self) -> Address:
@@ -267,8 +286,7 @@ class NodeConfig:
             return self.listen
         if len(self.members) == 1 and is_every_interface(self.members[0].address.host):
             return None
-        own = next(member for member in self.members if member.node_id == self.node_id)
-        return _on_this_machine(Address(own.address.host, self.listen.port))
+        return _on_this_machine(Address(self.own.address.host, self.listen.port))
 
 
 def _on_this_machine(address: Address) -> Address:
@@ -276,28 +294,6 @@ def _on_this_machine(address: Address) -> Address:
     if not is_every_interface(address.host):
         return address
     return address._replace(host="::1" if ":" in address.host else "127.0.0.1")
-
-
-def _address(setting: str, given: Address | str) -> Address:
-    if not isinstance(given, str):
-        return given
-    try:
-        return parse_address(given)
-    except AddressError as error:
-        raise ConfigError(str(error), setting) from error
-
-
-def _optional_address(setting: str, given: Address | str | None) -> Address | None:
-    return None if given is None else _address(setting, given)
-
-
-def _members(given: tuple[Member, ...] | str) -> tuple[Member, ...]:
-    if not isinstance(given, str):
-        return tuple(given)
-    try:
-        return parse_members(given) if given else ()
-    except AddressError as error:
-        raise ConfigError(str(error), "members") from error
 
 
 def _databases(given: object) -> tuple[tuple[int, str], ...]:
@@ -326,34 +322,3 @@ def _is_namespace(name: object) -> bool:
     if not isinstance(name, str) or not name.isprintable():
         return False
     return 0 < len(name.encode()) <= NAMESPACE_BYTES_MAX
-
-
-def _place(
-    node_id: int | None, listen: Address, peer: Address | str | None, members: tuple[Member, ...]
-) -> tuple[int, Address, tuple[Member, ...]]:
-    """The node's id, its address for other nodes, and all members."""
-    own_id = _own_id(node_id, members)
-    own = _optional_address("peer_listen", peer) or _peer_listen(listen, own_id, members)
-    return own_id, own, members or (Member(own_id, own, ""),)
-
-
-def _own_id(node_id: int | None, members: tuple[Member, ...]) -> int:
-    if node_id is not None or not members:
-        return 1 if node_id is None else node_id
-    try:
-        return own_member(socket.gethostname(), members).node_id
-    except AddressError as error:
-        raise ConfigError(str(error), "members") from error
-
-
-def _peer_listen(listen: Address, node_id: int, members: tuple[Member, ...]) -> Address:
-    """The port that the other nodes connect to, or one derived from the client port."""
-    for member in members:
-        if member.node_id == node_id:
-            return listen._replace(port=member.address.port)
-    port = listen.port + PEER_PORT_DISTANCE
-    if listen.port == 0 or port > 65_535:
-        raise ConfigError(
-            f"listen with port {listen.port} needs a peer_listen (--peer-listen)", "listen"
-        )
-    return listen._replace(port=port)

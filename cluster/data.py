@@ -22,17 +22,16 @@ from typing import TYPE_CHECKING
 import lmdb
 
 from cluster.clock import SystemClock
-from cluster.control.data_directory import DataDirectory
-from cluster.control.founding import FoundingParameters
 from cluster.control.key_file import load_keys, store_keys
 from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, StartError
+from cluster.joiner import RESTORING as RESTORING
+from cluster.joiner import open_directory
 from cluster.levels import ACCESS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
 from cluster.partition.store_pace import Rest, StorePace
-from cluster.peers.secret import secret_fingerprint
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path
@@ -53,7 +52,6 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 INITIALIZED = "initialized"
-RESTORING = "restore.part"
 _MAP_BYTES_MAX = 1 << 40
 _MAPS_BYTES = 1 << 45
 """Address space for the states of all partitions: a process has 128 TiB, and may run several nodes.
@@ -64,7 +62,7 @@ _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 
 
 class NodeData:
-    """The open data directory of a node. Raises StartError with a message for the operator."""
+    """The open data directory of a node. Raises StartError and NodeRemovedError."""
 
     can_rebuild = True
 
@@ -78,7 +76,8 @@ class NodeData:
         self._path = config.data_dir
         self._storage: DiskStorage | None = None
         try:
-            self.directory = _open_directory(config)
+            self.config, self.directory = open_directory(config)
+            """The settings with what the directory tells: id, partitions and replication."""
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
@@ -372,21 +371,6 @@ class NodeData:
 
 def snapshot_folder(data_dir: Path, number: int) -> Path:
     return data_dir / "snapshots" / f"{number:04d}"
-
-
-def _open_directory(config: "NodeConfig") -> DataDirectory:
-    if os.path.lexists(config.data_dir / RESTORING):
-        raise DataDirectoryError(
-            f"{config.data_dir} is not completely restored: let `flo restore` finish, or run the"
-            " same command again"
-        )
-    parameters = FoundingParameters(
-        members=config.members,
-        replication=config.replication,
-        partition_count=config.partition_count,
-        secret_fingerprint=secret_fingerprint(config.secret),
-    )
-    return DataDirectory(config.data_dir, config.node_id, parameters)
 
 
 def _has_segments(folder: Path) -> bool:

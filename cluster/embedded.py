@@ -67,6 +67,11 @@ class Node:
         return self._config
 
     @property
+    def node_id(self) -> int:
+        """The node's id in its cluster; a node that joins knows it only after `start`."""
+        return (self._config if self._endpoint is None else self._core.config).node_id
+
+    @property
     def endpoint(self) -> str:
         """The address for clients in other programs, "host:port"; only available after `start`."""
         if self._endpoint is None:
@@ -74,9 +79,11 @@ class Node:
         return str(self._endpoint)
 
     async def start(self) -> None:
-        """Opens the data directory and starts to serve; does not wait for other nodes.
+        """Opens the data directory and starts to serve; does not wait for other nodes. Only a new
+        node with `join` waits until its cluster has accepted it: `asyncio.timeout` limits that.
 
-        Raises StartError if the node cannot run here, and RuntimeError if it was started before.
+        Raises StartError if the node cannot run here, NodeRemovedError if its cluster has removed
+        it, and RuntimeError if it was started before.
 
         Example:
             node = cluster.Node(cluster.NodeConfig("data", listen="127.0.0.1:9100"))
@@ -96,6 +103,7 @@ class Node:
         )
         try:
             async with AsyncExitStack() as undo:
+                await self._core.join()
                 await self._start_core()
                 undo.push_async_callback(self._core.stop)
                 await self._open_client()
@@ -207,13 +215,13 @@ class Node:
     async def _open_client(self) -> None:
         from cluster.doors.local_channel import LocalConnector
 
-        host, port = self._config.client_address
+        host, port = self._core.config.client_address
         endpoint = Endpoint(host, port or self._core.client_port)
         self._connector = LocalConnector(
             endpoint,
             self._core.router,
             self._config.limits,
-            partition_count=self._config.partition_count,
+            partition_count=self._core.config.partition_count,
         )
         self._client = FloClient(str(endpoint), connector=self._connector)
         await self._client.connect()
@@ -236,7 +244,7 @@ class Node:
 
     def _raise_failure(self) -> None:
         if self._failure is not None:
-            raise NodeFailedError(str(self._failure)) from self._failure.__cause__
+            raise type(self._failure)(str(self._failure)) from self._failure.__cause__
 
     def _fail(self, failure: NodeFailedError) -> None:
         self._failure = failure

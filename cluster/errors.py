@@ -22,6 +22,13 @@ class NodeRemovedError(NodeFailedError):
     """The cluster has removed this node, so its data directory is of no use any more."""
 
 
+def removed_message(node_id: int) -> str:
+    return (
+        f"node {node_id} was removed from its cluster. Its data directory can be deleted; to add"
+        " this machine again, start it on an empty one with --join"
+    )
+
+
 class ConfigError(ValueError):
     """An invalid setting, or two incompatible ones; the message names them.
 

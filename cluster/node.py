@@ -25,13 +25,15 @@ from cluster.engine.api_port import ApiPort
 from cluster.engine.duties import Duties
 from cluster.engine.site import Site
 from cluster.engine.supervisor import EngineState, Running, Supervisor
-from cluster.errors import DataDamagedError, NodeFailedError, StartError
+from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, StartError
+from cluster.joiner import join, settled
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sources import Sources
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
 from cluster.routing.peer_handler import NodePeerHandler
+from cluster.routing.reception import Reception
 from cluster.upkeep.damage import RepairAdvice
 
 if TYPE_CHECKING:
@@ -62,7 +64,8 @@ class NodeCore:
         engine: "Callable[[Site], Running] | None" = None,
     ) -> None:
         self.config = config
-        self._advice = RepairAdvice(config, command)
+        """After `open`, with what the data directory tells: id, partitions and replication."""
+        self._command = command
         self._clock = clock or SystemClock()
         self._on_failure = on_failure
         self._failed = False
@@ -73,20 +76,33 @@ class NodeCore:
         self._tick_due = 0.0
         self.certificates: Certificates | None = None
 
+    async def join(self) -> None:
+        """Lets a new node join its cluster, however long that takes; it may be cancelled. Does
+        nothing for other nodes. Raises StartError."""
+        self._read_certificates()
+        await join(self.config)
+
     def open(self) -> None:
-        """Opens the data directory, which may take long. Raises StartError."""
-        if self.config.tls is not None:
-            self.certificates = Certificates(self.config.tls, self._clock)
+        """Opens the data directory, which may take long; a new node must `join` first. Raises
+        StartError and NodeRemovedError."""
+        self._read_certificates()
         try:
             self._data = NodeData(self.config)
         except DataDamagedError as error:
-            advice = self._advice.how_to_repair(error.partition)
-            raise StartError(f"{error}.\n{advice}") from error
+            advice = RepairAdvice(settled(self.config)[0], self._command)
+            raise StartError(f"{error}.\n{advice.how_to_repair(error.partition)}") from error
+        self.config = self._data.config
+        self._advice = RepairAdvice(self.config, self._command)
+
+    def _read_certificates(self) -> None:
+        if self.config.tls is not None and self.certificates is None:
+            self.certificates = Certificates(self.config.tls, self._clock)
 
     async def start(self) -> None:
-        """Starts to serve, after `open` if nobody has called it. Raises StartError."""
+        """Starts to serve, after `join` and `open` if nobody has called them; raises as they do."""
         self._loop = asyncio.get_running_loop()
         if not hasattr(self, "_data"):
+            await self.join()
             self.open()
         try:
             self._data.mark_initialized()
@@ -110,6 +126,7 @@ class NodeCore:
     async def stop(self) -> None:
         """Closes all connections and the data. Call `hand_over` first."""
         await self._stop_engine()
+        self._parts.dispatcher.send_away()
         await self._gateway.close()
         await self._http.close()
         if self._tick_timer is not None:
@@ -183,6 +200,23 @@ class NodeCore:
             )
         except InvariantBrokenError as error:
             raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
+        self._follow_members(topology, handler)
+        self._watch(topology, handler)
+
+    def _follow_members(self, topology: Topology, handler: NodePeerHandler) -> None:
+        def follow() -> None:
+            self._network.follow(topology.document.nodes, topology.document.is_removed)
+
+        follow()
+        topology.on_document.append(follow)
+        registry, access = self._parts.members.registry, self._parts.access
+        if registry is None or access is None:
+            raise AssertionError("only simulations have no control partition")
+        reception = Reception(topology, self._data.directory, registry, access, handler.linked)
+        self._network.on_guest = reception.receive
+
+    def _watch(self, topology: Topology, handler: NodePeerHandler) -> None:
+        config, data = self.config, self._data
         self._chronicle = Chronicle(
             topology=topology,
             look=lambda: [look_at(each) for each in self.partitions.values()],
@@ -307,8 +341,12 @@ class NodeCore:
             self._network.flush()
 
     def _fail(self, error: BaseException) -> None:
-        if not self._failed:
-            self._failed = True
-            failure = NodeFailedError(f"the node had to stop: {error}")
-            failure.__cause__ = error
-            self._on_failure(failure)
+        if self._failed:
+            return
+        self._failed = True
+        if isinstance(error, NodeRemovedError):
+            self._on_failure(error)
+            return
+        failure = NodeFailedError(f"the node had to stop: {error}")
+        failure.__cause__ = error
+        self._on_failure(failure)

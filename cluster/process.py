@@ -13,7 +13,7 @@ import uvloop
 from cluster.describe import build
 from cluster.doors.gateway import allow_files
 from cluster.engine.child import ChildEngine
-from cluster.errors import NodeFailedError, StartError
+from cluster.errors import NodeFailedError, NodeRemovedError, StartError
 from cluster.log_lines import is_json, log_to_stderr
 from cluster.node import NodeCore
 from flo._stopping import StopSignals
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
+EXIT_REMOVED = 5
+"""Service managers do not start the node again after it."""
 _COLLECT_AFTER_OBJECTS = 20_000
 """With Python's 700, the collector would walk through the requests under way again and again."""
 
@@ -52,6 +54,9 @@ def run(
     except StartError as error:
         _say_why_it_ends(error)
         return 3
+    except NodeRemovedError as removed:
+        _say_why_it_ends(removed)
+        return EXIT_REMOVED
 
 
 def _tell_nobody(_state: str) -> None:
@@ -69,6 +74,7 @@ async def _run(
             ended.set_result(failure)
 
     node = NodeCore(config, on_failure=end, command=command, engine=ChildEngine)
+    await node.join()
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))
     await node.start()
@@ -78,18 +84,20 @@ async def _run(
     gc.set_threshold(_COLLECT_AFTER_OBJECTS)
     _say(
         sys.stdout,
-        f"flo node ready: id {config.node_id}, clients {config.listen}, peers"
+        f"flo node ready: id {node.config.node_id}, clients {config.listen}, peers"
         f" {config.peer_listen}, data {config.data_dir}, {build()}",
     )
     notify("READY=1")
     failure = await ended
     notify("STOPPING=1")
-    if failure is not None:
+    if failure is not None and not isinstance(failure, NodeRemovedError):
         _say_why_it_ends(failure)
         return 3
     logger.info("stopping")
     await node.hand_over()
     await node.stop()
+    if failure is not None:
+        raise failure
     return 0
 
 

@@ -5,14 +5,12 @@ that they start in a fraction of a second.
 """
 
 import asyncio
-import socket
 import tempfile
 import threading
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from pathlib import Path
-from random import SystemRandom
 from types import TracebackType
 from typing import TypeVar
 
@@ -23,7 +21,10 @@ from cluster.config import NodeConfig
 from cluster.embedded import Node
 from cluster.engine.inline import was_busy
 from cluster.errors import StartError
-from cluster.http_config import IRONFLOW_PORT_DISTANCE
+from cluster.held_ports import HOST as HOST
+from cluster.held_ports import PORTS as PORTS
+from cluster.held_ports import HeldPorts as HeldPorts
+from cluster.held_ports import free_ports as free_ports
 from cluster.primitives.runs.record import Run, read_run
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
@@ -36,15 +37,10 @@ from flo.wire.run_ids import format_id
 from flo.wire.run_messages import RunTouch
 from flo.wire.run_terms import RunState
 
-HOST = "127.0.0.1"
 READY_TIMEOUT_S = 30.0
 _NODES = 3
 _PARTITIONS = 4
 _WAL = WalConfig(segment_bytes=5 << 20)
-PORTS = [port for port in range(10_100, 32_000) if port // IRONFLOW_PORT_DISTANCE % 2]
-"""Below the range that the kernel uses for outgoing connections: otherwise a node that dials a peer
-before it listens could be connected to itself, and occupy the peer's port. None is 123 above
-another, where a `flo node` serves Ironflow's API."""
 _FOUNDING_TRIES = 5
 _LOOK_S = 0.002
 _UNSERVED_LOOKS = 50
@@ -52,53 +48,6 @@ _UNSERVED_LOOKS = 50
 machine gives workers more time."""
 
 _T = TypeVar("_T")
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports of this machine that were free a moment ago."""
-    with HeldPorts(count) as held:
-        return held.numbers
-
-
-class HeldPorts:
-    """Free ports, reserved until `close`; a context manager.
-
-    A server can listen on them, repeatedly, if it sets SO_REUSEADDR as asyncio servers do: Linux
-    lets it share a port with sockets that do not listen.
-    """
-
-    def __init__(self, count: int) -> None:
-        self.numbers: list[int] = []
-        self._sockets: list[socket.socket] = []
-        rng = SystemRandom()
-        while len(self.numbers) < count:
-            each = socket.socket()
-            port = rng.choice(PORTS)
-            try:
-                each.bind((HOST, port))
-            except OSError:
-                each.close()
-                continue
-            # Not earlier: otherwise two reservations could share a port too.
-            each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            self._sockets.append(each)
-            self.numbers.append(port)
-
-    def close(self) -> None:
-        """Releases the ports. May be called twice."""
-        for each in self._sockets:
-            each.close()
-
-    def __enter__(self) -> "HeldPorts":
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self.close()
 
 
 class EmbeddedCluster:
@@ -151,8 +100,12 @@ class EmbeddedCluster:
         """A client over TCP, not yet connected: `async with cluster.client() as client`."""
         return FloClient(self.endpoints, namespace=namespace, timeout_ms=timeout_ms)
 
+    def add_node(self, zone: str = "") -> int:
+        """Starts a new node, which joins the others, and returns its id. Its replicas follow."""
+        return self._call(self._add_node(zone))
+
     def stop_node(self, node_id: int) -> None:
-        """Stops a node (1 to 3) cleanly; it keeps its data. Does nothing if it is stopped."""
+        """Stops a node cleanly; it keeps its data. Does nothing if it is stopped."""
         self._check(node_id)
         self._call(self._stop_node(node_id))
 
@@ -212,6 +165,22 @@ class EmbeddedCluster:
                     raise
             else:
                 return
+
+    async def _add_node(self, zone: str) -> int:
+        with HeldPorts(2) as ports:
+            config = NodeConfig(
+                tempfile.mkdtemp(prefix="joined-", dir=self._directory.name),
+                listen=f"{HOST}:{ports.numbers[0]}",
+                peer_listen=f"{HOST}:{ports.numbers[1]}",
+                join=[each.peer_listen for each in self._configs.values()],
+                zone=zone,
+                wal=_WAL,
+            )
+            node = Node(config)
+            async with asyncio.timeout(READY_TIMEOUT_S):
+                await node.start()
+        self._configs[node.node_id], self._nodes[node.node_id] = config, node
+        return node.node_id
 
     async def _start_node(self, node_id: int) -> None:
         if node_id not in self._nodes:

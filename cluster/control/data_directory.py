@@ -15,8 +15,6 @@ Once members have changed, it has two more:
 checksum. A damaged file prevents the start; it is never replaced by a new one.
 """
 
-import errno
-import fcntl
 import os
 import secrets
 from collections.abc import Mapping, Sequence
@@ -26,7 +24,23 @@ from threading import Lock
 from typing import NotRequired, TypedDict, cast
 
 from cluster.control import holdings
-from cluster.control.document import CONTROL, Document, document_of
+from cluster.control.directory_files import (
+    FOUNDING_FILE,
+    MEMBERS_FILE,
+    PEERS_FILE,
+    Owner,
+    check_empty,
+    create_directory,
+    forget_join,
+    founding_of,
+    lock_directory,
+    read_founding_file,
+    read_members,
+    unlock_directory,
+    write_founding,
+)
+from cluster.control.directory_files import read_founding as read_founding
+from cluster.control.document import CONTROL, Document
 from cluster.control.founding import (
     FoundingConfig,
     FoundingMismatch,
@@ -35,11 +49,8 @@ from cluster.control.founding import (
     found_cluster,
     listed,
 )
-from cluster.forks import forget, keep_from_children
-from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST, release_of, too_new
+from cluster.levels import ACCESS, FIRST, MEMBERS
 from cluster.storage.sealed_files import (
-    FIRST_FORMAT,
-    LEVEL_FORMAT,
     DataDirectoryError,
     Fsync,
     read_sealed,
@@ -47,29 +58,9 @@ from cluster.storage.sealed_files import (
     write_sealed,
 )
 
-_FOUNDING_FILE = "founding.json"
-_PEERS_FILE = "peers.json"
-_MEMBERS_FILE = "members.json"
-_LOCK_FILE = "lock"
-# Files that an interrupted first start, or the file system, leaves in a directory without data.
-_FIRST_FILES = (_PEERS_FILE, holdings.FILE, holdings.REPAIR_FILE, _MEMBERS_FILE)
-_HARMLESS = {
-    "lost+found",
-    _LOCK_FILE,
-    *_FIRST_FILES,
-    *(f"{name}.tmp" for name in (*_FIRST_FILES, _FOUNDING_FILE)),
-}
-
 
 class IncarnationMismatch(DataDirectoryError):
     """A known node has another data directory than when it was first seen."""
-
-
-def read_founding(directory: Path) -> FoundingConfig | None:
-    """The founding configuration in a data directory; None without one. Raises
-    DataDirectoryError."""
-    path = directory / _FOUNDING_FILE
-    return _founding_of(_read_founding_file(path)) if path.exists() else None
 
 
 class _PeerRecord(TypedDict):
@@ -103,11 +94,11 @@ class DataDirectory:
         self,
         path: Path,
         node_id: int,
-        parameters: FoundingParameters,
+        parameters: FoundingParameters | None,
         *,
         fsync: Fsync = os.fsync,
     ) -> None:
-        """Opens or creates the directory.
+        """Opens or creates the directory; without `parameters` it must exist.
 
         Raises DataDirectoryError, FoundingMismatch, or PlacementError.
         """
@@ -116,15 +107,15 @@ class DataDirectory:
         self._fsync = fsync
         self._level_lock = Lock()
         self._held_lock = Lock()
-        if node_id not in parameters.zones:
+        if parameters is not None and node_id not in parameters.zones:
             raise FoundingMismatch(
                 f"node id {node_id} is not one of the cluster's node ids "
                 f"{listed(parameters.zones)}: give the node the id it has in the member list"
             )
-        _create_directory(path, fsync)
-        self._lock_fd = _lock(path)
+        create_directory(path, fsync)
+        self._lock_fd = lock_directory(path)
         try:
-            if (path / _FOUNDING_FILE).exists():
+            if parameters is None or (path / FOUNDING_FILE).exists():
                 self._load(parameters)
             else:
                 self._create(parameters)
@@ -135,14 +126,14 @@ class DataDirectory:
     def close(self) -> None:
         """Unlocks the directory."""
         if self._lock_fd >= 0:
-            forget(self._lock_fd)
-            os.close(self._lock_fd)
+            unlock_directory(self._lock_fd)
             self._lock_fd = -1
 
     @property
     def is_new(self) -> bool:
         """Whether it has met no node yet that confirms the id of the cluster."""
-        return self.is_founder and all(each.get("unsure", False) for each in self._peers.values())
+        is_unconfirmed = all(each.get("unsure", False) for each in self._peers.values())
+        return self.is_founder and is_unconfirmed and self.document is None
 
     @property
     def is_founder(self) -> bool:
@@ -241,7 +232,7 @@ class DataDirectory:
 
     def store_document(self, document: Document) -> None:
         """Raises DataDirectoryError."""
-        self._write(_MEMBERS_FILE, document.to_json())
+        self._write(MEMBERS_FILE, document.to_json())
         self.document = document
 
     def record_met(self, node_id: int) -> None:
@@ -266,44 +257,28 @@ class DataDirectory:
         return not others or met >= len(replicas) - majority + 1
 
     def _create(self, parameters: FoundingParameters) -> None:
-        foreign = sorted({entry.name for entry in self.path.iterdir()} - _HARMLESS)
-        if foreign:
-            raise DataDirectoryError(
-                f"{self.path} has no {_FOUNDING_FILE} but holds {', '.join(foreign[:3])}: it is no "
-                "data directory, or a damaged one. Use an empty directory, or restore the file"
-            )
+        check_empty(self.path)
+        forget_join(self.path)
         self.founding = found_cluster(parameters)
         self.incarnation = secrets.token_hex(16)
         self._peers: dict[str, _PeerRecord] = {}
         self.generation = 0
         self.held = holdings.of_founder(self.founding, self.node_id)
-        for name in (holdings.FILE, _MEMBERS_FILE):
-            (self.path / name).unlink(missing_ok=True)  # Of an interrupted join.
-        self._write(_PEERS_FILE, self._peers)
+        self._write(PEERS_FILE, self._peers)
         self._write_founding(FIRST)
 
     def _write_founding(self, level: int) -> None:
-        content: dict[str, object] = {
-            "node_id": self.node_id,
-            "incarnation": self.incarnation,
-            "generation": self.generation,
-            "founding": self.founding.to_json(),
-        }
-        if level == FIRST:
-            # The first release can open this format, until the level is raised.
-            self._write(_FOUNDING_FILE, content)
-        else:
-            content |= {"level": level, "release": release_of(level)}
-            self._write(_FOUNDING_FILE, content, LEVEL_FORMAT)
+        owner = Owner(self.node_id, self.incarnation, self.generation, self.founding)
+        write_founding(self.path, owner, level, self._fsync)
 
-    def _load(self, parameters: FoundingParameters) -> None:
+    def _load(self, parameters: FoundingParameters | None) -> None:
         # A process may have died between a rename and its sync. Sync first, so that a power cut
         # cannot revert what is read here and told to others.
         try:
             sync_directory(self.path, self._fsync)
         except OSError as error:
             raise DataDirectoryError(f"cannot sync {self.path}: {error.strerror}") from error
-        content = _read_founding_file(self.path / _FOUNDING_FILE)
+        content = read_founding_file(self.path / FOUNDING_FILE)
         stored_id = cast("int", content["node_id"])
         if stored_id != self.node_id:
             raise FoundingMismatch(
@@ -312,15 +287,15 @@ class DataDirectory:
             )
         self.incarnation = cast("str", content["incarnation"])
         self.level = cast("int", content.get("level", FIRST))
-        self.founding = _founding_of(content)
-        check_founding(self.founding, parameters, self.path)
+        self.founding = founding_of(content)
+        if parameters is not None:
+            check_founding(self.founding, parameters, self.path)
         self.generation = cast("int", content["generation"])
-        self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / _PEERS_FILE))
+        self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / PEERS_FILE))
         self.held = holdings.load(self.path, self.founding, self.node_id, self.level)
         if not self.is_founder and not (self.path / holdings.FILE).exists():
             self._hold(self.held)
-        if (self.path / _MEMBERS_FILE).exists():
-            self.document = document_of(read_sealed(self.path / _MEMBERS_FILE))
+        self.document = read_members(self.path)
 
     def _hold(self, held: holdings.Holdings) -> None:
         # Earlier programs would take every replica for a founding one.
@@ -330,61 +305,9 @@ class DataDirectory:
 
     def _store_peer(self, node_id: int, record: _PeerRecord) -> None:
         peers = {**self._peers, str(node_id): record}
-        self._write(_PEERS_FILE, peers)
+        self._write(PEERS_FILE, peers)
         # Only now, as a record that could not be stored must not be used.
         self._peers = peers
 
-    def _write(
-        self, name: str, content: Mapping[str, object], file_format: int = FIRST_FORMAT
-    ) -> None:
-        write_sealed(self.path / name, content, self._fsync, file_format)
-
-
-def _read_founding_file(path: Path) -> dict[str, object]:
-    """Raises DataDirectoryError, also when the directory needs a later release."""
-    content = read_sealed(path)
-    level = cast("int", content.get("level", FIRST))
-    if level > NEWEST:
-        release = cast("str", content["release"])
-        raise DataDirectoryError(too_new(f"the data directory {path.parent}", level, release))
-    return content
-
-
-def _founding_of(content: Mapping[str, object]) -> FoundingConfig:
-    return FoundingConfig.from_json(cast("dict[str, object]", content["founding"]))
-
-
-def _create_directory(path: Path, fsync: Fsync) -> None:
-    missing = [folder for folder in (path, *path.parents) if not folder.exists()]
-    try:
-        for folder in reversed(missing):
-            folder.mkdir(exist_ok=True)
-            # Without this a crash could remove the new directory with everything synced in it.
-            sync_directory(folder.parent, fsync)
-        if not path.is_dir():
-            raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR))
-    except OSError as error:
-        raise DataDirectoryError(
-            f"cannot create the data directory {path}: {error.strerror}. Choose a directory that "
-            "this user may write"
-        ) from error
-
-
-def _lock(path: Path) -> int:
-    try:
-        fd = os.open(path / _LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
-    except OSError as error:
-        raise DataDirectoryError(
-            f"cannot write to the data directory {path}: {error.strerror}. Choose a directory "
-            "that this user may write"
-        ) from error
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except OSError as error:
-        os.close(fd)
-        raise DataDirectoryError(
-            f"the data directory {path} is in use by another process: stop that node first, or "
-            "give this one its own directory"
-        ) from error
-    keep_from_children(fd)
-    return fd
+    def _write(self, name: str, content: Mapping[str, object]) -> None:
+        write_sealed(self.path / name, content, self._fsync)

@@ -18,11 +18,11 @@ from cluster.storage.sealed_files import (
 
 logger = logging.getLogger("flo.node")
 
-_NAME = "keys.json"
+KEYS_FILE = "keys.json"
 
 
 def load_keys(directory: Path) -> KeyTable:
-    path = directory / _NAME
+    path = directory / KEYS_FILE
     if not path.exists():
         return KeyTable()
     try:
@@ -34,4 +34,4 @@ def load_keys(directory: Path) -> KeyTable:
 
 def store_keys(directory: Path, table: KeyTable) -> None:
     """Synced when this returns. Raises DataDirectoryError."""
-    write_sealed(directory / _NAME, table.to_json(), os.fsync, LEVEL_FORMAT, mode=0o600)
+    write_sealed(directory / KEYS_FILE, table.to_json(), os.fsync, LEVEL_FORMAT, mode=0o600)

@@ -22,6 +22,11 @@ def knows_tls(level: int) -> bool:
     return level >= _TLS_LEVEL
 
 
+def no_tls(error: OSError) -> str:
+    """The message for an error of `Certificate.contexts`."""
+    return f"cannot set up TLS between nodes: {error}. It needs /dev/fd, and TLS 1.3"
+
+
 class Contexts(NamedTuple):
     dialing: ssl.SSLContext
     accepting: ssl.SSLContext

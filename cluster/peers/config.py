@@ -18,7 +18,7 @@ class PeerConfig:
     identity: Identity
     listen: Address
     peers: Mapping[int, Address]
-    """Peer addresses of all other nodes."""
+    """Peer addresses of the other nodes at the start."""
     secret: bytes | None = None
     """The content of the secret file. Without it, only peers on the loopback interface are
     accepted."""

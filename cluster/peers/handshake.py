@@ -17,7 +17,7 @@ from collections.abc import Callable
 from enum import IntEnum
 from struct import Struct
 
-from cluster.peers.certificate import Certificate, knows_tls
+from cluster.peers.certificate import Certificate, knows_tls, no_tls
 from cluster.peers.identity import (
     IDENTITY_BYTES,
     SUPPLEMENT_BYTES,
@@ -168,7 +168,10 @@ class Handshake:
             raise HandshakeError("it sent our own kind of greeting back")
         accepts = self._role is Role.ACCEPTOR
         if self._certificate is not None and flags & _OFFERS_TLS:
-            self.tls = Tls(self._certificate.contexts, accepts=accepts)
+            try:
+                self.tls = Tls(self._certificate.contexts, accepts=accepts)
+            except OSError as error:
+                raise HandshakeError(no_tls(error)) from error
             self._identity += self._supplement
             self._wanted += SUPPLEMENT_BYTES
         else:

@@ -80,7 +80,7 @@ class Link(asyncio.Protocol):
         """Ping intervals since both sides have accepted each other."""
         self._silent_ticks = 0
         self._events = events
-        self._on_messages = on_messages
+        self.on_messages = on_messages
         self._limits = limits
         self._frame_room_bytes = limits.frame_bytes_max - FRAME_OVERHEAD_BYTES
         self._decoder = FrameDecoder(limits.frame_bytes_max)
@@ -118,7 +118,7 @@ class Link(asyncio.Protocol):
             self.drop(str(error))
             return
         for messages in received:
-            self._on_messages(self.node_id, messages)
+            self.on_messages(self.node_id, messages)
             if self.closing:
                 return
 

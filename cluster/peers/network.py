@@ -5,18 +5,19 @@ import errno
 import random as _random
 import secrets
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from ipaddress import IPv6Address, ip_address
 from typing import Final
 
 from cluster.addresses import Address
+from cluster.addresses import is_loopback as is_loopback
 from cluster.listening import address_of, listen, stop_listening
-from cluster.peers.certificate import Certificate, knows_tls
+from cluster.peers.certificate import Certificate, knows_tls, no_tls
 from cluster.peers.config import PeerConfig, PeerHandler
-from cluster.peers.dialing import Backoff, keep_dialing
+from cluster.peers.dialing import Dialers
 from cluster.peers.failures import REASONS, failure_of
 from cluster.peers.frames import FRAME_OVERHEAD_BYTES
+from cluster.peers.guests import GUEST, VISIT_S, Guest, OnGuest
 from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
 from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.peers.link import Link, LinkLimits
@@ -30,6 +31,7 @@ _ROOM_SHARE: Final = 8
 _YOUNG_TICKS: Final = 10
 """A connection that replaces one of this age was dialed at the same time from the other side."""
 _MINUTE_TICKS: Final = 120
+_REMOVED: Final = "it was removed from the cluster"
 _NEWS_TICKS: Final = 2
 _NEWS_LEVEL: Final = 6
 """The first level whose programs know the kind of message that `news` returns."""
@@ -76,7 +78,6 @@ class PeerNetwork:
         """By peer, since its last connection."""
         self._handler = handler
         self._timers = timers or LoopTimers()
-        self._random = random
         self._limits = LinkLimits(
             config.frame_bytes_max, config.unsent_bytes_max, config.silent_ticks_max
         )
@@ -88,27 +89,28 @@ class PeerNetwork:
         self._troubles = TroubleLog()
         self._stopping = False
         self._server: asyncio.Server | None = None
-        self._dialing: asyncio.Task[None] | None = None
+        self._dialers = Dialers(config, self._dial, self._timers, random)
+        self.on_guest: OnGuest | None = None
+        """Answers nodes that ask to join."""
         self._tick_timer: Timer | None = None
 
     async def start(self) -> None:
         """Starts to listen and to dial; returns at once. Raises ListenError."""
         config = self._config
         loop = asyncio.get_running_loop()
+        # A node alone makes its certificate when the first one asks to join.
         if self._certificate is not None and config.peers:
             try:
                 _ = self._certificate.contexts
             except OSError as failed:
-                raise ListenError(
-                    f"cannot set up TLS between nodes: {failed}. It needs /dev/fd, and TLS 1.3"
-                ) from failed
+                raise ListenError(no_tls(failed)) from failed
         try:
             self._server = await listen(
                 loop, partial(self._new_link, 0), config.listen.host, config.listen.port
             )
         except (OSError, UnicodeError) as error:
             raise _listen_error(config.listen, error) from error
-        self._dialing = loop.create_task(self._keep_dialing(), name="peer dialing")
+        self._dialers.start()
         self._schedule_tick()
 
     async def close(self) -> None:
@@ -116,20 +118,25 @@ class PeerNetwork:
         self._stopping = True
         if self._tick_timer is not None:
             self._tick_timer.cancel()
-        if self._dialing is not None:
-            self._dialing.cancel()
+        self._dialers.follow(())
         if self._server is not None:
             await stop_listening(self._server)
-        if self._dialing is not None:
-            await asyncio.wait((self._dialing,))
+        await self._dialers.ended()
         for link in tuple(self._open):
             link.drop("this node is stopping")
             await link.closed.wait()
         self._links.clear()
         if self._server is not None:
             await self._server.wait_closed()
-        if self._dialing is not None and not self._dialing.cancelled():
-            self._dialing.result()  # raises if dialing had ended because of a bug
+        self._dialers.raise_bug()
+
+    def follow(self, node_ids: Iterable[int], is_removed: Callable[[int], bool]) -> None:
+        """Keeps connections to these nodes from now on, and closes those of removed ones."""
+        if not self._stopping:
+            self._dialers.follow(node_ids)
+        for node_id, link in self._links.items():
+            if is_removed(node_id):
+                link.drop(_REMOVED)
 
     @property
     def listen_address(self) -> Address:
@@ -203,7 +210,7 @@ class PeerNetwork:
                 "it is not on the loopback interface, and without a cluster secret no other peer "
                 "is accepted: give all nodes the same secret file"
             )
-        unauthenticated = sum(not (other.established or other.expected_id) for other in self._open)
+        unauthenticated = sum(not (other.node_id or other.expected_id) for other in self._open)
         if not link.expected_id and unauthenticated > self._config.unauthenticated_max:
             return "too many connections are waiting for their handshake"
         return None
@@ -213,6 +220,10 @@ class PeerNetwork:
         node_id = link.node_id
         if link.deadline is not None:
             link.deadline.cancel()
+        if node_id == GUEST and self.on_guest is not None:
+            link.on_messages = Guest(link, self.on_guest).hear
+            link.deadline = self._timers.call_later(VISIT_S, lambda: link.drop("its time is up"))
+            return
         self._failed_dials.pop(node_id, None)
         old = self._links.get(node_id)
         if old is not None and self._crossed(old, link):
@@ -252,7 +263,8 @@ class PeerNetwork:
 
     def _report_loss(self, link: Link) -> None:
         del self._links[link.node_id]
-        self._troubles.report(f"node {link.node_id}", f"connection lost: {link.reason}")
+        if link.reason != _REMOVED:
+            self._troubles.report(f"node {link.node_id}", f"connection lost: {link.reason}")
         self._handler.on_disconnected(link.node_id)
 
     def _report_failure(self, link: Link) -> None:
@@ -287,6 +299,9 @@ class PeerNetwork:
         )
 
     def _verify(self, expected_id: int, identity: Identity) -> Refused | None:
+        if identity.node_id == GUEST:
+            is_welcome = self.on_guest is not None and not expected_id
+            return None if is_welcome else Refused(RefusalCode.UNKNOWN_NODE, "no node has the id 0")
         refused = self._handler.verify(identity)
         if refused is not None:
             return refused
@@ -297,23 +312,7 @@ class PeerNetwork:
                 f"node {own_id} expected node {expected_id} at the address where node {node_id} "
                 "answers: correct the addresses in the member list",
             )
-        if node_id not in self._config.peers:
-            return Refused(
-                RefusalCode.UNKNOWN_NODE, f"node {own_id} does not know a node {node_id}"
-            )
         return None
-
-    async def _keep_dialing(self) -> None:
-        config, own_id = self._config, self._config.identity.node_id
-        async with asyncio.TaskGroup() as group:
-            for node_id in config.peers:
-                is_higher = node_id > own_id
-                first_s, max_s = config.redial_first_s, config.redial_max_s
-                if is_higher:
-                    first_s = max_s = config.await_dial_s
-                backoff = Backoff(first_s=first_s, max_s=max_s, random=self._random)
-                dial = partial(self._dial, node_id)
-                group.create_task(keep_dialing(dial, self._timers, backoff, waits_first=is_higher))
 
     async def _dial(self, node_id: int) -> Link | None:
         """The present connection to a peer, or a new one."""
@@ -321,6 +320,8 @@ class PeerNetwork:
         if known is not None:
             return known
         addresses = self._addresses_of(node_id)
+        if not addresses:
+            return None
         address = addresses[self._failed_dials[node_id] % len(addresses)]
         self._failed_dials[node_id] += 1
         link = self._new_link(node_id)
@@ -360,17 +361,6 @@ class PeerNetwork:
         if self._news is not None and peer is not None and peer.level >= _NEWS_LEVEL:
             self.send(link.node_id, self._news())
             link.flush()
-
-
-def is_loopback(host: str) -> bool:
-    """Whether a socket's peer address is on this machine's loopback interface."""
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return False
-    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
-        return address.ipv4_mapped.is_loopback
-    return address.is_loopback
 
 
 def _listen_error(address: Address, error: OSError | UnicodeError) -> ListenError:

@@ -111,7 +111,7 @@ class NodePeerHandler:
 
     def verify(self, identity: "Identity") -> "Refused | None":
         document = self._topology.document
-        refused = self._places.refuse(identity) or admit(self._directory, identity, document)
+        refused = admit(self._directory, identity, document) or self._places.refuse(identity)
         self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
         if refused is None:
             self._upgrade.heard(identity.node_id, identity.level)

@@ -7,11 +7,12 @@ with `cluster.config` and with docs/configuration.md.
 from flo._caller import TIMEOUT_MS_MAX
 from flo.cli.config_access import ACCESS, TLS
 from flo.cli.config_client import CLIENT_ACCESS
+from flo.cli.config_members import MEMBERS
+from flo.cli.config_members import PARTITIONS_MAX as PARTITIONS_MAX
 from flo.cli.config_setting import COUNT_MAX, Kind, Setting
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
 """They name the configuration file, and are no settings themselves."""
-PARTITIONS_MAX = 1024
 
 _NODE = (
     Setting(
@@ -77,39 +78,7 @@ _NODE = (
         flag="--data-dir",
         metavar="DIR",
     ),
-    Setting(
-        "node",
-        "cluster",
-        Kind.LIST,
-        None,
-        "Peer addresses of all nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P.",
-        unset="this node alone",
-        flag="--cluster",
-        metavar="NODES",
-        parameter="members",
-    ),
-    Setting(
-        "node",
-        "partitions",
-        Kind.WHOLE,
-        8,
-        "Number of partitions; cannot be changed later.",
-        flag="--partitions",
-        metavar="N",
-        most=PARTITIONS_MAX,
-        parameter="partition_count",
-    ),
-    Setting(
-        "node",
-        "replication",
-        Kind.WHOLE,
-        None,
-        "Replicas of each partition; cannot be changed later.",
-        unset="3, or all",
-        flag="--replication",
-        metavar="N",
-        most=65_535,
-    ),
+    *MEMBERS,
     Setting(
         "node",
         "secret_file",

@@ -46,7 +46,9 @@ def _node_options(command: _C) -> _C:
 @_node_options
 @config_option
 @click.option(
-    "--repair", is_flag=True, help="Replace a lost disk: copy all data from the other nodes."
+    "--repair",
+    is_flag=True,
+    help="Has no effect: a node with an empty directory gets new copies by itself.",
 )
 @click.option("--print-config", is_flag=True, help="Print the settings as TOML and exit.")
 @click.option("--exit-with-parent", is_flag=True, hidden=True)
@@ -69,6 +71,8 @@ def node_command(
     Example: flo node --listen 0.0.0.0:9000 --data-dir /var/lib/flo \\
         --cluster flo1:9500,flo2:9500,flo3:9500 \\
         --secret-file /etc/flo/secret --access required
+    A further node: flo node --listen 10.0.0.4:9000 --data-dir /var/lib/flo \\
+        --join flo1:9500 --secret-file /etc/flo/secret --access required
     """
     signals = ctx.with_resource(StopSignals())
     need_server()
@@ -173,13 +177,14 @@ def _effective(chosen: Configuration, config: "NodeConfig") -> dict[str, Value |
     found: dict[str, Value | None] = {}
     for row in settings_of(parts):
         value = getattr(parts[row.table], row.field, chosen[row.place].value)
-        if row.field == "members":
+        is_place = row.field in ("node_id", "members", "replication")
+        if row.field in ("join", "zone", "trusted_networks") or (is_place and config.join):
+            value = chosen[row.place].value
+        elif row.field == "members":
             value = ",".join(
                 f"{each.node_id}={each.address}{each.zone and f'@{each.zone}'}"
                 for each in config.members
             )
-        elif row.field == "trusted_networks":
-            value = chosen[row.place].value
         found[row.place] = value if isinstance(value, int | float | None) else str(value)
     return found
 

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from bench.cluster_view import ask
 from cluster.config import Limits, NodeConfig
@@ -24,46 +24,58 @@ if TYPE_CHECKING:
 SEGMENT_BYTES = 512 << 10
 LOG_BYTES_MAX = 4 * SEGMENT_BYTES
 PARTITIONS = 2
+NODES_MAX = 7
 VALUE_BYTES = 4_000
 
 WAL = WalConfig(
     segment_bytes=SEGMENT_BYTES, batch_bytes_max=128 << 10, tail_bytes=64 << 10, groups_max=8
 )
-LIMITS = Limits(log_bytes_max=LOG_BYTES_MAX, value_bytes_max=32 << 10, batch_bytes_max=32 << 10)
+LIMITS = Limits(
+    log_bytes_max=LOG_BYTES_MAX,
+    value_bytes_max=32 << 10,
+    batch_bytes_max=32 << 10,
+    takeover_wait_s=0.2,
+)
 
 
 class NodesHere:
-    """Three nodes, replicated three times."""
+    """Three founding nodes, or as many as given; those with higher ids join when they start."""
 
-    def __init__(self, directory: Path) -> None:
-        self.held = HeldPorts(6)
+    def __init__(self, directory: Path, founders: int = 3) -> None:
+        self.held = HeldPorts(2 * NODES_MAX)
         ports = self.held.numbers
         self._directory = directory
-        self._listen = {n: f"127.0.0.1:{port}" for n, port in enumerate(ports[:3], 1)}
-        self._members = ",".join(f"{n}=127.0.0.1:{port}" for n, port in enumerate(ports[3:], 1))
+        self._founders = range(1, founders + 1)
+        self._listen = {n: f"127.0.0.1:{port}" for n, port in enumerate(ports[:NODES_MAX], 1)}
+        self.peers = {n: f"127.0.0.1:{port}" for n, port in enumerate(ports[NODES_MAX:], 1)}
+        self._members = ",".join(f"{n}={self.peers[n]}" for n in self._founders)
         self.running: dict[int, NodeCore] = {}
         self.failures: list[NodeFailedError] = []
 
     @property
     def endpoints(self) -> str:
-        return ",".join(self._listen.values())
+        return ",".join(self._listen[n] for n in sorted({*self._founders, *self.running}))
 
     def data_dir(self, node: int) -> Path:
         return self._directory / f"node-{node}"
 
-    async def start(self, *nodes: int, repair: bool = False) -> None:
+    def config(self, node: int, **changed: Any) -> NodeConfig:
+        place: dict[str, Any] = {"join": [self.peers[n] for n in {*self._founders, *self.running}]}
+        if node in self._founders:
+            place = {"node_id": node, "members": self._members, "partition_count": PARTITIONS}
+        settings = {
+            "data_dir": self.data_dir(node),
+            "listen": self._listen[node],
+            "peer_listen": self.peers[node],
+            "limits": LIMITS,
+            "wal": WAL,
+        }
+        return NodeConfig(**(settings | place | changed))
+
+    async def start(self, *nodes: int, **changed: Any) -> None:
+        """`changed` are arguments of `NodeConfig`."""
         for node in nodes:
-            config = NodeConfig(
-                self.data_dir(node),
-                node_id=node,
-                listen=self._listen[node],
-                members=self._members,
-                partition_count=PARTITIONS,
-                repair=repair,
-                limits=LIMITS,
-                wal=WAL,
-            )
-            starting = NodeCore(config, on_failure=self.failures.append)
+            starting = NodeCore(self.config(node, **changed), on_failure=self.failures.append)
             await starting.start()
             self.running[node] = starting
 
@@ -100,7 +112,11 @@ class NodesHere:
     async def are_level(self) -> bool:
         """Everybody that runs has applied the same, and a digest proves it."""
         for number in range(PARTITIONS):
-            partitions = [node.partitions[number] for node in self.running.values()]
+            partitions = [
+                node.partitions[number]
+                for node in self.running.values()
+                if number in node.partitions
+            ]
             if any(each.broken for each in partitions):
                 return False
             if len({each.group.applied_index for each in partitions}) > 1:
@@ -127,10 +143,10 @@ class NodesHere:
 
 
 @asynccontextmanager
-async def nodes_here(directory: Path, *start: int) -> AsyncGenerator[NodesHere]:
-    nodes = NodesHere(directory)
+async def nodes_here(directory: Path, *start: int, founders: int = 3) -> AsyncGenerator[NodesHere]:
+    nodes = NodesHere(directory, founders)
     try:
-        await nodes.start(*(start or (1, 2, 3)))
+        await nodes.start(*(start or range(1, founders + 1)))
         yield nodes
         assert not nodes.failures
     finally:

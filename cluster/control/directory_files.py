@@ -1,0 +1,207 @@
+"""The files that say which node a data directory is (`data_directory.py`), and the directory of a
+node that joins."""
+
+import errno
+import fcntl
+import os
+import secrets
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple, cast
+
+from cluster.control import holdings
+from cluster.control.document import Document, document_of
+from cluster.control.founding import FoundingConfig
+from cluster.control.joining import Welcome
+from cluster.control.key_file import KEYS_FILE, store_keys
+from cluster.forks import forget, keep_from_children
+from cluster.levels import FIRST, MEMBERS, NEWEST, release_of, too_new
+from cluster.storage.sealed_files import (
+    LEVEL_FORMAT,
+    DataDirectoryError,
+    Fsync,
+    read_sealed,
+    sync_directory,
+    write_sealed,
+)
+
+FOUNDING_FILE: Final = "founding.json"
+PEERS_FILE: Final = "peers.json"
+MEMBERS_FILE: Final = "members.json"
+_JOINING_FILE: Final = "joining.json"
+_LOCK_FILE: Final = "lock"
+# Files that an interrupted first start, or the file system, leaves in a directory without data.
+_FIRST_FILES: Final = (PEERS_FILE, holdings.FILE, holdings.REPAIR_FILE, MEMBERS_FILE, _JOINING_FILE)
+_HARMLESS: Final = {
+    "lost+found",
+    _LOCK_FILE,
+    *_FIRST_FILES,
+    *[f"{name}.tmp" for name in (*_FIRST_FILES, FOUNDING_FILE, KEYS_FILE)],
+}
+
+
+class Owner(NamedTuple):
+    """Whose directory it is: see `DataDirectory`."""
+
+    node_id: int
+    incarnation: str
+    generation: int
+    founding: FoundingConfig
+
+
+class Standing(NamedTuple):
+    node_id: int
+    founding: FoundingConfig
+    is_founder: bool
+    document: Document | None
+
+
+class NewDirectory:
+    """The locked directory of a node that asks to join. Raises DataDirectoryError.
+
+    Its incarnation is synced before the node asks, so that asking again gets the same id.
+    """
+
+    def __init__(self, path: Path, fsync: Fsync = os.fsync) -> None:
+        self._path = path
+        self._fsync = fsync
+        create_directory(path, fsync)
+        self._lock_fd = lock_directory(path)
+        try:
+            check_empty(path)
+            joining = path / _JOINING_FILE
+            stored = read_sealed(joining) if joining.exists() else {}
+            self.incarnation = cast("str", stored.get("incarnation") or secrets.token_hex(16))
+            write_sealed(joining, {"incarnation": self.incarnation}, fsync)
+        except BaseException:
+            self.close()
+            raise
+
+    def complete(self, welcome: Welcome) -> None:
+        """Makes it a data directory without replicas; `founding.json` is the last file."""
+        path, fsync = self._path, self._fsync
+        write_sealed(path / PEERS_FILE, {}, fsync)
+        write_sealed(path / holdings.FILE, holdings.Holdings({}, is_founder=False).to_json(), fsync)
+        write_sealed(path / MEMBERS_FILE, welcome.document.to_json(), fsync)
+        store_keys(path, welcome.keys)
+        owner = Owner(welcome.node_id, self.incarnation, 0, welcome.founding)
+        write_founding(path, owner, MEMBERS, fsync)
+        with suppress(OSError):  # Nobody reads it any more.
+            (path / _JOINING_FILE).unlink()
+
+    def close(self) -> None:
+        unlock_directory(self._lock_fd)
+
+
+def is_founded(directory: Path) -> bool:
+    return os.path.lexists(directory / FOUNDING_FILE)
+
+
+def read_founding(directory: Path) -> FoundingConfig | None:
+    """The founding configuration in a data directory; None without one. Raises
+    DataDirectoryError."""
+    path = directory / FOUNDING_FILE
+    return founding_of(read_founding_file(path)) if path.exists() else None
+
+
+def read_members(directory: Path) -> Document | None:
+    """The stored document of members. Raises DataDirectoryError."""
+    path = directory / MEMBERS_FILE
+    return document_of(read_sealed(path)) if path.exists() else None
+
+
+def read_standing(directory: Path) -> Standing | None:
+    """What a directory says of its node, without locking it; None if it is new. Raises
+    DataDirectoryError."""
+    if not is_founded(directory):
+        return None
+    content = read_founding_file(directory / FOUNDING_FILE)
+    node_id, founding = cast("int", content["node_id"]), founding_of(content)
+    held = holdings.load(directory, founding, node_id, cast("int", content.get("level", FIRST)))
+    return Standing(node_id, founding, held.is_founder, read_members(directory))
+
+
+def check_empty(path: Path) -> None:
+    """Raises DataDirectoryError if a directory has more than an interrupted first start leaves."""
+    names = {entry.name for entry in path.iterdir()}
+    if _JOINING_FILE in names:
+        names.discard(KEYS_FILE)
+    foreign = sorted(names - _HARMLESS)
+    if foreign:
+        raise DataDirectoryError(
+            f"{path} has no {FOUNDING_FILE} but holds {', '.join(foreign[:3])}: it is no "
+            "data directory, or a damaged one. Use an empty directory, or restore the file"
+        )
+
+
+def forget_join(path: Path) -> None:
+    """Deletes what an interrupted join has left."""
+    for name in (holdings.FILE, MEMBERS_FILE, KEYS_FILE, _JOINING_FILE):
+        (path / name).unlink(missing_ok=True)
+
+
+def write_founding(directory: Path, owner: Owner, level: int, fsync: Fsync) -> None:
+    """Raises DataDirectoryError."""
+    content: dict[str, object] = {**owner._asdict(), "founding": owner.founding.to_json()}
+    if level == FIRST:
+        # The first release can open this format, until the level is raised.
+        write_sealed(directory / FOUNDING_FILE, content, fsync)
+    else:
+        content |= {"level": level, "release": release_of(level)}
+        write_sealed(directory / FOUNDING_FILE, content, fsync, LEVEL_FORMAT)
+
+
+def read_founding_file(path: Path) -> dict[str, object]:
+    """Raises DataDirectoryError, also when the directory needs a later release."""
+    content = read_sealed(path)
+    level = cast("int", content.get("level", FIRST))
+    if level > NEWEST:
+        release = cast("str", content["release"])
+        raise DataDirectoryError(too_new(f"the data directory {path.parent}", level, release))
+    return content
+
+
+def founding_of(content: Mapping[str, object]) -> FoundingConfig:
+    return FoundingConfig.from_json(cast("dict[str, object]", content["founding"]))
+
+
+def create_directory(path: Path, fsync: Fsync) -> None:
+    missing = [folder for folder in (path, *path.parents) if not folder.exists()]
+    try:
+        for folder in reversed(missing):
+            folder.mkdir(exist_ok=True)
+            # Without this a crash could remove the new directory with everything synced in it.
+            sync_directory(folder.parent, fsync)
+        if not path.is_dir():
+            raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR))
+    except OSError as error:
+        raise DataDirectoryError(
+            f"cannot create the data directory {path}: {error.strerror}. Choose a directory that "
+            "this user may write"
+        ) from error
+
+
+def lock_directory(path: Path) -> int:
+    try:
+        fd = os.open(path / _LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+    except OSError as error:
+        raise DataDirectoryError(
+            f"cannot write to the data directory {path}: {error.strerror}. Choose a directory "
+            "that this user may write"
+        ) from error
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        os.close(fd)
+        raise DataDirectoryError(
+            f"the data directory {path} is in use by another process: stop that node first, or "
+            "give this one its own directory"
+        ) from error
+    keep_from_children(fd)
+    return fd
+
+
+def unlock_directory(fd: int) -> None:
+    forget(fd)
+    os.close(fd)
