@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 from cluster.gate import refusals
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
-from cluster.routing.leader_wait import NOT_NOW, WaitingWaiter
+from cluster.routing.leader_wait import NOT_NOW, Asked, WaitingWaiter
 from cluster.state.commands import BELOW_FLOOR, EMPTY, SESSION_UNKNOWN
 from flo.wire import messages as wire
 from flo.wire.status import Ran, Reason, Refusal
@@ -81,7 +81,9 @@ class Call(WaitingWaiter):
         "forwarded_as",
         "forwarded_to",
         "in_progress",
+        "is_sent_away",
         "is_write",
+        "may_wait_elsewhere",
         "node_session",
         "partition",
         "place",
@@ -144,6 +146,15 @@ class Call(WaitingWaiter):
         block."""
         self.waits_here: LeaderWait | None = None
         """Set while the call runs or is blocked at this node's replica."""
+        self.may_wait_elsewhere = False
+        """It blocks for Flo's client, which goes on at another node after a refusal."""
+        self.is_sent_away = False
+
+    def asked(self, now: float) -> Asked:
+        """A blocking call as a leader gets it."""
+        triple, wait_s = (self.session, self.sequence, self.floor), self.wait_until - now
+        is_new = not (self.ambiguous or self.renewed)
+        return Asked(self.code, triple, self.args, self.is_write, wait_s, is_new=is_new)
 
     # --- Waiter ---
 
@@ -165,9 +176,9 @@ class Call(WaitingWaiter):
                 )
             )
         elif code in NOT_NOW and self.waits and not (self.wait_until or self.ambiguous):
-            self.finish((EMPTY, self.args))  # It was refused after `stop_waiting`.
+            self._finish_empty((EMPTY, self.args))  # It was refused after `stop_waiting`.
         elif code == EMPTY:
-            self.finish(result if len(result) > 1 else (EMPTY, self.args))
+            self._finish_empty(result if len(result) > 1 else (EMPTY, self.args))
         elif isinstance(code, int) and code in refusals.TURNED_AWAY:
             text = result[1] if len(result) > 1 else None
             message = text.decode() if isinstance(text, bytes) else refusals.TURNED_AWAY[code]
@@ -204,7 +215,16 @@ class Call(WaitingWaiter):
         elif self.in_progress:
             self.dispatcher.stop_elsewhere(self)
         elif not self.ambiguous:
-            self.finish((EMPTY, self.args))
+            self._finish_empty((EMPTY, self.args))
+
+    def send_away(self) -> None:
+        """This node stops. If the client can go on at another one, the call waits neither for data
+        nor for a majority: the client's other requests wait until its connection closes."""
+        if self.alone_until != inf:
+            self.alone_until = 0.0
+        if self.may_wait_elsewhere and self.wait_until:
+            self.is_sent_away = True
+            self.stop_waiting()
 
     def cancel(self) -> None:
         """Ends the call without an answer. This does not undo a command that ran."""
@@ -227,6 +247,9 @@ class Call(WaitingWaiter):
         if self.ambiguous:
             return refusals.answer_lost(f"{message}; an earlier try may have taken effect")
         return Refusal(reason, Ran.NO, message)
+
+    def _finish_empty(self, result: Result) -> None:
+        self.finish(refusals.STOPPING if self.is_sent_away else result)
 
     def _heard(self) -> None:
         self.in_progress = False

@@ -216,6 +216,11 @@ class Dispatcher(CallOwner):
         for call in self._deadlines.calls():
             call.expire()
 
+    def send_away(self) -> None:
+        """Call it when this node stops; see `Call.send_away`."""
+        for call in self._deadlines.calls():
+            call.send_away()
+
     def leader_of(self, partition: int) -> NodeId:
         """The leader as far as this node knows, 0 if unknown."""
         local = self._partitions.get(partition)
@@ -304,6 +309,7 @@ class Dispatcher(CallOwner):
         self._deadlines.set(call, now + timeout_s)
         if wait_s:
             call.waits = True
+            call.may_wait_elsewhere = context is not None and context.pings
             # The result, or the end of the wait, must arrive before the deadline.
             call.wait_until = now + min(wait_s, timeout_s - min(_MARGIN_S, timeout_s / 10))
         return call
@@ -354,12 +360,8 @@ class Dispatcher(CallOwner):
         self._request_turn(call.partition)
 
     def _wait(self, local: "LocalPartition", call: Call) -> None:
-        triple = (call.session, call.sequence, call.floor)
-        wait_s = call.wait_until - self.clock.monotonic()
-        is_new = not (call.ambiguous or call.renewed)
-        asked = Asked(call.code, triple, call.args, call.is_write, wait_s, is_new=is_new)
         call.in_progress = True
-        call.waits_here = self.wait_here(local, asked, call)
+        call.waits_here = self.wait_here(local, call.asked(self.clock.monotonic()), call)
         call.waits_here.start()
 
     def _follows(self, partition: int, node: NodeId) -> bool:
