@@ -13,6 +13,8 @@ from cluster.control.balance import evening_moves, lowest
 from cluster.control.document import CONTROL, LEAVING, Document, Placement
 
 CONTROL_VOTERS_MAX: Final = 5
+_SCATTER: Final = 40_503
+_PRIME: Final = 65_537
 
 
 def planned(document: Document, away: Collection[int] = ()) -> Document:
@@ -131,7 +133,10 @@ class _Replicas:
     def _move(self, giver: int, taker: int) -> None:
         bits = self._movable(giver, taker)
         bits = bits & self._held[taker] or bits
-        number = lowest(bits & ~self._held[giver] or bits)
+        bits = bits & ~self._held[giver] or bits
+        # If each new node took the first ones, they would all hold the same partitions.
+        start = (taker * _SCATTER + self._load[taker]) * _SCATTER % _PRIME % len(self._sets)
+        number = lowest(bits >> start << start or bits)
         nodes, bit = self._sets[number], 1 << number
         nodes.remove(giver)
         self._crowds[self._zones[giver]][self._sharing(giver, nodes)] ^= bit

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 import click
 
 from flo._display import moment, span
-from flo.cli import cluster_changes, output, overview
+from flo.cli import cluster_changes, cluster_steps, output, overview
 from flo.cli.cluster_calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
 from flo.cli.connecting import with_client
 from flo.cli.groups import Group
@@ -13,6 +13,7 @@ from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.overview import Object, Partition, Replica, Views
 from flo.cli.settings import Settings, global_options, pass_settings
 from flo.client import FloClient
+from flo.wire.member_messages import PlanStep
 
 if TYPE_CHECKING:
     from cluster.findings import Finding
@@ -50,18 +51,21 @@ def status(settings: Settings, *, check: bool) -> None:
     Asks every node that can be reached. Those that answer also tell what they know of the others,
     so one node is enough: "connected" is a node that runs, but cannot be reached from here. LAG:
     committed log entries that a replica has not applied yet. WAITING: its unanswered requests.
-    Problems follow, each with what to do.
+    Nodes that drain or leave, and partitions that move, follow; then problems, each with what to
+    do.
 
     The exit code is 0 when any node answered; with --check, 1 if a partition has no leader.
 
     \b
     JSON: {"cluster_id", "node_count", "partition_count", "replication",
       "nodes": [{"id", "zone", "client_address", "peer_address", "reachable", "connected", "error",
-        "version", "build"}],
+        "version", "build", "state"}],
       "partitions": [{"partition", "leader", "term", "missing": [ids],
         "replicas": [{"node", "role", "term", "commit_index", "applied_index", "last_index",
           "takes_part", "disk_full", "broken", "commands", "reads", "level", "learning", "waiting",
-          "time_ahead_ms", "time_ahead_by", "lag"}]}],
+          "time_ahead_ms", "time_ahead_by", "votes", "copied_bytes", "copy_bytes", "lag"}]}],
+      "plan": {"version", "replication", "level", "held",
+        "moving": [{"partition", "voters", "learners", "planned", "planned_voters"}]} or null,
       "upgrade": text or null, "last_backup": {"at_ms", "every_ms"} or null, "problems": [texts],
       "findings": [{"code", "severity", "sentence", "advice", "nodes": [ids],
         "partitions": [numbers]}]}
@@ -86,12 +90,13 @@ def status(settings: Settings, *, check: bool) -> None:
 
 
 def _document(views: Views, partitions: list[Partition], found: "list[Finding]") -> Object:
-    nodes = overview.nodes(views.first)
+    best = overview.best_informed(views)
+    nodes = overview.nodes(best)
     return {
         "cluster_id": views.first.get("cluster_id"),
         "node_count": len(nodes),
         "partition_count": views.first.get("partition_count"),
-        "replication": views.first.get("replication"),
+        "replication": best.get("replication"),
         "nodes": [
             {
                 "id": node.get("id"),
@@ -103,6 +108,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
                 "error": views.errors.get(overview.number(node, "id")),
                 "version": views.program(overview.number(node, "id"), "version"),
                 "build": views.program(overview.number(node, "id"), "build"),
+                "state": node.get("state") or "active",
             }
             for node in nodes
         ],
@@ -118,6 +124,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
             }
             for each in partitions
         ],
+        "plan": best.get("plan"),
         "upgrade": overview.pending_upgrade(views),
         "last_backup": overview.newest_cut(views).last_backup(),
         "problems": [each.sentence for each in found],
@@ -126,7 +133,8 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
 
 
 def _print(views: Views, partitions: list[Partition], found: "list[Finding]") -> None:
-    first, nodes = views.first, overview.nodes(views.first)
+    first = overview.best_informed(views)
+    nodes = overview.nodes(first)
     click.echo(
         f"cluster {first.get('cluster_id')}: {len(nodes)} nodes,"
         f" {first.get('partition_count')} partitions, replication {first.get('replication')}\n"
@@ -144,6 +152,7 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
         align=(">", ">", "<", ">", ">", ">", ">", ">", ">"),
         colours=_COLOURS,
     )
+    _print_changes(views)
     away = [node for node in views.errors if views.is_there(node)]
     if away:
         click.echo("\nconnected to the cluster, but not reachable from here:")
@@ -164,6 +173,26 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
         click.echo(f"    {each.advice}")
 
 
+def _print_changes(views: Views) -> None:
+    plan, sentences = overview.plan(views), overview.changes(views)
+    if sentences:
+        click.echo("\n" + "\n".join(sentences))
+    if plan.moving:
+        click.echo()
+        cluster_steps.print_steps(
+            PlanStep(
+                each.partition,
+                each.voters,
+                each.learners,
+                each.planned_voters,
+                each.planned[len(each.planned_voters) :],
+            )
+            for each in plan.moving
+        )
+    if plan.is_held:
+        click.echo("\nthe level is held: see `flo cluster upgrade`")
+
+
 def _node_row(node: Object, views: Views, partitions: list[Partition]) -> tuple[object, ...]:
     node_id = overview.number(node, "id")
     own = [
@@ -174,12 +203,15 @@ def _node_row(node: Object, views: Views, partitions: list[Partition]) -> tuple[
     ]
     is_known = node_id in views.documents or node_id in views.told
     state = "connected" if views.is_there(node_id) else "unreachable"
+    state = "up" if node_id in views.documents else state
+    if node.get("state") not in (None, "active"):
+        state += f" ({node['state']})"
     return (
         node_id,
         node.get("zone") or "-",
         node.get("client_address") or "-",
         node.get("peer_address") or "-",
-        "up" if node_id in views.documents else state,
+        state,
         sum(each.leader == node_id for each in partitions) if is_known else "-",
         len(own) if is_known else "-",
         sum(each.lag(replica) for each, replica in own) if is_known else "-",
@@ -224,4 +256,7 @@ def _role(replica: Replica) -> str:
         return f"{replica.role} (takes no part)"
     if replica.broken is not None:
         return f"{replica.role} (stopped)"
-    return f"{replica.role} (learning)" if replica.learning else replica.role
+    if replica.learning:
+        share = f", {replica.copied_bytes / replica.copy_bytes:.0%}" if replica.copy_bytes else ""
+        return f"{replica.role} (learning{share})"
+    return replica.role if replica.votes else f"{replica.role} (no vote)"

@@ -69,7 +69,15 @@ from flo.wire.worker_messages import (
     WorkerProcess,
     WorkerRegister,
 )
-from tests.property import wire_access, wire_backup, wire_keys, wire_queues, wire_runs, wire_streams
+from tests.property import (
+    wire_access,
+    wire_backup,
+    wire_keys,
+    wire_members,
+    wire_queues,
+    wire_runs,
+    wire_streams,
+)
 
 NO_NUL = st.integers(1, 255)
 
@@ -217,7 +225,8 @@ def sent(body: Body, context: CallContext | None, revision: int) -> Request:
     | wire_runs.V1_ONLY
     | wire_access.COMMON
     | wire_access.V1_ONLY
-    | wire_backup.V1_ONLY,
+    | wire_backup.V1_ONLY
+    | wire_members.V1_ONLY,
     CONTEXTS,
 )
 def test_v1_requests(body: Body, context: CallContext | None) -> None:
@@ -400,6 +409,6 @@ def test_every_operation_is_tried(code: int) -> None:
     tried_v1 |= {ExportRead, ImportRows} | wire_runs.TRIED_V1 | wire_access.TRIED_V1
     tried |= wire_queues.TRIED | wire_streams.TRIED | wire_runs.TRIED | wire_access.TRIED
     tried_v1 |= wire_keys.TRIED_V1 | wire_queues.TRIED_V1 | wire_streams.TRIED_V1
-    tried_v1 |= wire_backup.TRIED_V1
+    tried_v1 |= wire_backup.TRIED_V1 | wire_members.TRIED_V1
     assert OPS[code].request in tried | tried_v1
     assert OPS[code].v2 is None or OPS[code].request in tried

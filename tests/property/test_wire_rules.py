@@ -46,9 +46,17 @@ from flo.wire.run_messages import Expected, Lease, Post, Served, Settings
 from flo.wire.run_rules import Rules
 from flo.wire.worker_messages import WorkerProcess
 from tests.builds import interpreted_only
-from tests.property import test_wire_round_trip, wire_backup, wire_queues, wire_runs, wire_streams
+from tests.property import (
+    test_wire_round_trip,
+    wire_backup,
+    wire_members,
+    wire_queues,
+    wire_runs,
+    wire_streams,
+)
 from tests.unit.wire.vectors_access import EXAMPLES as OF_ACCESS
 from tests.unit.wire.vectors_backup import EXAMPLES as OF_BACKUPS
+from tests.unit.wire.vectors_members import EXAMPLES as OF_MEMBERS
 from tests.unit.wire.vectors_runs import NEW_STEP, NOTE, PUT, RULES, RUN, RUNS, SETTINGS, START
 
 VALUE_MAX = 250
@@ -169,7 +177,7 @@ def outcome(check, body):
 
 
 def good(request):
-    for examples in (RUNS, OF_ACCESS, OF_BACKUPS):
+    for examples in (RUNS, OF_ACCESS, OF_BACKUPS, OF_MEMBERS):
         if OP_OF_REQUEST[request].name in examples:
             return examples[OP_OF_REQUEST[request].name][0]
     hints = get_type_hints(request)
@@ -201,7 +209,7 @@ def requests(draw):
         for module in (test_wire_round_trip, wire_queues, wire_runs, wire_streams)
         for strategy in (module.COMMON, module.V1_ONLY)
     ]
-    body = draw(st.one_of(*valid, wire_backup.V1_ONLY))
+    body = draw(st.one_of(*valid, wire_backup.V1_ONLY, wire_members.V1_ONLY))
     hints = get_type_hints(type(body))
     for field in draw(st.lists(st.sampled_from(body._fields), max_size=3)) if hints else ():
         body = body._replace(**{field: draw(st.sampled_from(VALUES[hints[field]]))})

@@ -82,6 +82,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
                 "error": None,
                 "version": "0.2.0 (commit 1234567)",
                 "build": "compiled",
+                "state": "active",
             },
             {
                 "id": 2,
@@ -93,9 +94,11 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
                 "error": why,
                 "version": None,
                 "build": None,
+                "state": "active",
             },
         ],
         "upgrade": "level 4, of Flo 0.2.0: in 60 s",
+        "plan": None,
         "last_backup": None,
         "problems": [f"node 2 is unreachable: {why}", learning],
     }
@@ -131,11 +134,27 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
                     "waiting": 3,
                     "time_ahead_ms": 0,
                     "time_ahead_by": 0,
+                    "votes": True,
+                    "copied_bytes": 0,
+                    "copy_bytes": 0,
                     "lag": 0,
                 }
             ],
         }
     ]
+
+
+def test_status_shows_who_leaves_and_what_moves(run: Run, cluster: FakeCluster) -> None:
+    document = _status(cluster)
+    document["nodes"][1]["state"] = "leaving"
+    move = {"partition": 0, "voters": [2], "learners": [], "planned": [1], "planned_voters": [1]}
+    plan = {"version": 1, "replication": 1, "level": 14, "held": True, "moving": [move]}
+    cluster.nodes[0].status = {**document, "plan": plan}
+    printed = run("cluster", "status").stdout
+    assert "unreachable (leaving)" in printed
+    assert "move from node 2 to 1, node 1 leads" in printed
+    assert "the level is held" in printed
+    assert json.loads(run("cluster", "status", "--format", "json").stdout)["plan"] == plan
 
 
 def test_a_document_of_another_kind_is_refused(run: Run, cluster: FakeCluster) -> None:

@@ -55,6 +55,7 @@ from tests.unit.wire import (
     vectors_export,
     vectors_group,
     vectors_kv,
+    vectors_members,
     vectors_namespaces,
     vectors_queue,
     vectors_runs,
@@ -109,6 +110,7 @@ EXAMPLES = {
     **vectors_workflow.EXAMPLES,
     **vectors_access.EXAMPLES,
     **vectors_backup.EXAMPLES,
+    **vectors_members.EXAMPLES,
 }
 
 REQUESTS = load("requests.jsonl", {})
@@ -127,6 +129,7 @@ OWN = [
     *load("own_workflows.jsonl", CODES),
     *load("own_access.jsonl", CODES),
     *load("own_backup.jsonl", CODES),
+    *load("own_members.jsonl", CODES),
 ]
 OWN_REQUESTS = [vector for vector in OWN if vector.row["kind"] == "request"]
 OWN_RESPONSES = [vector for vector in OWN if vector.row["kind"] == "response"]

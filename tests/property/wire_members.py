@@ -1,0 +1,20 @@
+"""Strategies for the requests about members."""
+
+from hypothesis import strategies as st
+
+from flo.wire import member_messages as members
+
+_ZONE = st.tuples(st.integers(1, members.NODE_ID_MAX), st.binary(max_size=64))
+_OWN = {
+    members.MembersChange: (
+        st.integers(members.REMOVE, members.RESUME),
+        st.integers(0, members.NODE_ID_MAX),
+        st.integers(0, members.REPLICATION_MAX),
+        st.lists(_ZONE, max_size=3).map(tuple),
+        st.booleans(),
+    ),
+    members.MembersRead: (),
+}
+
+V1_ONLY = st.one_of([st.builds(kind, *fields) for kind, fields in _OWN.items()])
+TRIED_V1 = set(_OWN)

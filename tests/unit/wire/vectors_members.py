@@ -1,0 +1,17 @@
+"""What `own_members.jsonl` says in our own types."""
+
+from flo.wire import member_messages as members
+
+_STEP = members.PlanStep(7, (1, 2, 3), (), (1, 2, 4), (5,))
+_NODE = members.MemberRow(3, "leaving", "a:9000", True, 14)
+
+EXAMPLES = {
+    "cluster.change": (
+        members.MembersChange(members.SET, 0, 4, ((3, b"b"),), True),
+        members.MembersChanged(True, (_STEP,), ("a note",)),
+    ),
+    "cluster.members": (
+        members.MembersRead(),
+        members.MembersState(True, (_NODE,), (_STEP,), (1, 2), 1, 13, 14, 14, False, "in 5 s"),
+    ),
+}
