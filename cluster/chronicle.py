@@ -186,7 +186,9 @@ class Chronicle:
         led: dict[str, list[int]] = {}
         levels: dict[int, list[int]] = {}
         self._seen = {
-            each.partition: self._seen.get(each.partition, Look(each.partition, 0, 0, learning=True))
+            each.partition: self._seen.get(
+                each.partition, Look(each.partition, 0, 0, learning=True)
+            )
             for each in looks
         }
         for each in looks:

@@ -95,7 +95,7 @@ class DiskWatch:
         )
 
     def snapshot_bytes(self) -> int:
-        newest = [each.latest for each in self._sources.data.snapshots.values()]
+        newest = [each.latest for each in list(self._sources.data.snapshots.values())]
         return sum(each.size for each in newest if each is not None)
 
     def _slow_percent(self) -> int:

@@ -63,7 +63,7 @@ METRICS: tuple[Metric, ...] = (
         "flo_raft_spare_voters",
         "gauge",
         _PARTITION,
-        "How many more replicas may fail; negative if too many have",
+        "How many more voters may fail; negative if too many have",
     ),
     Metric(
         "flo_partition_commands_total", "counter", _PARTITION, "Commands that this replica applied"

@@ -3,10 +3,15 @@
 import logging
 import os
 import shlex
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from cluster.control.directory_files import read_members
+from cluster.control.document import Document, founding_document
+from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.state.errors import CorruptState
+from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalDamaged
 
 if TYPE_CHECKING:
@@ -17,6 +22,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 _RESTORE = "`flo restore DIR --data-dir NEW`"
+_VOTERS_TO_SPARE_ONE = 3
+_JOIN_MAX = 3
 
 
 def state_folder(data_dir: Path, partition: int) -> Path:
@@ -50,21 +57,51 @@ class RepairAdvice:
                 f"  {command}",
                 "If the same is said again:",
             ]
-        if self._config.replication > 1:
-            again = command if "--repair" in shlex.split(command) else f"{command} --repair"
-            lines += [
-                "Rebuild the node from the others; until it has learnt, they must all be up:",
-                _move_away(data_dir),
-                f"  {again}",
-                "If the others are lost for good, make a new cluster from a backup, or from the"
-                f" data directories that are left: {_RESTORE}",
-            ]
-        else:
+        document, own = self._members(), self._config.node_id
+        held = [each for each in document.plan.values() if own in each.voters]
+        if any(len(each.nodes) == 1 for each in held):
             lines.append(
                 "No other node has its data: put an intact copy of the damaged file back, or make"
                 f" a new cluster from a backup: {_RESTORE}"
             )
+        elif any(each.voter_count < _VOTERS_TO_SPARE_ONE for each in held):
+            lines.append(
+                "The other nodes have no majority without it: put an intact copy of the damaged"
+                " file back, or make a new cluster from a backup, or from their data directories:"
+                f" {_RESTORE}"
+            )
+        else:
+            lines += [
+                "Let it get new copies from the others, which must stay up until it is ready:",
+                _move_away(data_dir),
+                f"  {self._start_empty(document)}",
+                "If the others are lost for good, make a new cluster from a backup, or from the"
+                f" data directories that are left: {_RESTORE}",
+            ]
         return "\n".join(lines)
+
+    def _members(self) -> Document:
+        """As the data directory has them, or the settings if it cannot tell."""
+        config = self._config
+        with suppress(DataDirectoryError):
+            stored = read_members(config.data_dir)
+            if stored is not None:
+                return stored
+        count = min(config.replication, len(config.members))
+        parameters = FoundingParameters(config.members, count, config.partition_count)
+        return founding_document(found_cluster(parameters))
+
+    def _start_empty(self, document: Document) -> str:
+        """Without these options, a node that has founded the cluster alone would found another
+        one, and one that has joined would get a new id."""
+        config, command = self._config, self._command
+        words = [each.partition("=")[0] for each in shlex.split(command)]
+        if not config.join and len(config.members) == 1:
+            others = [e.address for at, e in document.nodes.items() if at != config.node_id]
+            command += f" --join {shlex.quote(','.join(filter(None, others[:_JOIN_MAX])))}"
+        elif not config.join:
+            return command
+        return command if "--id" in words else f"{command} --id {config.node_id}"
 
     def tell_broken(self, partitions: "Mapping[int, BreakablePartition]") -> None:
         """Logs the advice once for each replica that stopped because of damage."""

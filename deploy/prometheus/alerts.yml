@@ -29,6 +29,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a partition has no leader"
           description: "Run `flo doctor`. To do: start the missing nodes; if they are lost for good, make a new cluster with `flo restore`, from a backup or from the data directories that are left."
+      - alert: FloNoControlLeader
+        expr: max by (job, code) (flo_findings{code="no_control_leader"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: the control partition has no leader"
+          description: "Run `flo doctor`. To do: start the missing nodes; until then members and API keys cannot be changed."
       - alert: FloReplicaStopped
         expr: max by (job, code) (flo_findings{code="replica_stopped"}) > 0
         for: 5m
@@ -55,7 +64,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: the others do not know a data directory"
-          description: "Run `flo doctor`. To do: start the node with its former data directory, or with `flo node --repair`."
+          description: "Run `flo doctor`. To do: start the node with its former data directory, or on an empty one."
       - alert: FloNoSpareVoter
         expr: max by (job, code) (flo_findings{code="no_spare_voter"}) > 0
         for: 5m
@@ -64,7 +73,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: another failure would stop a partition"
-          description: "Run `flo doctor`. To do: bring the missing node back, and stop no other until then."
+          description: "Run `flo doctor`. To do: start the missing node, or add a node and run `flo cluster remove`; stop no other until then."
       - alert: FloReplicaLearning
         expr: max by (job, code) (flo_findings{code="replica_learning"}) > 0
         for: 5m
@@ -74,6 +83,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a replica is copied after a lost disk"
           description: "Run `flo doctor`. To do: keep the other nodes running until it has caught up."
+      - alert: FloUpgradeAwaited
+        expr: max by (job, code) (flo_findings{code="upgrade_awaited"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a new replica cannot vote before a held or incomplete upgrade has ended"
+          description: "Run `flo doctor`. To do: start the newest release on all nodes, and run `flo cluster upgrade --now`."
       - alert: FloReplicaBehind
         expr: max by (job, code) (flo_findings{code="replica_behind"}) > 0
         for: 5m
@@ -90,8 +108,17 @@ groups:
           severity: warning
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a snapshot for a replica has got no further for a minute"
-          description: "Run `flo doctor`. To do: free space for a snapshot on both nodes, and check the network between them."
+          summary: "{{ $labels.job }}: a copy has got no further for a minute, or its node is away"
+          description: "Run `flo doctor`. To do: start the node; free space for a snapshot on both nodes, and check the network between them."
+      - alert: FloZoneShared
+        expr: max by (job, code) (flo_findings{code="zone_shared"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: two replicas are in one zone, while another zone has none"
+          description: "Run `flo doctor`. To do: run `flo cluster rebalance`."
       - alert: FloPartitionOverloaded
         expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
         for: 5m

@@ -22,8 +22,8 @@ async def one(tmp_path: Path) -> AsyncIterator[Watched]:
 
 @pytest.fixture
 async def three(tmp_path: Path) -> AsyncIterator[Watched]:
-    """Three nodes, ready."""
-    async with Watched(tmp_path, 3) as nodes:
+    """Three nodes, ready. Node 4 can join them."""
+    async with Watched(tmp_path, 3, joining=1) as nodes:
         await nodes.start(1, 2, 3)
         await nodes.ready()
         yield nodes

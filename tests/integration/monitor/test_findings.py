@@ -22,12 +22,13 @@ from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
 from tests.integration.monitor import test_backups as of_backups
+from tests.integration.monitor import test_members as of_members
 from tests.integration.monitor.watched import ACTING, Watched, repeating, until
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
 
 
 def test_every_row_has_its_test() -> None:
-    tests = {*globals(), *vars(of_access), *vars(of_backups)}
+    tests = {*globals(), *vars(of_access), *vars(of_backups), *vars(of_members)}
     assert not [row.code for row in TABLE if f"test_{row.code}" not in tests]
 
 
@@ -68,7 +69,7 @@ async def test_no_spare_voter(three: Watched) -> None:
     await three.stop(3)
     async with three.finding("no_spare_voter", "partitions 0 and 1: no spare") as found:
         assert [each.value for each in (await three.scrape()).of("flo_raft_spare_voters")] == [0, 0]
-        assert found["advice"].startswith("bring back node 3")
+        assert found["advice"].startswith("start node 3, or add a node and run `flo cluster")
         await three.start(3)
 
 
@@ -108,28 +109,30 @@ async def test_not_connected(three: Watched, fault: pytest.MonkeyPatch) -> None:
 
 
 async def test_not_accepted(three: Watched) -> None:
-    await three.stop(3)
-    shutil.rmtree(three.data_dir(3))
+    await three.stop(2, 3)
+    former = three.data_dir(3).rename(three.data_dir(3).with_suffix(".former"))
+    # Node 1 keeps the place of the former directory.
+    three.running[1]._parts._handler._places._wait_s = 3600
     await three.start(3)
-    async with three.finding(
-        "not_accepted", "node 3 does not take part: not enough", at=3
-    ) as found:
+    async with three.finding("not_accepted", "node 3 does not take part", at=3):
         assert any("node 3 does not take part" in each for each in three.issues(3))
-        assert "empty one with `flo node --repair`" in found["advice"]
         await three.stop(3)
         shutil.rmtree(three.data_dir(3))
-        await three.start(3, repair=True)
+        former.rename(three.data_dir(3))
+        await three.start(2, 3)
     await three.ready()
 
 
 async def test_replica_learning(three: Watched) -> None:
     await three.stop(2, 3)
     shutil.rmtree(three.data_dir(3))
-    await three.start(3, repair=True)
+    await three.start(3)
     async with three.finding("replica_learning", "node 3 is being repaired", at=3) as found:
         assert three.issues(3)
         assert found["advice"].startswith("keep the other nodes running")
         await three.start(2)
+    await three.ready()
+    assert all(each.group.members.votes for each in three.running[3].partitions.values())
 
 
 async def test_releases_differ(three: Watched, fault: pytest.MonkeyPatch) -> None:

@@ -2,16 +2,19 @@
 
 import asyncio
 import json
+import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import replace
 from pathlib import Path
 
 from click.testing import CliRunner, Result
 from prometheus_client.parser import text_string_to_metric_families
 
 from cluster.config import Limits, NodeConfig
+from cluster.errors import NodeRemovedError
 from cluster.node import NodeCore
 from cluster.testing import HeldPorts
 from flo import FloClient, FloError
@@ -50,12 +53,16 @@ class Scrape:
 
 
 class Watched:
-    def __init__(self, directory: Path, count: int) -> None:
+    def __init__(self, directory: Path, founders: int, *, joining: int = 0) -> None:
+        """The nodes after the `founders` join when they are started, which must be in order."""
+        count = founders + joining
+        self._founders = founders
         self._held = HeldPorts(2 * count)
         self.ports = dict(enumerate(self._held.numbers[:count], 1))
         self.peer_ports = dict(enumerate(self._held.numbers[count:], 1))
         self.clocks = {node: SetClock() for node in self.ports}
         self.running: dict[int, NodeCore] = {}
+        self.takeover_wait_s = 0.1
         self._directory = directory
         self._failures: list[Exception] = []
 
@@ -65,7 +72,7 @@ class Watched:
     async def __aexit__(self, *_: object) -> None:
         await self.stop(*self.running)
         self._held.close()
-        assert not self._failures
+        assert not [each for each in self._failures if not isinstance(each, NodeRemovedError)]
 
     @property
     def endpoints(self) -> str:
@@ -77,19 +84,20 @@ class Watched:
     def client(self, timeout_ms: int = 30_000) -> FloClient:
         return FloClient(self.endpoints, timeout_ms=timeout_ms)
 
-    async def start(
-        self, *nodes: int, repair: bool = False, limits: Limits = LIMITS, engine=None
-    ) -> None:
+    async def start(self, *nodes: int, limits: Limits = LIMITS, engine=None, **settings) -> None:
+        peers = {node: f"127.0.0.1:{port}" for node, port in self.peer_ports.items()}
+        founders = ",".join(f"{n}={peers[n]}" for n in range(1, self._founders + 1))
         for node in nodes:
+            place = {"node_id": node, "members": founders, "partition_count": PARTITIONS}
+            if node > self._founders:
+                place = {"peer_listen": peers[node], "join": [peers[n] for n in self.running]}
             config = NodeConfig(
                 self.data_dir(node),
-                node_id=node,
                 listen=f"127.0.0.1:{self.ports[node]}",
-                members=",".join(f"{n}=127.0.0.1:{port}" for n, port in self.peer_ports.items()),
-                partition_count=PARTITIONS,
-                repair=repair,
-                limits=limits,
+                limits=replace(limits, takeover_wait_s=self.takeover_wait_s),
                 wal=WAL,
+                **place,
+                **settings,
             )
             core = NodeCore(
                 config, clock=self.clocks[node], on_failure=self._failures.append, engine=engine
@@ -118,8 +126,21 @@ class Watched:
         return Scrape((await self.running[node].monitor.metrics("*/*"))[0])
 
     async def flo(self, *arguments: str, color: bool = False) -> Result:
-        command = ["--host", self.endpoints, *arguments]
+        command = [*(["--host", self.endpoints] if self.running else []), *arguments]
         return await asyncio.to_thread(CliRunner().invoke, main, command, color=color)
+
+    async def carry_out(self, advice: str) -> None:
+        """Runs the commands in an advice."""
+        (command,) = re.findall(r"`flo (.*?)`", advice)
+        await self.order(*command.split())
+
+    async def order(self, *arguments: str) -> None:
+        """Runs a command until it succeeds, as an election may come between."""
+
+        async def succeeds() -> bool:
+            return (await self.flo(*arguments)).exit_code == 0
+
+        await eventually(f"flo {' '.join(arguments)} succeeds", succeeds)
 
     async def findings(self, code: str) -> list[dict] | None:
         """What `flo doctor` says with this code; None if it got no answer."""

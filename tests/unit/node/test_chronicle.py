@@ -1,18 +1,22 @@
-"""What a node says in its log about elections, peers, repairs and findings."""
+"""What a node says in its log about elections, members, copies and findings."""
 
 import logging
+from functools import partial
 
 import pytest
 
 from cluster.addresses import parse_members
 from cluster.chronicle import Chronicle, Look
 from cluster.config import NodeConfig
+from cluster.control import changes
+from cluster.control.document import Document, NodeRecord
 from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.control.topology import Topology
 from cluster.findings import Finding
 from cluster.levels import NEWEST
+from cluster.raft.configuration import Configuration, ReplicaId
 from cluster.raft.messages import MalformedMessageError
-from cluster.upkeep.reports import COLUMNS, REPORT, Reports
+from cluster.upkeep.reports import REPORT, Reports
 from tests.unit.node.kit import ManualClock
 
 MEMBERS = parse_members("1=a:1,2=b:1,3=c:1")
@@ -30,8 +34,9 @@ class Observed:
         self.links: set[int] = set()
         self.looks = [Look(number, 0, 0) for number in range(4)]
         self.findings: list[Finding] = []
+        self.topology = Topology(NodeConfig("x", node_id=1, members=MEMBERS), FOUNDING)
         self.chronicle = Chronicle(
-            topology=Topology(NodeConfig("x", node_id=1, members=MEMBERS), FOUNDING),
+            topology=self.topology,
             look=lambda: self.looks,
             reports=self.reports,
             connected=self.links.__contains__,
@@ -107,7 +112,7 @@ def test_partitions_with_different_news_have_lines_of_their_own(caplog) -> None:
 def test_a_peer_is_told_with_its_release_each_time_it_comes(caplog) -> None:
     node = Observed(caplog)
     node.connect(2, "0.4.0 (commit abc)")
-    joined = "node 2 has joined: Flo 0.4.0 (commit abc), clients at None"
+    joined = "node 2 is connected: Flo 0.4.0 (commit abc), clients at None"
     assert node.said() == [joined]
     assert node.said() == []
     node.lose(2)
@@ -117,7 +122,7 @@ def test_a_peer_is_told_with_its_release_each_time_it_comes(caplog) -> None:
     node.links.add(3)
     node.reports.knows(3, 5)
     node.reports.connected(3)
-    assert node.said() == ["node 3 has joined: Flo 0.3.0, clients at None"]
+    assert node.said() == ["node 3 is connected: Flo 0.3.0, clients at None"]
 
 
 def test_a_founding_node_names_those_it_waits_for(caplog) -> None:
@@ -136,26 +141,57 @@ def test_a_founding_node_names_those_it_waits_for(caplog) -> None:
     assert node.said(31) == []
 
 
-def test_a_repair_tells_its_progress(caplog) -> None:
+def test_copies_are_told_from_their_beginning_to_their_deletion(caplog) -> None:
     node = Observed(caplog)
+    node.looks = []
+    assert node.said() == ["partitions 0-3: the replica on this node is deleted"]
+    new = Look(0, 2, 1, level=3, learning=True, entries=10, entries_wanted=40)
+    node.looks = [new, new._replace(partition=1, snapshot_bytes=5, snapshot_size=9)]
+    assert node.said() == ["partitions 0 and 1: this node gets a copy"]
     assert node.said() == []
-    looks = [each._replace(learning=True, entries=10, entries_wanted=40) for each in node.looks]
-    node.looks = [*looks[:3], looks[3]._replace(snapshot_bytes=5, snapshot_size=9)]
-    node.chronicle = Chronicle(
-        topology=node.chronicle._topology,
-        look=lambda: node.looks,
-        reports=node.reports,
-        connected=node.links.__contains__,
-        find=list,
-        clock=node.clock,
-        is_new=False,
-    )
-    assert node.said() == []
-    progress = "being repaired, 40 of 160 log entries, 5 of 9 bytes of snapshots"
-    assert node.said(10) == [f"partitions 0-3: {progress}"]
-    assert node.said() == []
-    node.change(learning=False)
-    assert node.said() == ["partitions 0-3: repaired, this node votes there again"]
+    node.change(level=9)
+    progress = "being copied, 20 of 80 log entries, 5 of 9 bytes of snapshots"
+    assert node.said(10) == [f"partitions 0 and 1: {progress}"]
+    # The third one has begun and ended since the last look.
+    node.looks.append(Look(2, 2, 1))
+    node.change(learning=False, level=14)
+    assert node.said() == [
+        "partitions 0, 1 and 2: the copy on this node has caught up",
+        "partitions 0, 1 and 2: led by node 2",
+    ]
+    assert node.said(10) == []
+
+
+def test_changes_of_members_are_told_until_the_plan_is_reached(caplog) -> None:
+    node = Observed(caplog)
+    topology = node.topology
+
+    def adopted(document: Document) -> list[str]:
+        caplog.clear()
+        topology.adopt(document._replace(version=topology.document.version + 1))
+        return list(caplog.messages)
+
+    record = NodeRecord(zone="b", address="d:1", incarnation="x")
+    assert adopted(changes.join(topology.document, record)) == [
+        "node 4 was added to the cluster, at d:1, in zone b"
+    ]
+    (moves,) = node.said()
+    assert " to node 4" in moves
+    assert node.said(31) == []
+    document = topology.document
+    for number, (nodes, count) in document.plan.items():
+        ids = tuple(ReplicaId(each, 0) for each in nodes)
+        reached = Configuration(ids[:count], ids[count:], document.plan_version, 1, 1)
+        topology.learn_configuration(number, reached)
+    assert node.said() == ["the plan is reached: all replicas are in their places"]
+    assert node.said(31) == []
+    for edit, line in (
+        (changes.drain, "node 3 is drained: other nodes take over what it leads"),
+        (partial(changes.drain, undo=True), "node 3 is no longer drained"),
+        (changes.remove, "node 3 is being removed: its replicas move to other nodes"),
+        (changes.forget, "node 3 was removed from the cluster"),
+    ):
+        assert adopted(edit(topology.document, 3)) == [line]
 
 
 def test_findings_that_last_are_logged_with_their_code(caplog) -> None:
@@ -192,6 +228,8 @@ def test_reports_know_releases(caplog) -> None:
     assert reports.of(2) is None
     assert reports.version(2) == "0.4.0 (commit abc)"
     assert reports.silent_s(2) == 0
+    reports.forget(lambda each: each == 2)
+    assert (reports.version(2), reports.releases_differ_s("0.5.0")) == (None, 0)
 
 
 def test_reports_go_to_those_who_understand_them(caplog) -> None:
@@ -215,4 +253,4 @@ def test_a_malformed_report_is_refused(at: int) -> None:
     reports.receive(2, good)
     found = reports.of(2)
     assert found is not None
-    assert len(found.rows[0]) == len(COLUMNS)
+    assert found.rows == good[4], "the shorter rows of 0.11.0 are kept"

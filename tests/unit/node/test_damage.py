@@ -5,7 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from cluster.addresses import parse_members
 from cluster.config import NodeConfig
+from cluster.control import changes
+from cluster.control.directory_files import MEMBERS_FILE
+from cluster.control.document import NodeRecord, founding_document
+from cluster.control.founding import FoundingParameters, found_cluster
+from cluster.storage.sealed_files import write_sealed
 from cluster.upkeep.damage import RepairAdvice
 from tests.unit.node.kit import FakePartition
 
@@ -25,7 +31,7 @@ def commands(text: str) -> list[str]:
 def test_node_is_rebuilt_from_the_others() -> None:
     assert commands(advice(Path("/data/flo")).how_to_repair()) == [
         "mv /data/flo /data/flo.damaged",
-        "flo node --id 1 --repair",
+        "flo node --id 1",
     ]
 
 
@@ -34,13 +40,38 @@ def test_damaged_state_alone_is_rebuilt_by_the_node_itself_first() -> None:
         "mv /data/state/0007 /data/state/0007.damaged",
         "flo node --id 1",
         "mv /data /data.damaged",
-        "flo node --id 1 --repair",
+        "flo node --id 1",
     ]
 
 
-def test_a_repair_that_failed_is_begun_anew() -> None:
-    text = advice(Path("/data"), command="flo node --repair --id 1").how_to_repair()
-    assert commands(text)[-1] == "flo node --repair --id 1"
+def _grown(data_dir: Path, count: int) -> None:
+    """Stores the members of a cluster that node 1 has founded alone."""
+    document = founding_document(found_cluster(FoundingParameters(parse_members("1=n1:1"), 1, 2)))
+    document = changes.set_address(document, 1, "n1:1")
+    for node in range(2, count + 1):
+        document = changes.join(document, NodeRecord(address=f"n{node}:1", incarnation=str(node)))
+    write_sealed(data_dir / MEMBERS_FILE, document.to_json(), os.fsync)
+
+
+def test_a_node_that_founded_the_cluster_alone_joins_it_under_its_id(tmp_path: Path) -> None:
+    _grown(tmp_path, 3)
+    text = advice(tmp_path, "1=n1:1", "flo node").how_to_repair()
+    assert commands(text)[-1] == "flo node --join n2:1,n3:1 --id 1"
+
+
+def test_a_node_that_has_joined_keeps_its_id(tmp_path: Path) -> None:
+    _grown(tmp_path, 3)
+    config = NodeConfig(tmp_path, node_id=3, listen="127.0.0.1:9", join="n1:1")
+    text = RepairAdvice(config, "flo node --join n1:1").how_to_repair()
+    assert commands(text)[-1] == "flo node --join n1:1 --id 3"
+
+
+def test_a_node_that_the_others_need_for_a_majority_is_not_emptied(tmp_path: Path) -> None:
+    founded = advice(tmp_path, "1=a:1,2=b:1").how_to_repair()
+    _grown(tmp_path, 2)
+    for text in (founded, advice(tmp_path, "1=n1:1").how_to_repair()):
+        assert commands(text) == []
+        assert "no majority without it" in text
 
 
 def test_single_node_is_told_to_restore_a_backup() -> None:

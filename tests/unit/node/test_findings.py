@@ -8,8 +8,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from cluster import moves
+from cluster.control import document
 from cluster.findings import TABLE, find, listed
 from cluster.knowledge import Busy, Known, Node, Partition, Replica, Stalled, Vitals, vitals_of
+from cluster.moves import Crowded, Move, Plan, plan_of
 from flo.cli import main
 
 THREE = (Replica(1), Replica(2), Replica(3))
@@ -41,11 +44,69 @@ def _partition(*arguments: object) -> Known:
     return WELL._replace(partitions=[Partition(0, *arguments)])
 
 
+def _moving(node: Node, *, state_of_3: str = "leaving") -> Known:
+    """Partition 0 moves from node 3 to node 4."""
+    move = Move(0, (1, 2, 3), (), (1, 2, 4), (1, 2, 4))
+    nodes = (*NODES[:2], Node(3, state=state_of_3), node)
+    return WELL._replace(nodes=nodes, plan=Plan(replication=3, moving=(move,)))
+
+
+NEW = Replica(3, behind=50_000, learning=True)
+REPAIRED = Partition(0, 1, THREE[:2], lost=(3,), copies=(NEW,), level=13)
+SAME = [Node(node, version="0.12.0") for node in (1, 2, 3)]
+UNLED = Node(1, vitals=Vitals(control="unled"))
+
+
 def test_a_healthy_cluster_has_none() -> None:
     assert find(WELL) == []
 
 
 CASES = [
+    (
+        Known(SAME, [Partition(0, 0, THREE[:1], lost=(2, 3), copies=(NEW,), furthest=1)]),
+        "no_leader",
+        "partition 0: no leader: nodes 2 and 3 have lost their data, 2 of 3 replicas are needed",
+    ),
+    (
+        Known(SAME, [Partition(0, 0, THREE[:1], (2,), lost=(3,))]),
+        "no_leader",
+        "partition 0: no leader: node 2 is unreachable, node 3 has lost its data, 2 of 3",
+    ),
+    (Known(SAME, [REPAIRED]), "no_spare_voter", "partition 0: no spare replica while node 3 is"),
+    (Known(SAME, [REPAIRED]), "replica_learning", "partition 0: node 3 is being repaired, and"),
+    (
+        Known(SAME, [REPAIRED], plan=Plan(is_held=True)),
+        "upgrade_awaited",
+        "partition 0: the new replica on node 3 cannot vote before the upgrade is complete, and the"
+        " upgrade is held",
+    ),
+    (
+        Known([*SAME, Node(4, version="0.11.0")], [REPAIRED]),
+        "upgrade_awaited",
+        "partition 0: the new replica on node 3 cannot vote before the upgrade is complete",
+    ),
+    (
+        Known([UNLED, Node(2, "x"), Node(3, "x")], (), plan=Plan(control_voters=(1, 2, 3))),
+        "no_control_leader",
+        "the control partition has no leader, so members and API keys cannot be changed: nodes 2"
+        " and 3 cannot vote, 2 of 3 replicas are needed",
+    ),
+    (
+        _moving(Node(4, "no answer")),
+        "copy_stalled",
+        "partition 0: the copy to node 4 stands still: it is unreachable; the removal of node 3"
+        " waits for it",
+    ),
+    (
+        _moving(Node(4, vitals=Vitals(uncopied=(0,), copy_problem="why")), state_of_3="active"),
+        "copy_stalled",
+        "partition 0: the copy to node 4 stands still: why",
+    ),
+    (
+        Known([Node(1, zone="a")], (), plan=Plan(crowded=(Crowded(5, (1, 2), "c"),))),
+        "zone_shared",
+        "partition 5: nodes 1 and 2 are both in zone a, while zone c has no replica",
+    ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
     (_nodes(apart=(1, 2)), "not_connected", "node 3 has no connection to nodes 1 and 2"),
     (_partition(0, THREE), "no_leader", "partition 0: no leader: an election is under way"),
@@ -226,7 +287,7 @@ def test_advice_names_only_commands_and_options_that_exist() -> None:
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
     ]
     named = {each for text in texts for each in re.findall(r"`flo ([^`]*)`", text)}
-    assert {"node --repair", "queue ls"} <= named
+    assert {"cluster remove NODE", "queue ls"} <= named
     assert not [text for text in texts if re.search(r"(?<!`)\bflo ", text)]
     for command in named:
         assert CliRunner().invoke(main, [*command.split(), "--help"]).exit_code == 0, command
@@ -258,6 +319,21 @@ def test_vitals_survive_their_way_to_other_nodes() -> None:
     assert vitals_of(json.loads(json.dumps(vitals.document()))) == vitals
 
 
+def test_the_plan_survives_its_way_to_the_command_line() -> None:
+    plan = _moving(Node(4)).plan._replace(crowded=(Crowded(5, (1, 2), "c"),), control_voters=(1,))
+    assert plan_of(json.loads(json.dumps(plan.document()))) == plan
+    assert plan_of(None) == Plan()
+    assert (moves.CONTROL, moves.LEAVING) == (document.CONTROL, document.LEAVING)
+
+
+def test_a_node_is_added_only_if_a_removal_needs_one() -> None:
+    for count, first in ((3, "add a node and "), (4, "")):
+        nodes = [Node(each + 1) for each in range(count)]
+        known = Known(nodes, [Partition(0, 1, THREE[:2], (3,))], plan=Plan(replication=3))
+        (found,) = find(known)
+        assert found.advice.startswith(f"start node 3, or {first}run `flo cluster remove 3`")
+
+
 def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
     assert vitals_of(None) == vitals_of([1]) == Vitals()
     told = {"rests": True, "later": 1, "free_bytes": "5", "missing": [2, "x"], "busy": [{"x": 1}]}
@@ -278,6 +354,14 @@ def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
         _backups((5, 9000, 10), (6, 5, 10)),
         _backups((5, 9000, 10), (5, 9001, 0)),
         _backups((5, 9000, 10), (5, 5, 10)),
+        # A move, a copy without a vote, a drain, and a dead node that is being removed.
+        _moving(Node(4))._replace(partitions=[Partition(0, 1, THREE, copies=(NEW,))]),
+        Known(NODES, [Partition(0, 1, THREE[:1], copies=THREE[1:2])]),
+        _nodes(state="draining"),
+        _nodes(state="leaving", away="no answer"),
+        Known([UNLED, Node(2, vitals=Vitals(control="led"))], ()),
+        # A node that has just joined.
+        _nodes(vitals=Vitals(learns_keys=True))._replace(plan=Plan(control_voters=(1,))),
         # Two replicas never have one to spare, and a node below level 6 sends no reports.
         _partition(1, THREE[:2]),
         _partition(3, THREE[:2], (), (3,)),

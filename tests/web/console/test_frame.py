@@ -20,7 +20,9 @@ from starlette.routing import Mount
 
 from cluster.testing import EmbeddedCluster
 from flo import FloClient
+from flo.cli import cluster_calls
 from flo.web import create_app
+from flo.wire.member_messages import DRAIN, SET, UNDRAIN, MembersChange
 from tests.web.console.console import HOSTILE, ODD_NAME, Console, opened
 from tests.web.console.shop import Shop
 
@@ -93,6 +95,26 @@ async def test_leadership_is_handed_over(browser: Browser) -> None:
             await expect(leads).to_have_text("0 of 4")
         async with nodes.client() as client:
             assert all(row["leader"] != 1 for row in (await client.cluster_status())["partitions"])
+
+
+async def test_a_drained_node_and_a_copy_without_a_vote_are_shown(browser: Browser) -> None:
+    with EmbeddedCluster() as nodes:
+        address = nodes.endpoints.split(",")[0]
+        async with opened(browser, f"http://{address}/", "default") as console:
+            await console.open()
+            await expect(console.button("Hand over")).to_have_count(1)
+            async with nodes.client() as client:
+                await cluster_calls.change(client, MembersChange(DRAIN, 1))
+                await expect(console.column("Nodes", "State").first).to_have_text("up drained")
+                await expect(console.column("Nodes", "Leads").first).to_have_text("0 of 4")
+                await expect(console.button("Hand over")).to_have_count(0)
+                await cluster_calls.change(client, MembersChange(UNDRAIN, 1))
+                await cluster_calls.change(client, MembersChange(SET, replication=2))
+            followers = console.column("Partitions", "Followers")
+            await expect(followers).to_have_text(
+                [re.compile(r"^node \d: copy without a vote$")] * 4
+            )
+            await console.shows("Nothing is wrong")
 
 
 async def test_a_node_that_does_not_answer_is_told_and_comes_back(

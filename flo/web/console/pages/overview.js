@@ -29,12 +29,17 @@ function partitionsOf(status) {
       told.set(`${node} ${row.partition}`, row);
     }
   }
+  const moves = new Map(status.plan?.moving.map((move) => [move.partition, move]));
   return [...status.partitions, ...(status.elsewhere ?? [])]
     .sort((a, b) => a.partition - b.partition)
-    .map(({ partition, leader, replicas: nodes }) => {
-      const replicas = nodes.map((node) => ({
+    .map(({ partition, leader, replicas: nodes, voters = nodes }) => {
+      const planned = moves.get(partition)?.planned;
+      const replicas = [...new Set([...nodes, ...(planned ?? [])])].map((node) => ({
         ...told.get(`${node} ${partition}`),
         node,
+        voter: voters.includes(node),
+        comes: !nodes.includes(node),
+        goes: planned?.includes(node) === false,
         up: there.has(node),
       }));
       const most = (field) => Math.max(0, ...replicas.map((row) => row[field] ?? 0));
@@ -66,13 +71,25 @@ function troubleOf(replica) {
   if (!replica.up) return ["critical", "away"];
   if (replica.broken) return ["critical", "stopped"];
   if (replica.disk_full) return ["critical", "disk full"];
-  if (replica.learning) return ["warning", "being repaired"];
+  if (replica.learning && replica.voter) return ["warning", `being repaired${copied(replica)}`];
   if (replica.takes_part === false) return ["warning", "no vote"];
   return null;
 }
 
+const copied = ({ copied_bytes: done, copy_bytes: all }) =>
+  all ? `, ${Math.floor((100 * done) / all)} %` : "";
+
+/** What the plan has a replica do, which is no trouble. */
+function planFor(replica) {
+  if (replica.learning) return `being copied${copied(replica)}`;
+  if (replica.comes) return "planned";
+  if (replica.goes) return "leaving";
+  return !replica.voter && "copy without a vote";
+}
+
 function Findings({ status }) {
   const { findings = [], nodes, partition_count: partitions } = status;
+  const moving = status.plan?.moving.filter(({ partition }) => partition < partitions).length;
   const worstFirst = (a, b) => (b.severity === "critical") - (a.severity === "critical");
   return html`<ul class="findings" aria-label="Findings">
     ${findings.toSorted(worstFirst).map(
@@ -96,6 +113,7 @@ function Findings({ status }) {
         <span class="muted">
           ${nodes.filter(isUp).length} of ${plural(nodes.length, "node")} up,${" "}
           ${plural(partitions, "partition")}, replication ${status.replication}.
+          ${moving > 0 && ` Replicas of ${plural(moving, "partition")} are moving.`}
         </span>
       </div>
     </li>`
@@ -132,7 +150,7 @@ const handOver = (node) =>
     title: `Hand over the leadership of node ${node}`,
     text:
       "Other nodes take over the partitions that it leads. They come back after about a minute, " +
-      "unless the node stops.",
+      `unless the node stops. To keep them away for longer, run: flo cluster drain ${node}`,
     verb: "Hand over",
     run: async () => {
       const { still_led: kept } = await change("POST", "v1/cluster/hand-over");
@@ -144,6 +162,8 @@ const handOver = (node) =>
     },
   });
 
+const STATES = { draining: "drained", leaving: "being removed" };
+
 function Nodes({ status, partitions, access }) {
   const replicasOf = ({ id }) =>
     partitions.flatMap(({ replicas }) => replicas.filter(({ node }) => node === id));
@@ -151,12 +171,16 @@ function Nodes({ status, partitions, access }) {
     const lags = replicasOf(node).flatMap(({ lag }) => lag ?? []);
     return lags.length ? Math.max(...lags) : null;
   };
-  const state = (node) =>
+  const link = (node) =>
     isUp(node)
       ? html`<${Badge} tone="good">up<//>`
       : html`<${Badge} tone="critical">
           ${node.silent_s == null ? "never heard" : `away ${span(Math.ceil(node.silent_s) * 1000)}`}
         <//>`;
+  const state = (node) =>
+    node.state in STATES
+      ? html`${link(node)} <${Badge} tone="busy">${STATES[node.state]}<//>`
+      : link(node);
   // A node has measured its disk once it names its directory.
   const diskOf = ({ id }) => {
     const vitals = reportOf(status, id)?.vitals;
@@ -199,8 +223,10 @@ function Nodes({ status, partitions, access }) {
       may(access, "admin") &&
       status.nodes.length > 1 && {
         kind: "end",
-        cell: ({ id, self }) =>
-          self && html`<button onClick=${() => handOver(id)}>Hand over</button>`,
+        cell: (node) =>
+          node.self &&
+          !(node.state in STATES) &&
+          html`<button onClick=${() => handOver(node.id)}>Hand over</button>`,
       },
   ];
   return html`<${Card} title="Nodes">
@@ -209,7 +235,8 @@ function Nodes({ status, partitions, access }) {
 }
 
 function replicaText(replica) {
-  const trouble = troubleOf(replica)?.[1] ?? (replica.lag > 0 && `${count(replica.lag)} behind`);
+  const lag = replica.lag > 0 && `${count(replica.lag)} behind`;
+  const trouble = troubleOf(replica)?.[1] ?? (planFor(replica) || lag);
   return `node ${replica.node}${trouble ? `: ${trouble}` : ""}`;
 }
 
@@ -228,7 +255,7 @@ const PARTITION_COLUMNS = [
     cell: ({ replicas, leader }) =>
       html`<span class="badges">
         ${replicas
-          .filter((each) => each.node !== leader || troubleOf(each))
+          .filter((each) => each.node !== leader || troubleOf(each) || each.goes)
           .map((each) => html`<${Badge} tone=${troubleOf(each)?.[0]}>${replicaText(each)}<//>`)}
       </span>`,
   },

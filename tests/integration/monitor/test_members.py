@@ -1,0 +1,200 @@
+"""What operators see while members come and go."""
+
+import asyncio
+import errno
+import json
+import logging
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cluster.control.document import Document
+from cluster.control.upgrade import Upgrade
+from cluster.data import NodeData
+from cluster.levels import LEVELS, MEMBERS
+from cluster.routing.registry import Change
+from tests.builds import interpreted_only
+from tests.integration.kit import eventually
+from tests.integration.monitor.watched import Watched, until
+from tests.integration.nodes_here import check_written, write
+
+BEFORE_MEMBERS = next(each for each in LEVELS if each.number == MEMBERS - 1)
+
+
+async def _doctor(nodes: Watched) -> dict:
+    return json.loads((await nodes.flo("doctor", "--json")).stdout or "{}")
+
+
+async def _is_healthy(nodes: Watched) -> None:
+    async def holds() -> bool:
+        return (await _doctor(nodes)).get("healthy", False)
+
+    await eventually("nothing is wrong", holds)
+
+
+def _refuse_replicas(patch: pytest.MonkeyPatch) -> None:
+    create = NodeData.create_replica
+
+    def create_replica(data: NodeData, partition: int, number: int) -> None:
+        if partition < 1024:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        create(data, partition, number)
+
+    patch.setattr(NodeData, "create_replica", create_replica)
+
+
+async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, caplog) -> None:
+    caplog.set_level(logging.INFO, "flo.node")
+    await three.stop(3)
+    async with three.finding("no_spare_voter", "node 3 is missing") as found:
+        assert "add a node and run `flo cluster remove 3`" in found["advice"]
+        await three.start(4)
+        await three.carry_out(found["advice"])
+    await three.order("cluster", "wait")
+    await _is_healthy(three)
+    await until("node 1 knows", lambda: not three.running[1]._parts.describe.plan().moving)
+    scrape = await three.scrape()
+    assert {each.labels["node"] for each in scrape.of("flo_peer_connected")} == {"2", "4"}
+    assert not [each for each in scrape.samples if each.labels.get("node") == "3"]
+    assert three.running[1]._reports.version(3) is None
+    table = three.running[1]._parts.describe.partition_table()
+    for row in table.partitions:
+        assert sorted(row.replicas) == sorted(three.endpoints.split(","))
+    for line in ("node 4 was added", "node 3 was removed", "has caught up", "plan is reached"):
+        await until(line, lambda line=line: line in caplog.text)
+
+
+async def test_a_copy_without_a_vote_and_a_drained_node_are_no_trouble(three: Watched) -> None:
+    await three.order("cluster", "drain", "3", "--wait")
+    await _is_healthy(three)
+    assert (await _doctor(three))["changes"] == ["node 3 is drained: it leads nothing"]
+    assert "note: node 3 is drained" in (await three.flo("doctor")).stdout
+    await three.ready()
+    await three.order("cluster", "drain", "3", "--undo")
+    await three.order("cluster", "set", "replication=2", "--wait")
+    await _is_healthy(three)
+    await until("all are deleted", lambda: _replicas(three) == 4)
+    spare = [
+        e.value for n in three.running for e in (await three.scrape(n)).of("flo_raft_spare_voters")
+    ]
+    assert spare == [0] * 4
+    await three.order("cluster", "set", "replication=1", "--wait")
+    await until("all are deleted", lambda: _replicas(three) == 2)
+    (idle,) = [node for node, core in three.running.items() if not core.partitions]
+    assert not (await three.scrape(idle)).of("flo_raft_term")
+    await three.stop(idle)
+    await three.start(idle)
+    await three.ready()
+    await _is_healthy(three)
+
+
+def _replicas(nodes: Watched) -> int:
+    return sum(len(each.partitions) for each in nodes.running.values())
+
+
+@interpreted_only("it patches the server")
+async def test_a_copy_that_stands_still_holds_up_a_removal(three: Watched, monkeypatch) -> None:
+    monkeypatch.setattr("cluster.control.hosting._AGAIN_S", 0.1)
+    with pytest.MonkeyPatch.context() as disk:
+        _refuse_replicas(disk)
+        await three.start(4)
+        await three.order("cluster", "remove", "3")
+        words = (
+            "cannot create a replica ([Errno 28] No space left on device); the removal of node 3"
+        )
+        async with three.finding("copy_stalled", words):
+            assert "this node is still getting its copy" in three.issues(4)[0]
+            assert "node 3 is being removed" in (await _doctor(three))["changes"]
+            await three.stop(4)
+            async with three.finding("copy_stalled", "it is unreachable; the removal") as found:
+                assert found["advice"].startswith("start node 4, or add a node")
+                disk.undo()
+                await three.start(4)
+    await three.order("cluster", "wait")
+    await three.stop(3)
+    await three.ready()
+
+
+@interpreted_only("it patches the server")
+async def test_later_copies_leave_a_node_ready(three: Watched, monkeypatch) -> None:
+    await three.order("cluster", "set", "replication=1", "--wait")
+    await until("all are deleted", lambda: _replicas(three) == 2)
+    _refuse_replicas(monkeypatch)
+    await three.order("cluster", "set", "replication=3")
+    for core in three.running.values():
+        await until("it has tried", lambda core=core: core._parts.members.hosting.failure)
+    await three.ready()
+
+
+async def test_zone_shared(three: Watched) -> None:
+    def crowd(document: Document) -> Document:
+        zones = dict.fromkeys(document.nodes, "b") | dict.fromkeys(document.plan[0].nodes, "a")
+        nodes = {at: each._replace(zone=zones[at]) for at, each in document.nodes.items()}
+        return document._replace(nodes=nodes)
+
+    await three.order("cluster", "set", "replication=2", "--wait")
+    # The commands would plan anew at once.
+    changed = asyncio.get_running_loop().create_future()
+    three.running[1]._parts.members.registry.change(Change(crowd, "test"), changed.set_result)
+    await changed
+    async with three.finding("zone_shared", "both in zone a, while zone b has no") as found:
+        await three.carry_out(found["advice"])
+
+
+async def test_no_control_leader(three: Watched) -> None:
+    await three.order("cluster", "drain", "1")
+    await three.stop(2, 3)
+    async with three.finding("no_control_leader", "nodes 2 and 3 cannot vote") as found:
+        assert found["advice"].startswith("start node 2 or 3")
+        await three.start(2)
+
+
+async def test_the_best_replica_is_named_when_a_majority_is_lost(three: Watched, tmp_path) -> None:
+    await write(three, 6)
+    await until("node 1 has all", lambda: _are_level(three))
+    await three.stop(2, 3)
+    for node in (2, 3):
+        shutil.rmtree(three.data_dir(node))
+        await three.start(node)
+
+    async def is_found() -> bool:
+        found = await three.findings("no_leader") or [{"sentence": "", "advice": ""}]
+        return "nodes 2 and 3 have lost their data" in found[0]["sentence"] and found[0][
+            "advice"
+        ].endswith("the data directory of node 1, the best remaining replica")
+
+    await eventually("the loss is found", is_found)
+    assert await three.findings("replica_learning") == []
+    async with Watched(tmp_path / "restored", 1) as new:
+        await three.stop(1, 2, 3)
+        restore = "restore", str(three.data_dir(1)), "--data-dir", str(new.data_dir(1))
+        ran = await three.flo(*restore)
+        assert ran.exit_code == 0, ran.output
+        await new.start(1)
+        await check_written(new, 6)
+        await _is_healthy(new)
+
+
+def _are_level(nodes: Watched) -> bool:
+    reached = [
+        [each.group.applied_index for each in n.partitions.values()] for n in nodes.running.values()
+    ]
+    return all(each == reached[0] for each in reached)
+
+
+@interpreted_only("it patches the server")
+async def test_upgrade_awaited(tmp_path: Path) -> None:
+    async with Watched(tmp_path, 3) as nodes:
+        with pytest.MonkeyPatch.context() as former:
+            former.setattr(Upgrade, "_allowed", lambda *_, **__: BEFORE_MEMBERS)
+            await nodes.start(1, 2, 3)
+            await nodes.ready()
+            await nodes.order("cluster", "upgrade", "--hold")
+            await nodes.stop(1, 2, 3)
+        shutil.rmtree(nodes.data_dir(3))
+        await nodes.start(1, 2, 3)
+        async with nodes.finding("upgrade_awaited", "the upgrade is held") as found:
+            assert nodes.issues(3)
+            await nodes.carry_out(found["advice"])
+        await nodes.ready()
