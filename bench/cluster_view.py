@@ -25,6 +25,8 @@ class Replica(TypedDict):
     takes_part: bool
     learning: bool
     """True for a new copy until the partition's configuration names it."""
+    votes: NotRequired[bool]
+    """Releases before 0.12.0 do not tell it."""
     broken: str | None
     commit_index: int
     applied_index: int

@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.cluster_view import Replica, plan_of, replicas_of
+from bench.cluster_view import Replica, replicas_of
 from bench.footprint import Memory, snapshots_in, written_mb
 from bench.links import Received
 from bench.measured_cluster import MeasuredCluster
@@ -70,14 +70,12 @@ class _Watch:
         }
 
     def is_level(self, committed: dict[int, int]) -> bool:
-        port = self._cluster.client_ports[self._node]
         try:
-            rows = replicas_of(port, timeout_s=_LAG_S)
-            plan = plan_of(port, timeout_s=_LAG_S)
+            rows = replicas_of(self._cluster.client_ports[self._node], timeout_s=_LAG_S)
         except OSError:  # It is too busy to answer.
             return False
-        # After a lost disk the replicas appear one by one, and each is a learner first.
-        if plan["moving"] or {row["partition"] for row in rows} != self._held:
+        # After a lost disk the replicas appear one by one.
+        if {row["partition"] for row in rows} != self._held:
             return False
         return all(
             _counts(row) and row["applied_index"] >= committed.get(row["partition"], 0)
@@ -125,4 +123,5 @@ def _partitions_of(cluster: MeasuredCluster, node: int) -> set[int]:
 
 
 def _counts(row: Replica) -> bool:
-    return row["takes_part"] and not row["learning"] and row["broken"] is None
+    is_whole = row["takes_part"] and not row["learning"] and row["broken"] is None
+    return is_whole and row.get("votes", True)

@@ -218,7 +218,7 @@ def draw_outcome(outcome: Outcome, path: Path) -> None:
         latency.set_yscale("log", nonpositive="mask")
         latency.set_ylabel("latency, ms")
         latency.set_xlabel("seconds")
-        latency.legend(loc="upper left", frameon=False)
+        latency.legend(loc="center left", bbox_to_anchor=(1.0, 0.5), frameon=False)
         for axes in (throughput, latency):
             axes.grid(alpha=0.3, axis="y")
             for event in outcome["events"]:

@@ -81,6 +81,10 @@ class Link:
         self.refused += len(self._connections)
         self._end_connections()
 
+    def lead_to(self, target_port: int) -> None:
+        """Further connections go there, as behind a load balancer."""
+        self._target_port = target_port
+
     def accept(self) -> None:
         self._refusing = False
 

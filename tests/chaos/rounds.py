@@ -11,9 +11,10 @@ from pathlib import Path
 from random import Random
 from typing import Protocol
 
-from tests.chaos.cluster import NODES, PARTITIONS, ChaosCluster
+from tests.chaos.cluster import PARTITIONS, ChaosCluster
 from tests.chaos.engine_faults import ENGINE_FAULTS
 from tests.chaos.faults import FAULTS, POWER_FAULTS, Draw, Fault, PowerCut
+from tests.chaos.member_faults import MEMBER_FAULTS
 from tests.chaos.power import Loss
 
 PATIENCE_S = 60.0
@@ -117,7 +118,7 @@ async def run_faults(
             return
         before = load.total
         leaders = await cluster.leaders(cluster.nodes)
-        chosen = _draw(names, leaders, rng)
+        chosen = _draw(names, cluster.nodes, leaders, rng)
         lasts_s = rng.uniform(*settings.fault_s)
         say(f"{time.monotonic() - began:7.1f} s, {lasts_s:.1f} s long, leaders {leaders}")
         for name, fault in chosen.items():
@@ -138,13 +139,15 @@ async def run_faults(
             await after()
 
 
-def _draw(names: list[str], leaders: dict[int, int], rng: Random) -> dict[str, Fault]:
+def _draw(
+    names: list[str], nodes: list[int], leaders: dict[int, int], rng: Random
+) -> dict[str, Fault]:
     """Faults with these names that can come together."""
     leads = Counter(leaders.values())
-    draw = Draw(rng, sorted(range(1, NODES + 1), key=lambda node: (-leads[node], node)))
+    draw = Draw(rng, sorted(nodes, key=lambda node: (-leads[node], node)))
     chosen: dict[str, Fault] = {}
     for name in names:
-        fault = (FAULTS | POWER_FAULTS | ENGINE_FAULTS)[name](draw)
+        fault = (FAULTS | POWER_FAULTS | ENGINE_FAULTS | MEMBER_FAULTS)[name](draw)
         if not {node for other in chosen.values() for node in other.busy} & set(fault.busy):
             chosen[name] = fault
     return chosen

@@ -6,6 +6,7 @@ from random import Random
 
 from flo.wire.routing import partition_of
 from tests.chaos.cluster import PARTITIONS, ChaosCluster
+from tests.chaos.member_faults import MEMBER_FAULTS, ChangingCluster
 from tests.chaos.rounds import (
     Rounds,
     Say,
@@ -81,7 +82,9 @@ async def run_chaos(directory: Path, settings: Settings, say: Say) -> Report:
 
 async def _make_history(report: Report, recorder: Recorder, say: Say) -> None:
     settings = report.settings
-    async with ChaosCluster(report.directory, settings.shim) as cluster:
+    changes = not MEMBER_FAULTS.keys().isdisjoint(settings.names)
+    kind = ChangingCluster if changes else ChaosCluster
+    async with kind(report.directory, settings.shim) as cluster:
         try:
             await wait_for_leaders(cluster, cluster.nodes)
             if settings.disks_lie:
@@ -89,10 +92,11 @@ async def _make_history(report: Report, recorder: Recorder, say: Say) -> None:
                     disk.lie()
             async with Traffic(cluster.endpoints, recorder, Random(settings.seed)) as traffic:
                 await traffic.more()
-                await run_faults(cluster, traffic, settings, report.rounds, say)
+                after = cluster.settle if changes else None
+                await run_faults(cluster, traffic, settings, report.rounds, say, after=after)
                 await traffic.finish()
             await wait_until_level(cluster)
-            await check_replicas_agree(cluster)
+            await (cluster.check_replicas() if changes else check_replicas_agree(cluster))
         except BaseException:
             say(await cluster.describe())
             raise

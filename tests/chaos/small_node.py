@@ -12,7 +12,9 @@ from cluster.config import Limits, NodeConfig
 from cluster.process import run
 from cluster.storage.wal_config import WalConfig
 
-_LIMITS = Limits(value_bytes_max=64 << 10, batch_bytes_max=64 << 10, log_bytes_max=384 << 10)
+_LIMITS = Limits(
+    value_bytes_max=64 << 10, batch_bytes_max=64 << 10, log_bytes_max=384 << 10, takeover_wait_s=0.5
+)
 _WAL = WalConfig(
     segment_bytes=192 << 10, tail_bytes=16 << 10, batch_bytes_max=160 << 10, groups_max=8
 )
@@ -21,13 +23,16 @@ _WAL = WalConfig(
 def main() -> int:
     """Runs until SIGTERM; the exit code."""
     parser = argparse.ArgumentParser()
-    for name in ("--listen", "--peer-listen", "--advertise", "--data-dir", "--cluster"):
+    for name in ("--listen", "--peer-listen", "--advertise", "--data-dir"):
         parser.add_argument(name, required=True)
-    for name in ("--id", "--partitions"):
-        parser.add_argument(name, required=True, type=int)
-    parser.add_argument("--ironflow-port", type=int)
+    parser.add_argument("--id", required=True, type=int)
+    for name in ("--cluster", "--join"):
+        parser.add_argument(name)
+    for name in ("--partitions", "--ironflow-port"):
+        parser.add_argument(name, type=int)
     given = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    founding = {"members": given.cluster, "partition_count": given.partitions}
     config = NodeConfig(
         given.data_dir,
         node_id=given.id,
@@ -35,10 +40,9 @@ def main() -> int:
         peer_listen=given.peer_listen,
         advertise=given.advertise,
         ironflow_port=given.ironflow_port,
-        members=given.cluster,
-        partition_count=given.partitions,
         limits=_LIMITS,
         wal=_WAL,
+        **({"join": given.join} if given.join else founding),
     )
     return run(config)
 
