@@ -173,6 +173,7 @@ class SimDirectory(DataDirectory):
         self.held = holdings.of_founder(founding, node_id)
         self._held_lock = Lock()
         self._peers = {}
+        self._has_holdings = False
         self._storage = storage
         self._level_lock = Lock()
 

@@ -39,6 +39,14 @@ def _part(world: MemberWorld, side: Collection[int], *, is_noticed: bool = True)
             world.links[a, b].cut = world.links[b, a].cut = True
 
 
+def reunite(world: MemberWorld) -> None:
+    """Ends a division; connections that lose everything time out."""
+    world.parted.clear()
+    for a, b in world.pairs:
+        if world.links[a, b].cut and world.links[b, a].cut:
+            world.disconnect(a, b)
+
+
 def _keep(world: MemberWorld, steps: int) -> Iterator[None]:
     """Keeps the division for so many steps, whatever else happens."""
     parted = set(world.parted)

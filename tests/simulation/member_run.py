@@ -1,5 +1,6 @@
 """A plan's faults on a cluster whose members change, and more that are aimed at the changes."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from random import Random
@@ -8,11 +9,11 @@ from cluster.control.document import ACTIVE, CONTROL, LEAVING
 from cluster.raft.types import NodeId
 from tests.simulation.faults import NETWORK_FAULTS, finish_upgrade, heal
 from tests.simulation.key_run import drop_late_news_of_keys
-from tests.simulation.member_aims import AIMS, Move
-from tests.simulation.member_faults import FAULTS_OF_MEMBERS, hold_level
+from tests.simulation.member_aims import AIMS, Move, reunite
+from tests.simulation.member_faults import FAULTS_OF_MEMBERS, hold_level, set_replication
 from tests.simulation.member_world import MemberWorld
 from tests.simulation.node import WITH_MEMBERS, Setup, SimNode
-from tests.simulation.plan import Plan
+from tests.simulation.plan import Plan, plan_of
 from tests.simulation.releases import FORMER, NEXT
 from tests.simulation.run import Run
 
@@ -23,6 +24,8 @@ _AIMED = 0.12
 """The share of changes of voters that a fault is aimed at."""
 _START = 0.05
 """Probability per step that a node which has joined starts."""
+_LATE_STEPS = 10
+"""A leader's next tick may be so late that followers hear of a commit before the next change."""
 _OVER = object()
 
 
@@ -30,12 +33,13 @@ class MemberRun(Run):
     world: MemberWorld
     world_class = MemberWorld
 
-    def __init__(self, plan: Plan, aims: Sequence[Aim] = AIMS, aimed: float = _AIMED) -> None:
+    def __init__(self, plan: Plan, aims: Sequence[Aim] = AIMS) -> None:
         super().__init__(plan, WITH_MEMBERS)
         self._dice = Random(f"{plan.seed} aims")
-        self._aims, self._aimed = aims, aimed
+        self._aims = aims
         self._aim: Iterator[None] | None = None
         self._level = 0
+        self._ticks_from: Counter[NodeId] = Counter()
 
     def _vary(self, setup: Setup) -> Setup:
         varied = super()._vary(setup)
@@ -54,22 +58,31 @@ class MemberRun(Run):
             world.start_joined(self._dice.choice(list(world.unstarted)))
         if self._aim is not None and next(self._aim, _OVER) is _OVER:
             self._aim = None
-            world.parted.clear()
+            reunite(world)
         self._watch_level()
 
     def _tick(self, node: SimNode) -> None:
+        if self.step < self._ticks_from[node.node_id]:
+            return
         groups = [each.group for each in node.partitions.values() if each.group.is_leader]
         before = [each.members.current for each in groups]
         node.tick()
         for group, old in zip(groups, before, strict=True):
             new = group.members.current
             is_move = new is not old and set(new.voters) != set(old.voters)
-            if is_move and self._aim is None and self._dice.random() < self._aimed:
+            if not is_move:
+                continue
+            move = Move(node.node_id, group.config.group_id, old, new)
+            if self._aim is None and self._is_aimed_at(move):
                 aim = self._dice.choice(self._aims)
                 self.world.faults[f"aimed: {aim.__name__}"] += 1
-                move = Move(node.node_id, group.config.group_id, old, new)
                 self._aim = aim(self.world, move, self._dice)
                 next(self._aim, None)
+            elif self._dice.random() < 0.5:
+                self._ticks_from[node.node_id] = self.step + _LATE_STEPS
+
+    def _is_aimed_at(self, move: Move) -> bool:
+        return self._dice.random() < _AIMED
 
     def _watch_level(self) -> None:
         world = self.world
@@ -163,3 +176,30 @@ class MemberRun(Run):
         super()._judge()
         digests = {node.partitions[CONTROL].replica.digest() for node in world.nodes.values()}
         assert len(digests) == 1, "control partition: replicas differ"
+
+
+class SwingRun(MemberRun):
+    """Five nodes whose replication swings between 5 and `low`. Its only fault is aimed at each
+    change that takes voters away from so many `voters`."""
+
+    def __init__(self, seed: int, aim: Aim, *, voters: int, low: int = 1) -> None:
+        plan = replace(plan_of(seed, 5, has_members=True), events=(), workers=(0, 1, 2, 3, 4))
+        super().__init__(plan, [aim])
+        self._voters, self._low = voters, low
+
+    def _is_aimed_at(self, move: Move) -> bool:
+        return len(move.after.voters) < len(move.before.voters) == self._voters
+
+    def _vary(self, setup: Setup) -> Setup:
+        return replace(setup, is_new_cluster=True, release=NEXT)
+
+    def _step(self) -> None:
+        super()._step()
+        world = self.world
+        plan = world.document.plan
+        is_reached = all(
+            {at for at, _ in each.voters} == set(plan[number].voters)
+            for number, each in world.roll.committed.items()
+        )
+        if self.step % 40 == 0 and is_reached and not world.orders and self._aim is None:
+            set_replication(world, self._low if world.document.replication == 5 else 5)

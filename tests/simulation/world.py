@@ -339,9 +339,8 @@ class World:
         all nodes."""
         assert not self.violation, self.violation
         for node in self.nodes.values():
-            assert node.failure is None or self.is_excused(node), (
-                f"node {node.node_id}: {node.failure!r}"
-            )
+            if node.failure is not None and not self.is_excused(node):
+                raise AssertionError(f"node {node.node_id}: {node.failure!r}") from node.failure
             if node.alive:
                 self.roll.look_at(node)
             if not node.alive or node.has_failed_disk:

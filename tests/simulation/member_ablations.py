@@ -1,0 +1,96 @@
+"""Switches off the protections of changes of members; see `ablations`.
+
+The steering asks only for steps that the rules allow, so some ablations also make it bolder.
+"""
+
+from typing import Any
+
+import pytest
+
+from cluster.control import steering
+from cluster.control.hosting import Hosting
+from cluster.control.upgrade import Upgrade
+from cluster.raft import steps
+from cluster.raft.membership import Membership
+from cluster.raft.replication import Replication
+from cluster.raft.standing import Standing
+from cluster.routing.steward import Steward
+from tests.simulation.node import SimData
+
+
+def _bold_steering(patch: pytest.MonkeyPatch) -> None:
+    """A replica is fit without the last configuration entry, which would have committed it."""
+    patch.setattr(
+        steering,
+        "_has_caught_up",
+        lambda group, each, mark: each == group.members.own or group.level_of(each.node) >= mark,
+    )
+
+
+def own_term_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
+    """Rule 1."""
+
+    def may(self: Any) -> bool:
+        return self.accepts_proposals and self._core.commit_index >= self.members.current.entry
+
+    patch.setattr(Standing, "may_reconfigure", property(may))
+
+
+def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
+    """Rule 2."""
+
+    def may(self: Any) -> bool:
+        return self.accepts_proposals and self._core.commit_index >= self._core.noop_index
+
+    patch.setattr(Standing, "may_reconfigure", property(may))
+    _bold_steering(patch)
+
+
+def voters_change_at_once(patch: pytest.MonkeyPatch) -> None:
+    """Rule 3: all steps that are possible now become one."""
+
+    def all_steps(current: Any, *arguments: Any, **options: Any) -> steps.Step:
+        for _ in range(9):
+            step = steps.next_configuration(current, *arguments, **options)
+            current = current._replace(voters=step.voters, learners=step.learners)
+        return step
+
+    patch.setattr(steering, "next_configuration", all_steps)
+    patch.setattr(Membership, "is_one_step", lambda _self, _voters: True)
+
+
+def nodes_count_in_place_of_replicas(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Membership, "counts", lambda self, node, _number: node in self.voters)
+
+
+def ids_outlive_a_deletion(patch: pytest.MonkeyPatch) -> None:
+    create = SimData.create_replica
+
+    def with_former_id(self: Any, number: int, replica_number: int) -> None:
+        former = None if self.directory.replaces_one else self._node.last_numbers.get(number)
+        create(self, number, replica_number if former is None else former)
+
+    patch.setattr(SimData, "create_replica", with_former_id)
+
+
+def the_plan_deletes_replicas(patch: pytest.MonkeyPatch) -> None:
+    """A node does not wait for a committed configuration without its replica."""
+
+    def has_left(self: Any, number: int, _partition: object) -> bool:
+        return self._topology.node_id not in self._topology.document.plan[number].nodes
+
+    patch.setattr(Hosting, "_has_left", has_left)
+
+
+def nodes_are_removed_at_once(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Steward, "_is_needed", lambda _self, _node: False)
+
+
+def members_change_before_the_upgrade(patch: pytest.MonkeyPatch) -> None:
+    """Nobody asks whether all nodes know the level of configuration entries."""
+    patch.setattr(Upgrade, "lacking", lambda _self, _level: None)
+
+
+def learners_get_everything(patch: pytest.MonkeyPatch) -> None:
+    """A replica may hear that it votes no more before that is committed."""
+    patch.setattr(Replication, "_learners_end", lambda self, *_: self._log.last_index)
