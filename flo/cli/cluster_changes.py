@@ -135,7 +135,7 @@ def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
 @_change_options
 @global_options
 @pass_settings
-def upgrade(settings: Settings, **flags: bool) -> None:
+def upgrade(settings: Settings, /, **flags: bool) -> None:
     """Show the level of the cluster, raise it, or hold it.
 
     The level rises by itself when all nodes have run a new release for an hour; from then on, the

@@ -41,7 +41,7 @@ class Goal(NamedTuple):
 class Left(NamedTuple):
     """What separates a cluster from a goal."""
 
-    count: int
+    steps: int
     text: str
 
 
@@ -180,9 +180,9 @@ class _Progress:
         self._next_s = 0.0
 
     def show(self, left: Left) -> None:
-        if left.count:
-            self._total = max(self._total, left.count)
-            self._done = self._total - left.count
+        if left.steps:
+            self._total = max(self._total, left.steps)
+            self._done = self._total - left.steps
         now = time.monotonic()
         if left.text == self._text or (now < self._next_s and not self._in_place):
             return

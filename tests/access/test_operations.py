@@ -11,6 +11,7 @@ from flo.wire import run_messages as run
 from flo.wire.access_messages import Auth
 from flo.wire.backup_messages import DIGEST_BYTES
 from flo.wire.group_messages import SettledRecord
+from flo.wire.member_messages import REBALANCE
 from flo.wire.outcomes import Retries
 from flo.wire.queue_messages import QueueEnqueue, QueueItem, SettledMessage
 from flo.wire.registry import OPS
@@ -93,6 +94,7 @@ OF_OPERATION = {
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
     "stream.trim": {"max_len": 1},
     "cluster.export": {"namespace": B},
+    "cluster.change": {"kind": REBALANCE, "is_dry": True},
     "backup.snapshot": {"digest": bytes(DIGEST_BYTES)},
 }
 
