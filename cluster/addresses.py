@@ -123,7 +123,7 @@ def newcomer_host(host_name: str, members: tuple[Member, ...]) -> str:
     domain that they share. Empty if it is one, or if a host name cannot tell."""
     hosts = [each.address.host for each in members]
     is_unnamed = any(_is_ip_address(each) or is_this_machine(each) for each in hosts)
-    if is_unnamed or _members_named(host_name, members):
+    if not host_name or is_unnamed or _members_named(host_name, members):
         return ""
     domains = {each.partition(".")[2] for each in hosts}
     domain = domains.pop() if len(domains) == 1 and "." not in host_name else ""
@@ -228,5 +228,5 @@ def check_zone(zone: str, holder: str = "this node") -> None:
     if len(zone) > _ZONE_LENGTH_MAX or not zone.isprintable() or any(c in " =@," for c in zone):
         raise AddressError(
             f"{holder} has zone {zone!r}: a zone is one word of at most "
-            f"{_ZONE_LENGTH_MAX} characters, without = and @"
+            f"{_ZONE_LENGTH_MAX} characters, without =, @ and commas"
         )

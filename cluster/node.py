@@ -11,6 +11,7 @@ from cluster.assembly import IDLE_TICK_S, TICK_S, Assembly
 from cluster.certificates import Certificates
 from cluster.chronicle import Chronicle, look_at
 from cluster.clock import Clock, SystemClock
+from cluster.control.address_book import AddressBook
 from cluster.control.admission import own_identity
 from cluster.control.topology import Topology
 from cluster.data import NodeData
@@ -207,6 +208,7 @@ class NodeCore:
         def follow() -> None:
             self._network.follow(topology.document.nodes, topology.document.is_removed)
 
+        self._addresses = AddressBook(self._data.directory, topology)
         follow()
         topology.on_document.append(follow)
         registry, access = self._parts.members.registry, self._parts.access
@@ -327,6 +329,7 @@ class NodeCore:
         if not self._parts.lull.spares_tick:
             self._advice.tell_broken(self._parts.groups)
         self._chronicle.tick()
+        self._addresses.tick()
         self._send_report()
 
     def _send_report(self) -> None:

@@ -14,6 +14,7 @@ x-node: &node
   image: flo
   # node1 builds it; it is in no registry.
   pull_policy: never
+  # Compose knows no exit code that prevents a restart: stop a removed node yourself.
   restart: unless-stopped
   stop_grace_period: 60s
   secrets: [cluster-secret]
@@ -29,7 +30,7 @@ x-node: &node
     start_period: 5m
 
 x-environment: &environment
-  # A node takes the entry with its host name.
+  # A node takes the entry with its host name; one with another name joins these.
   FLO_CLUSTER: node1:9500,node2:9500,node3:9500
   FLO_SECRET_FILE: /run/secrets/cluster-secret
   FLO_ACCESS: required

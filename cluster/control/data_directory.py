@@ -18,6 +18,7 @@ checksum. A damaged file prevents the start; it is never replaced by a new one.
 import os
 import secrets
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from threading import Lock
@@ -35,6 +36,7 @@ from cluster.control.directory_files import (
     founding_of,
     lock_directory,
     read_founding_file,
+    read_holdings,
     read_members,
     unlock_directory,
     write_founding,
@@ -107,6 +109,7 @@ class DataDirectory:
         self._fsync = fsync
         self._level_lock = Lock()
         self._held_lock = Lock()
+        self._has_holdings = False
         if parameters is not None and node_id not in parameters.zones:
             raise FoundingMismatch(
                 f"node id {node_id} is not one of the cluster's node ids "
@@ -268,7 +271,9 @@ class DataDirectory:
         self._write_founding(FIRST)
 
     def _write_founding(self, level: int) -> None:
-        owner = Owner(self.node_id, self.incarnation, self.generation, self.founding)
+        owner = Owner(
+            self.node_id, self.incarnation, self.generation, self.founding, self._has_holdings
+        )
         write_founding(self.path, owner, level, self._fsync)
 
     def _load(self, parameters: FoundingParameters | None) -> None:
@@ -292,7 +297,8 @@ class DataDirectory:
             check_founding(self.founding, parameters, self.path)
         self.generation = cast("int", content["generation"])
         self._peers = cast("dict[str, _PeerRecord]", read_sealed(self.path / PEERS_FILE))
-        self.held = holdings.load(self.path, self.founding, self.node_id, self.level)
+        self.held = read_holdings(self.path, content)
+        self._has_holdings = content.get("has_holdings") is True
         if not self.is_founder and not (self.path / holdings.FILE).exists():
             self._hold(self.held)
         self.document = read_members(self.path)
@@ -302,6 +308,11 @@ class DataDirectory:
         self.note_level(MEMBERS)
         self._write(holdings.FILE, held.to_json())
         self.held = held
+        if not self._has_holdings:
+            # The change is made, whatever becomes of this note.
+            with self._level_lock, suppress(DataDirectoryError):
+                self._has_holdings = True
+                self._write_founding(self.level)
 
     def _store_peer(self, node_id: int, record: _PeerRecord) -> None:
         peers = {**self._peers, str(node_id): record}

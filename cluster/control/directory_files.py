@@ -48,6 +48,8 @@ class Owner(NamedTuple):
     incarnation: str
     generation: int
     founding: FoundingConfig
+    has_holdings: bool = False
+    """Whether `replicas.json` exists; without it, the directory would pass for a founding one."""
 
 
 class Standing(NamedTuple):
@@ -85,7 +87,7 @@ class NewDirectory:
         write_sealed(path / holdings.FILE, holdings.Holdings({}, is_founder=False).to_json(), fsync)
         write_sealed(path / MEMBERS_FILE, welcome.document.to_json(), fsync)
         store_keys(path, welcome.keys)
-        owner = Owner(welcome.node_id, self.incarnation, 0, welcome.founding)
+        owner = Owner(welcome.node_id, self.incarnation, 0, welcome.founding, has_holdings=True)
         write_founding(path, owner, MEMBERS, fsync)
         with suppress(OSError):  # Nobody reads it any more.
             (path / _JOINING_FILE).unlink()
@@ -118,8 +120,18 @@ def read_standing(directory: Path) -> Standing | None:
         return None
     content = read_founding_file(directory / FOUNDING_FILE)
     node_id, founding = cast("int", content["node_id"]), founding_of(content)
-    held = holdings.load(directory, founding, node_id, cast("int", content.get("level", FIRST)))
-    return Standing(node_id, founding, held.is_founder, read_members(directory))
+    is_founder = read_holdings(directory, content).is_founder
+    return Standing(node_id, founding, is_founder, read_members(directory))
+
+
+def read_holdings(directory: Path, content: Mapping[str, object]) -> holdings.Holdings:
+    """`content` is that of `founding.json`. Raises DataDirectoryError."""
+    if content.get("has_holdings") or (directory / holdings.FILE).exists():
+        return holdings.load(directory)
+    held = holdings.of_founder(founding_of(content), cast("int", content["node_id"]))
+    if not content["generation"]:
+        return held
+    return holdings.after_repair(directory, held, cast("int", content.get("level", FIRST)))
 
 
 def check_empty(path: Path) -> None:
@@ -144,6 +156,8 @@ def forget_join(path: Path) -> None:
 def write_founding(directory: Path, owner: Owner, level: int, fsync: Fsync) -> None:
     """Raises DataDirectoryError."""
     content: dict[str, object] = {**owner._asdict(), "founding": owner.founding.to_json()}
+    if not owner.has_holdings:
+        del content["has_holdings"]
     if level == FIRST:
         # The first release can open this format, until the level is raised.
         write_sealed(directory / FOUNDING_FILE, content, fsync)

@@ -40,17 +40,17 @@ def of_founder(founding: FoundingConfig, node_id: int) -> Holdings:
     return Holdings(dict.fromkeys([*own, CONTROL], FOUNDING))
 
 
-def load(directory: Path, founding: FoundingConfig, node_id: int, level: int) -> Holdings:
+def load(directory: Path) -> Holdings:
+    """Raises DataDirectoryError."""
+    content = read_sealed(directory / FILE)
+    stored = cast("dict[str, int]", content["numbers"])
+    numbers = dict(sorted([(int(at), each) for at, each in stored.items()]))
+    return Holdings(numbers, content["is_founder"] is True, content["is_removed"] is True)
+
+
+def after_repair(directory: Path, held: Holdings, level: int) -> Holdings:
     """Replicas whose repair an earlier release has begun get new ids. Raises DataDirectoryError."""
-    if (directory / FILE).exists():
-        content = read_sealed(directory / FILE)
-        stored = cast("dict[str, int]", content["numbers"])
-        numbers = dict(sorted([(int(at), each) for at, each in stored.items()]))
-        return Holdings(numbers, content["is_founder"] is True, content["is_removed"] is True)
-    held = of_founder(founding, node_id)
-    repairing: list[int] = []
-    if (directory / REPAIR_FILE).exists():
-        repairing = cast("list[int]", read_sealed(directory / REPAIR_FILE)["partitions"])
+    repairing = cast("list[int]", read_sealed(directory / REPAIR_FILE)["partitions"])
     if not repairing:
         return held
     if level < ACCESS:

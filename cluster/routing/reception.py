@@ -145,7 +145,8 @@ class Reception:
         )
         try:
             _check_id(document, applicant.node_id)
-            return changes.join(document, record)
+            present = {*self._linked, self._topology.node_id}
+            return changes.join(document, record, document.nodes.keys() - present)
         except ChangeRefused as refused:
             refusals.append(str(refused))
             raise

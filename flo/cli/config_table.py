@@ -245,6 +245,12 @@ _LIMITS = (
         "Unanswered calls to one other node, without blocked ones.",
     ),
     _limit(
+        "takeover_wait_s",
+        Kind.SECONDS,
+        10.0,
+        "How long a node must have been away before another data directory may take its id.",
+    ),
+    _limit(
         "apply_bytes_per_turn",
         Kind.BYTES,
         256 * _KIB,

@@ -84,6 +84,18 @@ async def running(directory, count=1, **settings):
         yield nodes
 
 
+def has_new_votes(node):
+    """Whether a node that has lost its disk votes again in all partitions."""
+    parts = node._core._parts
+    if (
+        node._core._data.directory.is_founder
+        or parts.groups.keys() != parts._topology.groups.keys()
+    ):
+        return False
+    known = parts._topology.configurations
+    return all(each.group.members.own in known[at].voters for at, each in parts.groups.items())
+
+
 async def until(condition):
     async with asyncio.timeout(PATIENCE_S):
         while not condition():  # noqa: ASYNC110

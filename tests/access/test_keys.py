@@ -5,19 +5,25 @@ import shutil
 
 import pytest
 
+from cluster import Node, NodeConfig
+from cluster.config import Limits
+from cluster.control.key_file import load_keys
 from cluster.control.topology import CONTROL
 from cluster.gate import refusals
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
+from cluster.joiner import join
 from cluster.routing import access_calls
+from cluster.testing import HeldPorts
 from flo import FloClient, UnauthorizedError
 from flo._keys import digest_of, new_key
 from flo.wire import access_messages as wire
 from flo.wire.messages import CallContext
 from flo.wire.status import Reason
-from tests.access.kit import PATIENCE_S, ROOT_KEY, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, has_new_votes, running, until
 from tests.builds import interpreted_only
 
+SOON = Limits(takeover_wait_s=0.1)
 PATIENT = CallContext(deadline_ms=PATIENCE_S * 1000)
 
 
@@ -80,9 +86,8 @@ async def test_keys_hold_without_a_majority_a_state_or_a_disk(tmp_path):
         (tmp_path / "node-3" / "keys.json").write_text("{")
         await nodes.start(3)
         assert nodes.gate(3).is_closed
-        await nodes.start(2, repair=True)
-        directory = nodes.nodes[2]._core._data.directory
-        await until(lambda: names(nodes, 2) == ["web"] and not directory.repairing)
+        await nodes.start(2)
+        await until(lambda: names(nodes, 2) == ["web"] and has_new_votes(nodes.nodes[2]))
         await nodes.stop(1)
         await nodes.create_key("other", node=2)
         async with client_of(nodes, key, 2) as client:
@@ -125,12 +130,30 @@ async def test_queued_changes_of_a_caller_that_has_left_end_with_its_key(tmp_pat
         assert (await nodes.ask(wire.AuditRead(limit=1))).records[0] == newest
 
 
-async def test_one_of_two_nodes_is_repaired_and_keys_can_change_again(tmp_path):
-    async with running(tmp_path, 2, partition_count=1, replication=1) as nodes:
+async def test_a_node_that_joins_has_the_keys_before_it_serves(tmp_path):
+    async with running(tmp_path) as nodes:
+        await nodes.create_key("web")
+        with HeldPorts(2) as ports:
+            listen, peer = (f"127.0.0.1:{each}" for each in ports.numbers)
+            first = nodes.nodes[1].config.peer_listen
+            config = NodeConfig(
+                tmp_path / "new", listen=listen, peer_listen=peer, join=first, secret=SECRET
+            )
+            await join(config)
+            await nodes.stop(1)
+            async with Node(config), FloClient(listen) as client:
+                table = load_keys(config.data_dir)
+                assert (table.is_closed, [each.name for each in table.keys]) == (True, ["web"])
+                with pytest.raises(UnauthorizedError):
+                    await client.cluster_status()
+
+
+async def test_a_node_without_partitions_loses_its_disk_and_keys_can_change_again(tmp_path):
+    async with running(tmp_path, 3, partition_count=1, replication=1, limits=SOON) as nodes:
         await nodes.create_key("web")
         await nodes.stop(2)
         shutil.rmtree(tmp_path / "node-2")
-        await nodes.start(2, repair=True)
+        await nodes.start(2)
         await until(lambda: names(nodes, 2) == ["web"])
         await nodes.remove_key("web")
         await until(lambda: not names(nodes, 2))

@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing
 import pytest
 
 from cluster.addresses import parse_members
+from cluster.config import Limits
 from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory, read_founding
 from cluster.control.founding import FoundingParameters
@@ -17,7 +18,7 @@ from cluster.peers.secret import load_secret
 from flo import FloClient
 from flo._keys import secret_lines
 from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
-from tests.access.kit import PATIENCE_S, running, until
+from tests.access.kit import PATIENCE_S, has_new_votes, running, until
 
 A, B = b"a" * 32, b"b" * 32
 STEPS = (A + b"\n" + B, B + b"\n" + A, B)
@@ -99,11 +100,12 @@ def test_the_lines_of_a_key_file_with_a_byte_order_mark_can_be_swapped():
 
 @pytest.fixture
 def opened(tmp_path):
-    def open_one(node, secret, *, partitions=2, repair_ms=None):
+    def open_one(node, secret, *, partitions=2, repair_ms=0):
         members = parse_members("1=a:1,2=b:1,3=c:1,4=d:1,5=e:1")
         founding = FoundingParameters(members, None, partitions, secret_fingerprint=secret)
         path = tmp_path / f"{node}-{secret}"
-        directory = DataDirectory(path, node, founding, repair_ms=repair_ms, fsync=lambda _: None)
+        directory = DataDirectory(path, node, founding, fsync=lambda _: None)
+        directory.generation = repair_ms  # As `--repair` of an earlier release has set it.
         return stack.enter_context(closing(directory))
 
     with ExitStack() as stack:
@@ -136,7 +138,7 @@ def test_no_id_is_taken_over_from_or_by_another_cluster(opened):
     assert meet(one, opened(5, "next", partitions=3, repair_ms=1)) == refused
 
 
-def test_an_emptied_directory_still_needs_repair(opened):
+def test_an_emptied_directory_does_not_pass_for_the_founding_one(opened):
     one = opened(1, "first")
     assert meet(one, opened(2, "first")) == [0, 0]
     assert meet(one, opened(2, "next"))[0] == RefusalCode.INCARNATION
@@ -173,7 +175,8 @@ async def test_no_call_fails_no_secret_is_lost_and_a_disk_can_be_replaced(tmp_pa
         async with FloClient(nodes.endpoint(node), timeout_ms=PATIENCE_S * 1000) as own:
             return (await own.cluster_status())["cluster_id"]
 
-    async with running(tmp_path, 3, secret=A, request_timeout_ms=PATIENCE_S * 1000) as nodes:
+    settings = {"request_timeout_ms": PATIENCE_S * 1000, "limits": Limits(takeover_wait_s=0.1)}
+    async with running(tmp_path, 3, secret=A, **settings) as nodes:
         endpoints = ",".join(map(nodes.endpoint, nodes.nodes))
         async with FloClient(endpoints, timeout_ms=PATIENCE_S * 1000) as client:
             first_id, is_done = await id_of(1), False
@@ -191,8 +194,8 @@ async def test_no_call_fails_no_secret_is_lost_and_a_disk_can_be_replaced(tmp_pa
                 )
                 await nodes.stop(2)
                 shutil.rmtree(nodes.settings[2]["data_dir"])
-                await restart(2, secret=B, repair=True)
-                await until(lambda: not nodes.nodes[2]._core._data.directory.repairing)
+                await restart(2, secret=B)
+                await until(lambda: has_new_votes(nodes.nodes[2]))
                 await seal_and_open_everywhere()
                 assert await id_of(2) == first_id
             finally:

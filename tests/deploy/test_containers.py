@@ -11,6 +11,7 @@ from tests.deploy.machines import network
 
 SECRET = b"0123456789abcdef" * 4 + b"\n"
 NAMESPACE = "shop"
+ZONE_LABEL = "metadata.labels['topology.kubernetes.io/zone']"
 READY = ("python", "/opt/flo/healthcheck.py", "/ready")
 PATIENT = ("--timeout", str(PATIENCE_S * 1000))
 
@@ -21,7 +22,7 @@ def net(tmp_path):
         yield made
 
 
-def pod(net, statefulset, number, secrets):
+def pod(net, statefulset, number, secrets, zone=""):
     """A machine as a kubelet would prepare it."""
     machine = net.add(f"{statefulset['metadata']['name']}-{number}")
     spec = statefulset["spec"]["template"]["spec"]
@@ -31,7 +32,7 @@ def pod(net, statefulset, number, secrets):
     for each in container["env"]:
         if "valueFrom" in each:
             field = each["valueFrom"]["fieldRef"]["fieldPath"]
-            known[each["name"]] = {"metadata.namespace": NAMESPACE}[field]
+            known[each["name"]] = {"metadata.namespace": NAMESPACE, ZONE_LABEL: zone}[field]
         else:
             known[each["name"]] = re.sub(r"\$\((\w+)\)", lambda m: known[m[1]], each["value"])
     machine.environment = {**image()["ENV"], **known}
@@ -116,13 +117,18 @@ def test_the_pods_form_a_cluster_and_restart_unnoticed(net, tmp_path, variant, r
     restart_under_load(net, pods[:restarted], nodes[:restarted], key, f"{service}:9000", *trusted)
 
 
-def test_a_further_pod_is_refused(net):
-    secrets = {"flo": {"cluster-secret": SECRET}}
-    machine = pod(net, manifests()["StatefulSet", "flo"], 3, secrets)
-    done = machine.attempt(*image()["ENTRYPOINT"])
-    assert done.returncode == 2
-    assert "host name 'flo-3' is not among the cluster's nodes" in done.stderr
-    assert not machine.path("/var/lib/flo").exists()
+@pytest.mark.long
+def test_a_further_pod_joins(net):
+    statefulset, secrets = manifests()["StatefulSet", "flo"], {"flo": {"cluster-secret": SECRET}}
+    pods = [pod(net, statefulset, n, secrets, zone=f"zone-{n}") for n in range(4)]
+    for each in pods:
+        net.publish(each, f"{each.name}.flo.{NAMESPACE}.svc")
+    start(pods)
+    pods[3].until(*READY)
+    status = ("flo", "--host", "localhost:9000", *PATIENT, "--format", "json", "cluster", "status")
+    told = (f'"client_address": "flo-3.flo.{NAMESPACE}.svc:9000"', '"zone-0"', '"zone-3"')
+    key = create_key(pods[3], "admin", "admin")
+    pods[0].until(*status, FLO_KEY=key, printed=lambda text: all(each in text for each in told))
 
 
 @pytest.mark.long

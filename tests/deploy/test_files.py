@@ -4,11 +4,11 @@ The long tests need docker-compose, kubectl, kube-apiserver and etcd on the PATH
 """
 
 import json
-import re
 import tomllib
 
 import pytest
 
+from cluster.process import EXIT_REMOVED
 from tests.access.certificates import Authority
 from tests.deploy.kit import DEPLOY, ROOT, compose, image, manifests, need, output_of, unit
 from tests.deploy.machines import network
@@ -34,6 +34,10 @@ def test_whatever_starts_a_node_requires_keys():
     example = tomllib.loads((DEPLOY / "systemd" / "flo.toml").read_text())
     assert example["node"]["access"] == "required"
     assert unit()["ExecStart"].endswith("--access required")
+
+
+def test_systemd_restarts_no_node_with_wrong_settings_and_no_removed_one():
+    assert unit()["RestartPreventExitStatus"].split() == ["2", str(EXIT_REMOVED)]
 
 
 def test_compose_builds_one_image_once_and_runs_one_command():
@@ -113,9 +117,3 @@ def test_kubernetes_accepts_the_manifests_as_restricted_pods(tmp_path):
         for variant, outcome in (("base", "created"), ("tls", "configured")):
             apply = ("apply", "--validate=strict", "-k", DEPLOY / "kubernetes" / variant)
             assert f"statefulset.apps/flo {outcome}" in machine.run(*kubectl, *apply)
-
-        page = (ROOT / "docs" / "deployment.md").read_text()
-        shown = "--output=jsonpath={.spec.updateStrategy.type} {..containers[0].args}"
-        patch = (*kubectl, "patch", "statefulset", "flo", "--type=json", shown, "--patch")
-        states = [machine.run(*patch, each) for each in re.findall(r"--patch '([^']+)'", page)]
-        assert states == ['OnDelete ["--repair"]', "RollingUpdate "], "the repair of a volume"

@@ -56,11 +56,28 @@ def test_a_node_takes_the_entry_with_its_host_name(on, host_name, members, node_
 
 @pytest.mark.parametrize(
     ("host_name", "members"),
-    [("flo-3", PODS), ("flo", PODS), ("flo-0.other", PODS), ("10", "10.0.0.1:1"), ("", PODS)],
+    [("10", "10.0.0.1:1"), ("a", "localhost:1,localhost:2"), ("", PODS)],
 )
-def test_a_node_that_is_not_in_the_list_is_refused(on, host_name, members):
-    with pytest.raises(ConfigError, match=r"is not among .* cannot join .* \(--id\)"):
+def test_a_node_is_refused_if_its_host_name_cannot_tell(on, host_name, members):
+    with pytest.raises(ConfigError, match=r"is not among .* \(--id\).* \(--join\)"):
         on(host_name, members)
+
+
+@pytest.mark.parametrize(
+    ("host_name", "members", "listen", "own"),
+    [
+        ("flo-3", PODS, "0.0.0.0:9000", "flo-3.flo:9500"),
+        ("flo-0.other", PODS, "0.0.0.0:9000", "flo-0.other:9500"),
+        ("c", "a:7,b:7", "0.0.0.0:9000", "c:7"),
+        ("c", "a.east:7,b.west:7", "0.0.0.0:9000", "c:7"),
+        ("c", "a:7,b:7", "10.0.0.3:9000", "10.0.0.3:7"),
+    ],
+)
+def test_a_node_that_is_not_in_the_list_joins_it(on, host_name, members, listen, own):
+    config = on(host_name, members, listen=listen)
+    assert (config.node_id, str(config.own.address)) == (0, own)
+    assert ",".join(map(str, config.join)) == members
+    assert config.told_address == (config.own.address.host, 9000)
 
 
 @pytest.mark.parametrize("members", ["db.east:1,db.west:1,other:1", "db:1,db:2,other:1"])

@@ -4,7 +4,7 @@ are needed all the time."""
 import asyncio
 import json
 import shutil
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -178,6 +178,35 @@ async def check_written(nodes: NodesHere, count: int, *, tag: str = "key", keys:
             name, written, _ = found.value.split(b" ", 2)
             assert name == tag.encode()
             assert int(written) % keys == number
+
+
+async def until(what: str, condition: Callable[[], object]) -> None:
+    async def holds() -> bool:
+        return bool(condition())
+
+    await eventually(what, holds)
+
+
+async def plan_reached(nodes: NodesHere) -> None:
+    """All running nodes have the same plan, and the replicas that it gives them, in their roles."""
+
+    def is_reached() -> bool:
+        parts = [each._parts for each in nodes.running.values()]
+        if len({each._topology.document.version for each in parts}) > 1:
+            return False
+        for each in parts:
+            topology = each._topology
+            plan = topology.document.plan
+            own = {at for at in plan if topology.node_id in plan[at].nodes}
+            if own != set(each.groups) or not all(map(topology.is_settled, plan)):
+                return False
+            if not all(
+                topology.configurations[at].names(each.groups[at].group.members.own) for at in own
+            ):
+                return False
+        return True
+
+    await until("the plan is reached", is_reached)
 
 
 async def all_level(nodes: NodesHere) -> None:

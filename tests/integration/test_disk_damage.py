@@ -4,6 +4,7 @@ What it says is then typed, as it stands.
 """
 
 import asyncio
+import os
 import shlex
 import shutil
 import subprocess
@@ -38,6 +39,9 @@ class TypedCluster(SmallDiskCluster):
         program, *arguments = shlex.split(self.typed[node])
         assert program == "flo"
         return [sys.executable, "-m", "flo.cli", *arguments]
+
+    def _environment(self, node: int) -> dict[str, str]:
+        return {**(super()._environment(node) or os.environ), "FLO_LIMITS_TAKEOVER_WAIT_S": "0.1"}
 
     def refuses_to_start(self, node: int) -> str:
         """What it says."""
@@ -151,7 +155,7 @@ async def test_a_node_that_is_alone_is_not_told_to_learn_from_others(tmp_path: P
         _flip(min((cluster.directory / "node-1" / "wal").glob("*.segment")), 2000)
         said = cluster.refuses_to_start(1)
         assert "No other node has its data" in said
-        assert "--repair" not in said
+        assert not _commands(said)
 
 
 def _flip(path: Path, offset: int) -> None:
@@ -178,7 +182,8 @@ def _commands(said: str) -> list[str]:
 async def _repaired(cluster: TypedCluster, node: int) -> None:
     async def learnt() -> bool:
         rows = await asyncio.to_thread(rows_of, cluster, node)
-        return all(row["takes_part"] and not row["learning"] for row in rows)
+        has_all = len(rows) == cluster.partitions
+        return has_all and all(row["applied_index"] > 1 and not row["learning"] for row in rows)
 
     await eventually(f"node {node} has learnt", learnt)
     await cluster.level()

@@ -1,21 +1,20 @@
 """A node loses its whole data directory and is repaired by the others."""
 
-import logging
 from pathlib import Path
 
 import pytest
 
-from cluster.errors import StartError
 from flo import FloClient, FloError
-from tests.integration.kit import Traffic, check_account, eventually
+from tests.integration.kit import Traffic, check_account
 from tests.integration.nodes_here import (
     LOG_BYTES_MAX,
-    PARTITIONS,
     VALUE_BYTES,
     NodesHere,
     all_level,
     check_written,
     nodes_here,
+    plan_reached,
+    until,
     write,
 )
 
@@ -23,16 +22,9 @@ ENOUGH = 3 * LOG_BYTES_MAX // VALUE_BYTES
 
 
 async def repaired(nodes: NodesHere, node: int) -> None:
-    arrivals: set[tuple[int, int]] = set()
-
-    async def counts() -> bool:
-        for number, partition in nodes.running[node].partitions.items():
-            if partition.group.learner is not None:
-                arrivals.add((number, partition.group.learner.arrival))
-        return not await nodes.is_learning(node)
-
-    await eventually(f"node {node} is repaired", counts)
-    assert len(arrivals) <= PARTITIONS, "a snapshot must not begin the repair anew"
+    directory = nodes.running[node]._data.directory
+    await until(f"node {node} gives up its founding replicas", lambda: not directory.is_founder)
+    await plan_reached(nodes)
 
 
 async def test_lost_disk_is_repaired_under_load_and_the_node_counts_again(tmp_path: Path) -> None:
@@ -42,7 +34,7 @@ async def test_lost_disk_is_repaired_under_load_and_the_node_counts_again(tmp_pa
             await traffic.more(50)
             await nodes.lose_disk(3)
             await traffic.more(50)
-            await nodes.start(3, repair=True)
+            await nodes.start(3)
             await repaired(nodes, 3)
             await traffic.more(50)
             await nodes.stop(1)
@@ -50,38 +42,10 @@ async def test_lost_disk_is_repaired_under_load_and_the_node_counts_again(tmp_pa
         await check_account(nodes, traffic.account)
         await check_written(nodes, ENOUGH)
         await all_level(nodes)
-        # It is a node like any other: no flag, and nothing to repair.
         await nodes.stop(3)
-        with pytest.raises(StartError, match="has data: --repair is for a node whose data is lost"):
-            await nodes.start(3, repair=True)
-        await nodes.start(3)
+        await nodes.start(3, repair=True)  # It has no effect.
         await nodes.start(1)
         await all_level(nodes)
-
-
-async def test_emptied_node_that_is_not_repaired_is_refused_and_told_how(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    async with nodes_here(tmp_path) as nodes:
-        await write(nodes, 50)
-        await nodes.lose_disk(2)
-        caplog.set_level(logging.ERROR)
-        await nodes.start(2)
-
-        async def told() -> bool:
-            return "refuses this node: node 2 came back with an empty" in caplog.text
-
-        await eventually("node 2 is told why it is refused", told)
-        assert "`flo node --repair`" in caplog.text
-        emptied = nodes.running[2]
-        assert not any(partition.group.leader for partition in emptied.partitions.values())
-        assert not any(partition.group.term for partition in emptied.partitions.values())
-        # It listens to its operator.
-        await nodes.lose_disk(2)
-        await nodes.start(2, repair=True)
-        await repaired(nodes, 2)
-        await all_level(nodes)
-        await check_written(nodes, 50)
 
 
 async def test_with_a_further_node_down_nothing_is_served_until_it_is_back(
@@ -91,14 +55,13 @@ async def test_with_a_further_node_down_nothing_is_served_until_it_is_back(
         await write(nodes, ENOUGH)
         await nodes.stop(1)
         await nodes.lose_disk(3)
-        await nodes.start(3, repair=True)
+        await nodes.start(3)
         async with FloClient(nodes.endpoints, timeout_ms=3_000) as client:
             with pytest.raises(FloError):
                 await client.kv.put("key-0", b"by nobody")
             with pytest.raises(FloError):
                 await client.kv.get("key-0")
         assert nodes.leaders() == []
-        assert await nodes.is_learning(3)
         await nodes.start(1)
         await repaired(nodes, 3)
         await nodes.stop(2)
@@ -107,15 +70,17 @@ async def test_with_a_further_node_down_nothing_is_served_until_it_is_back(
         await all_level(nodes)
 
 
-async def test_repair_goes_on_after_a_restart_without_the_flag(tmp_path: Path) -> None:
+async def test_repair_goes_on_after_a_restart(tmp_path: Path) -> None:
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, ENOUGH)
         await nodes.lose_disk(3)
         await nodes.stop(1)
-        await nodes.start(3, repair=True)
+        await nodes.start(3)
+        await until(
+            "node 3 knows of its loss", lambda: not nodes.running[3]._data.directory.is_founder
+        )
         await nodes.stop(3)
         await nodes.start(3)
-        assert await nodes.is_learning(3)
         await nodes.start(1)
         await repaired(nodes, 3)
         await all_level(nodes)
@@ -126,8 +91,31 @@ async def test_second_loss_of_the_same_disk_is_repaired_as_well(tmp_path: Path) 
         await write(nodes, 100)
         for _ in range(2):
             await nodes.lose_disk(1)
-            await nodes.start(1, repair=True)
+            await nodes.start(1)
             await repaired(nodes, 1)
         await all_level(nodes)
         await nodes.stop(2)
         await check_written(nodes, 100)
+
+
+async def test_the_former_directory_is_kept_out_while_its_successor_runs(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 50)
+        await nodes.stop(3)
+        former = nodes.data_dir(3).rename(tmp_path / "former")
+        await nodes.start(3)
+        await repaired(nodes, 3)
+        await write(nodes, 50, tag="after")
+        await nodes.start(7, data_dir=former, node_id=3, members=nodes._members)
+        await until("it is refused", lambda: "node 3 is running with another data" in caplog.text)
+        assert not nodes.running[7]._network.connected(1)
+        await nodes.stop(7)
+        # Without the successor it gets the id back, and votes only after leaders have added it.
+        await nodes.stop(3)
+        await nodes.start(3, data_dir=former)
+        await plan_reached(nodes)
+        await all_level(nodes)
+        await nodes.stop(1)
+        await check_written(nodes, 50, tag="after")

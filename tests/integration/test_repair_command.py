@@ -1,7 +1,8 @@
-"""`flo node --repair`, as an operator types it."""
+"""A node process on an emptied directory, with the `--repair` that older scripts give it."""
 
 import asyncio
 import json
+import os
 import shutil
 from pathlib import Path
 
@@ -17,6 +18,9 @@ class RepairingCluster(LocalCluster):
 
     repairing: frozenset[int] = frozenset()
 
+    def _environment(self, node: int) -> dict[str, str]:
+        return {**os.environ, "FLO_LIMITS_TAKEOVER_WAIT_S": "0.1"}
+
     def _command(self, node: int) -> list[str]:
         return [*super()._command(node), *(["--repair"] if node in self.repairing else [])]
 
@@ -28,12 +32,6 @@ async def test_a_node_that_lost_its_disk_is_repaired(tmp_path: Path) -> None:
         async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
             for number in range(50):
                 await client.kv.put(f"key-{number}", b"value")
-            cluster.kill(3)
-            shutil.rmtree(cluster.directory / "node-3")
-
-            cluster.start(3)
-            log = cluster.directory / "node-3.log"
-            await eventually("the node hears how to come back", lambda: _says(log, "--repair"))
             cluster.kill(3)
             shutil.rmtree(cluster.directory / "node-3")
 
@@ -51,12 +49,10 @@ async def test_a_node_that_lost_its_disk_is_repaired(tmp_path: Path) -> None:
             cluster.start(1)
 
 
-async def _says(log: Path, words: str) -> bool:
-    return words in await asyncio.to_thread(log.read_text)
-
-
 async def _has_learnt(cluster: LocalCluster, node: int) -> bool:
     answer = await asyncio.to_thread(ask, cluster.client_ports[node], ClusterStatusRequest())
     assert isinstance(answer, ClusterStatus)
     rows = json.loads(answer.document)["partitions"]
-    return all(row["takes_part"] and not row["learning"] for row in rows)
+    return len(rows) == cluster.partitions and all(
+        row["commit_index"] > 1 and row["votes"] and not row["learning"] for row in rows
+    )

@@ -147,10 +147,6 @@ def test_two_directories_have_two_incarnations(tmp_path: Path) -> None:
             FoundingParameters(parse_members("1=a:1@east,2=b:1@west")),
             "node ids differs: .* founded with 1, 2, 10, this start gives 1, 2",
         ),
-        (
-            FoundingParameters(parse_members("1=a:1@east,2=b:1@east,10=c:1")),
-            r"zones differs: .* 1@east, 2@west, 10@\(none\), this start gives 1@east, 2@east",
-        ),
         (FoundingParameters(THREE, replication=2), "replication differs: .* 3, this start gives 2"),
         (FoundingParameters(THREE, partition_count=9), "partition count differs: .* 8, .* 9"),
         (FoundingParameters(THREE, cluster_name="x"), "cluster name differs: .* flo, .* x"),
@@ -167,11 +163,11 @@ def test_a_start_with_other_parameters_is_refused(
     assert (tmp_path / "founding.json").read_bytes() == before
 
 
-def test_a_start_may_have_other_addresses_and_another_secret(tmp_path: Path) -> None:
+def test_a_start_may_have_other_addresses_and_zones_and_another_secret(tmp_path: Path) -> None:
     first = opened(tmp_path)
     first.close()
     moved = FoundingParameters(
-        parse_members("1=x:7@east,2=y:7@west,10=z:7"), secret_fingerprint="0f"
+        parse_members("1=x:7@east,2=y:7@north,10=z:7"), secret_fingerprint="0f"
     )
     again = DataDirectory(tmp_path, 1, moved)
     assert again.founding == first.founding

@@ -1,6 +1,8 @@
 """A data directory that takes the place of a lost one, and whom the others believe."""
 
 import os
+from contextlib import closing, suppress
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -8,81 +10,45 @@ import pytest
 from cluster.addresses import parse_members
 from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
-from cluster.control.founding import FoundingParameters
+from cluster.control.directory_files import NewDirectory, Owner, is_founded, write_founding
+from cluster.control.document import founding_document
+from cluster.control.founding import FoundingParameters, found_cluster
+from cluster.control.joining import Welcome
+from cluster.control.key_file import load_keys
+from cluster.gate.grants import KeyTable
+from cluster.levels import ACCESS, MEMBERS
 from cluster.peers.identity import RefusalCode
-from cluster.storage.sealed_files import DataDirectoryError
+from cluster.storage.sealed_files import DataDirectoryError, write_sealed
 
 THREE = FoundingParameters(parse_members("1=a:1,2=b:1,3=c:1"), partition_count=4)
-FOUR = FoundingParameters(
-    parse_members("1=a:1,2=b:1,3=c:1,4=d:1"), replication=2, partition_count=4
-)
 
 
-def opened(
-    path: Path,
-    node_id: int = 1,
-    *,
-    repair_ms: int | None = None,
-    given: FoundingParameters = THREE,
-) -> DataDirectory:
-    return DataDirectory(path, node_id, given, repair_ms=repair_ms)
+def opened(path: Path, node_id: int = 1, *, repair_ms: int = 0) -> DataDirectory:
+    """With `repair_ms`, as `--repair` of a release before 0.12.0 has left it."""
+    if repair_ms:
+        owner = Owner(node_id, f"{repair_ms:032x}", repair_ms, found_cluster(THREE))
+        path.mkdir(exist_ok=True)
+        write_sealed(path / "peers.json", {}, os.fsync)
+        write_sealed(path / "repair.json", {"partitions": []}, os.fsync)
+        write_founding(path, owner, ACCESS, os.fsync)
+    return DataDirectory(path, node_id, THREE)
 
 
-def test_a_new_node_has_nothing_to_repair(tmp_path: Path) -> None:
-    with_data = opened(tmp_path)
-    assert (with_data.generation, with_data.repairing) == (0, frozenset())
-    assert not (tmp_path / "repair.json").exists()
-    with_data.close()
+def test_a_repair_that_an_earlier_release_has_begun_gets_new_replica_ids(tmp_path: Path) -> None:
+    opened(tmp_path, repair_ms=1_700).close()
+    write_sealed(tmp_path / "repair.json", {"partitions": [1, 3]}, os.fsync)
+    with closing(opened(tmp_path)) as directory:
+        numbers = dict(directory.replica_numbers)
+        assert [at for at, number in numbers.items() if number] == [1, 3]
+        assert (directory.is_founder, directory.level) == (False, MEMBERS)
+    with closing(opened(tmp_path)) as again:
+        assert again.replica_numbers == numbers
 
 
-def test_repair_is_noted_for_this_nodes_partitions_until_each_is_finished(tmp_path: Path) -> None:
-    directory = opened(tmp_path, repair_ms=1_700, given=FOUR)
-    own = {n for n, replicas in enumerate(directory.founding.replicas) if 1 in replicas}
-    assert 0 < len(own) < 4, "else this shows nothing"
-    assert directory.repairing == own
-    first = min(own)
-    directory.finish_repair(first)
-    directory.close()
-    again = opened(tmp_path, given=FOUR)
-    assert again.repairing == own - {first}
-    assert again.generation == 1_700
-    for partition in own - {first}:
-        again.finish_repair(partition)
-    again.close()
-    whole = opened(tmp_path, given=FOUR)
-    assert whole.repairing == frozenset()
-    assert whole.generation == 1_700, "it stays the one that took the place of the lost one"
-    whole.close()
-
-
-def test_repair_may_be_asked_for_again_while_it_lasts_but_not_on_data(tmp_path: Path) -> None:
-    directory = opened(tmp_path, repair_ms=1_700)
-    incarnation = directory.incarnation
-    directory.close()
-    again = opened(tmp_path, repair_ms=9_900)
-    assert (again.incarnation, again.generation) == (incarnation, 1_700)
-    for partition in again.repairing:
-        again.finish_repair(partition)
-    again.close()
-    with pytest.raises(DataDirectoryError, match="has data: --repair is for a node whose data is"):
-        opened(tmp_path, repair_ms=9_999)
-    opened(tmp_path).close()
-
-
-def test_repair_on_the_data_of_a_node_that_lost_nothing_is_refused(tmp_path: Path) -> None:
-    opened(tmp_path).close()
-    before = {path.name: path.read_bytes() for path in tmp_path.iterdir()}
-    with pytest.raises(DataDirectoryError, match="Start it without --repair, or move the"):
-        opened(tmp_path, repair_ms=1_700)
-    assert {path.name: path.read_bytes() for path in tmp_path.iterdir()} == before
-
-
-def test_partitions_that_nobody_else_has_cannot_be_repaired(tmp_path: Path) -> None:
-    alone = FoundingParameters(parse_members("1=a:1"), partition_count=2)
-    with pytest.raises(DataDirectoryError, match="partitions 0, 1, so their data is lost"):
-        opened(tmp_path, repair_ms=1_700, given=alone)
-    assert not (tmp_path / "founding.json").exists()
-    opened(tmp_path, given=alone).close()
+def test_a_repair_that_has_ended_leaves_the_founding_replicas(tmp_path: Path) -> None:
+    with closing(opened(tmp_path, repair_ms=1_700)) as directory:
+        assert not any(directory.replica_numbers.values())
+        assert (directory.is_founder, directory.level) == (True, ACCESS)
 
 
 @pytest.mark.parametrize("damage", ["gone", "flipped"])
@@ -92,58 +58,52 @@ def test_a_node_that_cannot_tell_what_it_may_do_does_not_start(tmp_path: Path, d
     if damage == "gone":
         path.unlink()
     else:
-        path.write_bytes(path.read_bytes().replace(b"0", b"1", 1))
+        path.write_bytes(path.read_bytes().replace(b"[]", b"[1]", 1))
     with pytest.raises(DataDirectoryError, match=r"repair\.json"):
         opened(tmp_path)
 
 
-def test_every_crash_while_it_is_created_leaves_nothing_or_all_of_it(tmp_path: Path) -> None:
-    """Also when the operator then starts it the other way: nobody has met it yet."""
+@pytest.mark.parametrize("damage", ["gone", "flipped"])
+def test_a_directory_that_has_joined_never_passes_for_a_founder(
+    tmp_path: Path, damage: str
+) -> None:
+    with closing(NewDirectory(tmp_path)) as new:
+        new.complete(welcome(2))
+    path = tmp_path / "replicas.json"
+    if damage == "gone":
+        path.unlink()
+    else:
+        path.write_bytes(path.read_bytes().replace(b"false", b"true", 1))
+    with pytest.raises(DataDirectoryError, match=r"replicas\.json"):
+        opened(tmp_path, 2)
 
+
+def welcome(node_id: int) -> Welcome:
+    founding = found_cluster(THREE)
+    return Welcome(node_id, founding, founding_document(founding), KeyTable(is_closed=True))
+
+
+def test_a_join_that_is_cut_off_at_any_sync_keeps_its_incarnation(tmp_path: Path) -> None:
     class Crash(BaseException):
         pass
 
+    def fsync(_descriptor: int) -> None:
+        if next(counter) == syncs:
+            raise Crash
+
     for syncs in range(20):
-        left = syncs
-
-        def fsync(descriptor: int) -> None:
-            nonlocal left
-            if left == 0:
-                raise Crash
-            left -= 1
-            os.fsync(descriptor)
-
-        path = tmp_path / str(syncs)
-        path.mkdir()
-        try:
-            DataDirectory(path, 1, THREE, repair_ms=1_700, fsync=fsync).close()
-        except Crash:
-            created = (path / "founding.json").exists()
-            directory = opened(path, repair_ms=1_701 if syncs % 2 else None)
-            if created:
-                assert directory.generation == 1_700
-            assert bool(directory.repairing) == bool(directory.generation)
-            directory.close()
-        else:
-            break
-    else:
-        raise AssertionError("it was never created")
-
-
-def test_a_finish_that_could_not_be_noted_has_not_happened(tmp_path: Path) -> None:
-    disk_is_full = False
-
-    def fsync(descriptor: int) -> None:
-        if disk_is_full:
-            raise OSError(28, "No space left on device")
-        os.fsync(descriptor)
-
-    directory = DataDirectory(tmp_path, 1, THREE, repair_ms=1_700, fsync=fsync)
-    disk_is_full = True
-    with pytest.raises(DataDirectoryError, match="No space left on device"):
-        directory.finish_repair(0)
-    assert 0 in directory.repairing
-    directory.close()
+        path, counter, asked = tmp_path / str(syncs), count(), ""
+        with suppress(Crash), closing(NewDirectory(path, fsync)) as new:
+            asked = new.incarnation
+            new.complete(welcome(4))
+        if not is_founded(path):
+            with closing(NewDirectory(path)) as again:
+                again.complete(welcome(4))
+        with closing(DataDirectory(path, 4, None)) as directory:
+            assert asked in ("", directory.incarnation)
+            assert (directory.is_founder, directory.open_partitions) == (False, [])
+            assert load_keys(path).is_closed
+    assert next(counter) < syncs, "the last round must run to the end"
 
 
 # Whom the others believe
@@ -191,7 +151,7 @@ def test_the_last_of_several_repairs_counts(tmp_path: Path) -> None:
     judge.close()
     judge = opened(tmp_path / "1", 1)
     assert refused(judge, first) == RefusalCode.INCARNATION, "it is remembered"
-    with pytest.raises(IncarnationMismatch, match="flo node --repair"):
+    with pytest.raises(IncarnationMismatch, match="gets new copies"):
         judge.remember_peer(2, first.incarnation, first.generation)
     for directory in (judge, first, second):
         directory.close()

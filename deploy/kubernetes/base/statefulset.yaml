@@ -5,7 +5,8 @@ metadata:
   labels:
     app.kubernetes.io/name: flo
 spec:
-  # As many as FLO_CLUSTER names. Both are fixed at the first start: a further pod is refused.
+  # At least as many as FLO_CLUSTER names; further pods join them. Before you lower it, run
+  # `flo cluster remove` for the last pods.
   replicas: 3
   serviceName: flo
   # The first node is not ready before it has a majority.
@@ -59,6 +60,11 @@ spec:
             # include the namespace.
             - name: FLO_CLUSTER
               value: flo-0.flo.$(NAMESPACE).svc:9500,flo-1.flo.$(NAMESPACE).svc:9500,flo-2.flo.$(NAMESPACE).svc:9500
+            # Pods have this label from Kubernetes 1.35 on. Without it the node has no zone.
+            - name: FLO_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
             # Further names that HTTP requests may use. Add that of your ingress.
             - name: FLO_HTTP_HOSTS
               value: flo-client,flo-client.$(NAMESPACE),flo-client.$(NAMESPACE).svc,flo-client.$(NAMESPACE).svc.cluster.local

@@ -65,7 +65,7 @@ def test_each_field_of_the_server_has_a_row_with_its_default(
 
 def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     parameters = dict(signature(NodeConfig).parameters)
-    # Repairing is done once; it is no setting that stays.
+    # `repair` has no effect, so it is no setting.
     for other in ("secret", "encryption_key", "repair", "tls", "limits", "wal", "http"):
         del parameters[other]
     settings = {setting.field: setting for setting in rows("node") + rows("redis")}
@@ -74,7 +74,7 @@ def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
     for name, setting in settings.items():
         default = parameters[name].default
         if name not in ("data_dir", "ironflow_port"):  # An embedded node has no API unless asked.
-            assert setting.default == (None if default == () else default)
+            assert setting.default == (None if default in ((), "") else default)
 
 
 def test_each_field_of_http_has_a_row_with_its_default() -> None:

@@ -85,7 +85,7 @@ def test_errors_name_the_settings_they_are_about(tmp_path: Path) -> None:
         (lambda: NodeConfig(tmp_path, peer_listen="a"), ("peer_listen",)),
         (lambda: NodeConfig(tmp_path, peer_listen="127.0.0.1:9000"), ("listen", "peer_listen")),
         (lambda: NodeConfig(tmp_path, members="a"), ("members",)),
-        (lambda: NodeConfig(tmp_path, members="1=a:1"), ("members",)),
+        (lambda: NodeConfig(tmp_path, members="1=10.0.0.1:1"), ("members",)),
         (lambda: NodeConfig(tmp_path, members="1=a:1", node_id=2), ("node_id", "members")),
         (lambda: NodeConfig(tmp_path, node_id=0), ("node_id",)),
         (lambda: NodeConfig(tmp_path, node_id=65_536), ("node_id",)),

@@ -82,8 +82,12 @@ def test_a_cluster_is_new_until_a_partition_had_a_leader(tmp_path):
     data.close()
 
 
-def test_a_repaired_node_is_not_of_a_new_cluster(tmp_path):
+def test_a_directory_that_replaces_a_lost_one_is_not_of_a_new_cluster(tmp_path):
     data = NodeData(config(tmp_path, repair=True))
+    assert data.is_new, "the option has no effect"
+    data.directory.succeed()
+    data.close()
+    data = NodeData(config(tmp_path))
     assert not data.is_new
     data.close()
 

@@ -78,7 +78,7 @@ async def test_an_emptied_node_is_refused_told_and_has_no_vote(
             assert isinstance(refused, Refused)
             assert refused.code == RefusalCode.INCARNATION
             assert refused.message.startswith("node 2 came back with an empty or different data")
-            assert "start it on an empty one with `flo node --repair`" in refused.message
+            assert "an empty one: it then gets new copies" in refused.message
             assert refused.message.endswith("learns from the others before it counts again")
             for side in ("it refuses this node", "refused by this node"):
                 await logged(caplog, f"{side}: node 2 came back with an empty or different")

@@ -413,11 +413,32 @@ async def test_another_node_at_the_address_is_refused() -> None:
     assert three.calls == []
 
 
-async def test_a_node_that_is_no_member_is_refused() -> None:
+async def test_a_node_that_the_handler_admits_needs_no_place_among_the_peers() -> None:
+    recorder = Recorder()
+    second = network(2, recorder, {1: NOWHERE})
+    async with running(second), raw_peer(second.listen_address) as peer:
+        await peer.shake_hands(handshake(Role.DIALER, 9))
+        await recorder.saw("connected", 9)
+        second.follow([1], lambda _: False)
+        assert second.connected(9), "it may have joined since"
+        second.follow([1], lambda node: node == 9)
+        await recorder.saw("disconnected", 9)
+
+
+async def test_a_new_member_is_dialed() -> None:
+    one, two = Recorder(), Recorder()
+    first = network(1, one, {})
+    second = network(2, two, {}, addresses_of=lambda _: [first.listen_address])
+    async with running(first), running(second):
+        second.follow([1, 2], lambda _: False)
+        await one.saw("connected", 2)
+
+
+async def test_a_node_without_an_id_is_refused_if_nobody_answers_guests() -> None:
     recorder = Recorder()
     second = network(2, recorder, {1: NOWHERE, 3: NOWHERE})
     async with running(second), raw_peer(second.listen_address) as peer:
-        side = handshake(Role.DIALER, 9)
+        side = handshake(Role.DIALER, 0)
         await peer.shake_hands(side)
         assert side.refused_by_peer is not None
         assert side.refused_by_peer.code == RefusalCode.UNKNOWN_NODE
