@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from cluster.control.data_directory import DataDirectory
+from cluster.control.document import founding_document
 from cluster.control.founding import FoundingParameters
 from cluster.control.key_file import store_keys
 from cluster.control.keyring import FILE as KEYRING
@@ -73,6 +74,9 @@ def write_directories(
                 if peer is not directory:
                     directory.remember_peer(peer.node_id, peer.incarnation)
                     directory.record_met(peer.node_id)
+            # A single node has met nobody. With this file it does not count as new either.
+            if len(directories) == 1:
+                directory.store_document(founding_document(directory.founding))
             # Without this file, a node would serve everybody until it has met the others.
             if api_keys is not None:
                 store_keys(directory.path, api_keys)

@@ -9,8 +9,8 @@ from typing import Any, cast
 
 from cluster.config import PARTITIONS_MAX
 from cluster.control import holdings
-from cluster.control.data_directory import read_founding
-from cluster.control.document import Document, document_of, founding_document
+from cluster.control.directory_files import read_founding, read_members
+from cluster.control.document import Document, founding_document
 from cluster.control.topology import CONTROL
 from cluster.data import snapshot_folder
 from cluster.levels import ACCESS, FIRST
@@ -22,7 +22,6 @@ from cluster.storage.wal_errors import WalDamaged
 from flo._backup.files import BackupError
 
 FOUNDING = "founding.json"
-_MEMBERS = "members.json"
 _TAILS_BYTES = 32 << 20
 """Of entries in memory. For the others, each partition reads the files again."""
 _SNAPSHOT = re.compile(r"(\d{1,20})-(\d{1,20})-[0-9a-f]{32}\.snapshot\Z")
@@ -56,15 +55,15 @@ class NodeFiles:
         self.has_control = level >= ACCESS
         """Whether its cluster has the control partition."""
         self.partitions = {at for at in self.held.numbers if at != CONTROL or self.has_control}
-        self.has_changed = self._has_ids or (path / _MEMBERS).exists()
+        self.has_changed = self._has_ids or self.document().version > 0
         """Whether the members may be others than at the founding."""
 
     def document(self) -> Document:
         """The last members and plan that it has known."""
-        try:
-            return document_of(read_sealed(self.path / _MEMBERS))
-        except DataDirectoryError:
-            return founding_document(self.founding)
+        stored = None
+        with suppress(DataDirectoryError):
+            stored = read_members(self.path)
+        return stored or founding_document(self.founding)
 
     def known_nodes(self) -> dict[tuple[int, int], str]:
         """The incarnations of the founders that it knows, by node id and generation."""

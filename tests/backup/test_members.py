@@ -9,15 +9,17 @@ from functools import partial
 import pytest
 
 from cluster.control import changes, holdings
+from cluster.control.data_directory import read_founding
 from cluster.routing.registry import Change, Changed
 from cluster.storage.sealed_files import read_sealed, write_sealed
+from cluster.testing import HOST, HeldPorts
 from flo._backup.files import BackupError
 from flo._backup.sets import finished_sets
 from flo._backup.target import check_founding
 from flo.wire.backup_messages import LogRead
 from tests.access.kit import until
 from tests.backup.client_kit import SMALL, checked, cluster_of, following, has, once, some, tapped
-from tests.backup.restore_kit import client_of, refusal, restored
+from tests.backup.restore_kit import client_of, flo_json, refusal, restored
 from tests.backup.test_node_copy import sources_in
 from tests.builds import interpreted_only
 
@@ -175,3 +177,49 @@ def test_founders_are_remembered_that_the_asked_node_has_never_met(tmp_path):
     known = check_founding(["1/0/a", "2/0/b"], ["2/0/b"], tmp_path)
     with pytest.raises(BackupError, match="founded anew"):
         check_founding(known, ["1/0/c"], tmp_path)
+
+
+async def join(cluster, folder, ports):
+    """Returns the id of the new node."""
+    node, (listen, peer) = len(cluster.settings) + 1, (f"{HOST}:{port}" for port in ports)
+    first = cluster.settings[1]["members"].partition("=")[2]
+    place = {"listen": listen, "peer_listen": peer, "join": first}
+    cluster.settings[node] = {"data_dir": folder / f"node-{node}", **place, **SMALL}
+    await cluster.start(node)
+    await until(lambda: node in cluster.running[1]._parts._topology.document.nodes)
+    await until(lambda: is_reached(cluster))
+    return node
+
+
+async def test_nodes_join_during_follow_and_one_restored_node_grows_again(tmp_path, caplog):
+    backups = tmp_path / "backups"
+    with HeldPorts(6) as held:
+        ports = held.numbers
+        async with cluster_of(tmp_path) as cluster:
+            async with following(cluster, backups) as follower:
+                await cluster.put(some("before"))
+                await follower.step()
+                await join(cluster, tmp_path, ports[:2])
+                await cluster.put(some("after"))
+                await follower.step()
+            assert (follower.warnings, len(finished_sets(backups))) == ([], 1)
+            await cluster.create(backups, through=[2])
+
+            # The former node 2 still runs, and finds the restored node at the address of node 1.
+            await cluster.kill(1)
+            report = await asyncio.to_thread(
+                flo_json, "restore", backups, "--data-dir", tmp_path / "new"
+            )
+            cluster.settings[1]["data_dir"] = tmp_path / "new"
+            await cluster.start(1)
+            await until(lambda: "belongs to another cluster" in caplog.text)
+            await cluster.kill(2)
+            assert read_founding(tmp_path / "new").cluster_id == report["cluster_id"]
+
+            del cluster.settings[2]
+            for each in (ports[2:4], ports[4:]):
+                await join(cluster, tmp_path / "grown", each)
+            await cluster.kill(1)
+            async with cluster.client() as client:
+                found = await client.kv.mget(list(VALUES))
+            assert [each.value for each in found] == list(VALUES.values())

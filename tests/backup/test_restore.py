@@ -180,7 +180,16 @@ async def test_a_lost_disk_is_repaired_in_a_restored_cluster(old, tmp_path):
         lost = nodes.settings[3]["data_dir"]
         shutil.rmtree(lost)
         await nodes.start(3, repair=True)
-        await until(lambda: not nodes.nodes[3]._core._data.directory.repairing)
+        parts = nodes.nodes[3]._core._parts
+        await until(
+            lambda: (
+                sum(
+                    each.group.members.votes and each.group.members.own.number > 0
+                    for each in parts.groups.values()
+                )
+                == 3
+            )
+        )
         assert read_founding(lost).cluster_id == nodes.report["cluster_id"]
         await nodes.stop(1)
         async with client_of(nodes, key=old.key) as client:
