@@ -13,7 +13,7 @@ from cluster.addresses import (
 )
 from cluster.errors import ConfigError as ConfigError
 from cluster.gate.grants import TrustedNetwork
-from cluster.http_config import HttpConfig, ironflow_port_of
+from cluster.http_config import HttpConfig
 from cluster.limits import Limits as Limits
 from cluster.limits import check_whole
 from cluster.peers.secret import checked_key
@@ -141,14 +141,12 @@ class NodeConfig:
         """Raises ConfigError for invalid settings."""
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
-        peer, found = place.peer_listen, place.members
-        values: dict[str, object] = {
-            **place._asdict(),
+        values: dict[str, object] = place._asdict() | {
             "data_dir": Path(data_dir),
             "listen": listen,
             "zone": zone_of(zone),
             "partition_count": partition_count,
-            "replication": min(_REPLICATION, len(found)) if replication is None else replication,
+            "replication": _replication(replication, place.members),
             "secret": secret.encode() if isinstance(secret, str) else secret,
             "encryption_key": checked_key(encryption_key),
             "access": access,
@@ -157,7 +155,7 @@ class NodeConfig:
             "tls": tls,
             "plain_listen": optional_address("plain_listen", plain_listen),
             "advertise": optional_address("advertise", advertise),
-            "ironflow_port": ironflow_port_of(ironflow_port, listen, peer, found),
+            "ironflow_port": place.ironflow_port(ironflow_port, listen),
             "request_timeout_ms": request_timeout_ms,
             "level_wait_s": level_wait_s,
             "v1_append": v1_append,
@@ -294,6 +292,10 @@ def _on_this_machine(address: Address) -> Address:
     if not is_every_interface(address.host):
         return address
     return address._replace(host="::1" if ":" in address.host else "127.0.0.1")
+
+
+def _replication(given: int | None, members: tuple[Member, ...]) -> int:
+    return min(_REPLICATION, len(members)) if given is None else given
 
 
 def _databases(given: object) -> tuple[tuple[int, str], ...]:

@@ -17,6 +17,7 @@ from cluster.addresses import (
     parse_members,
 )
 from cluster.errors import ConfigError
+from cluster.http_config import ironflow_port_of
 
 PEER_PORT_DISTANCE: Final = 500
 JOIN_ADDRESSES_MAX: Final = 64
@@ -29,6 +30,9 @@ class Place(NamedTuple):
     peer_listen: Address
     members: tuple[Member, ...]
     join: tuple[Address, ...]
+
+    def ironflow_port(self, given: int | None, listen: Address) -> int:
+        return ironflow_port_of(given, listen, self.peer_listen, self.members)
 
 
 def place_of(

@@ -41,12 +41,9 @@ class NodeFiles:
             assert founding is not None
             self.node_id = cast("int", content["node_id"])
             level = cast("int", content.get("level", FIRST))
-            self._has_ids = (path / holdings.FILE).exists()
-            self.held = (
-                holdings.load(path, founding, self.node_id, level)
-                if self._has_ids
-                else holdings.of_founder(founding, self.node_id)
-            )
+            self._has_ids = "has_holdings" in content or (path / holdings.FILE).exists()
+            founded = holdings.of_founder(founding, self.node_id)
+            self.held = holdings.load(path) if self._has_ids else founded
         except DataDirectoryError as error:
             raise BackupError(str(error)) from error
         self.founding = founding

@@ -141,11 +141,11 @@ async def test_a_node_that_joins_has_the_keys_before_it_serves(tmp_path):
             )
             await join(config)
             await nodes.stop(1)
-            async with Node(config), FloClient(listen) as client:
+            async with Node(config):
                 table = load_keys(config.data_dir)
                 assert (table.is_closed, [each.name for each in table.keys]) == (True, ["web"])
                 with pytest.raises(UnauthorizedError):
-                    await client.cluster_status()
+                    await FloClient(listen).connect()
 
 
 async def test_a_node_without_partitions_loses_its_disk_and_keys_can_change_again(tmp_path):

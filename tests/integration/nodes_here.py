@@ -188,7 +188,7 @@ async def until(what: str, condition: Callable[[], object]) -> None:
 
 
 async def plan_reached(nodes: NodesHere) -> None:
-    """All running nodes have the same plan, and the replicas that it gives them, in their roles."""
+    """All running nodes agree on plan and voters, and have the replicas that the plan gives them."""
 
     def is_reached() -> bool:
         parts = [each._parts for each in nodes.running.values()]
@@ -197,6 +197,8 @@ async def plan_reached(nodes: NodesHere) -> None:
         for each in parts:
             topology = each._topology
             plan = topology.document.plan
+            if topology.configurations != parts[0]._topology.configurations:
+                return False
             own = {at for at in plan if topology.node_id in plan[at].nodes}
             if own != set(each.groups) or not all(map(topology.is_settled, plan)):
                 return False

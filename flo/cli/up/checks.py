@@ -82,12 +82,14 @@ def secret_file(data_dir: Path) -> Path:
 
 
 def check_plain() -> None:
-    """The nodes inherit the environment, and `flo up` watches them without TLS. Raises UpError."""
+    """The nodes inherit the environment, but found a cluster without TLS. Raises UpError."""
     if os.environ.get("FLO_TLS_CERTIFICATE"):
         raise UpError(
             "`flo up` runs its nodes without TLS: unset FLO_TLS_CERTIFICATE and FLO_TLS_KEY, or"
             " start them with `flo node`"
         )
+    if os.environ.get("FLO_JOIN"):
+        raise UpError("`flo up` founds a cluster of its own: unset FLO_JOIN, or use `flo node`")
 
 
 def check_ports(base_port: int, nodes: int) -> None:

@@ -14,7 +14,7 @@ from cluster.control.founding import FoundingParameters
 from cluster.peers.secret import load_secret
 from flo.cli import main
 from flo.cli.up import checks
-from flo.cli.up.checks import Size, size_of
+from flo.cli.up.checks import Size, check_plain, size_of
 from flo.cli.up.errors import UpError
 from tests.ports import free_base_port
 
@@ -97,3 +97,9 @@ def test_a_node_that_does_not_start_stops_it_all(tmp_path: Path) -> None:
     assert "node 1 ended with exit code 2: " in refused.stderr
     assert f"{tmp_path}/node-1' is a file" in refused.stderr
     assert len(refused.stderr.splitlines()) == 1
+
+
+def test_the_nodes_do_not_join_another_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FLO_JOIN", "elsewhere:9500")
+    with pytest.raises(UpError, match="unset FLO_JOIN"):
+        check_plain()

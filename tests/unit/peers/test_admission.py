@@ -79,7 +79,7 @@ async def test_an_emptied_node_is_refused_told_and_has_no_vote(
             assert refused.code == RefusalCode.INCARNATION
             assert refused.message.startswith("node 2 came back with an empty or different data")
             assert "an empty one: it then gets new copies" in refused.message
-            assert refused.message.endswith("learns from the others before it counts again")
+            assert refused.message.endswith("gets new copies from the others")
             for side in ("it refuses this node", "refused by this node"):
                 await logged(caplog, f"{side}: node 2 came back with an empty or different")
             # Nor does a peer that never met the former node 2 give it a vote.
