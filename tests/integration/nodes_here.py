@@ -188,7 +188,7 @@ async def until(what: str, condition: Callable[[], object]) -> None:
 
 
 async def plan_reached(nodes: NodesHere) -> None:
-    """All running nodes agree on plan and voters, and have the replicas that the plan gives them."""
+    """All running nodes agree on plan and voters, and have their planned replicas."""
 
     def is_reached() -> bool:
         parts = [each._parts for each in nodes.running.values()]
