@@ -11,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.findings import TABLE, Finding, Severity, listed
-from cluster.upkeep.member_news import MemberNews
+from cluster.member_news import MemberNews
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

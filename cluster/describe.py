@@ -4,10 +4,11 @@ import json
 from typing import TYPE_CHECKING, cast
 
 from cluster import knowledge
+from cluster.control.progress import present_plan
 from cluster.findings.rows import Finding
 from cluster.findings.table import find
 from cluster.levels import NEWEST
-from cluster.moves import Plan, present_plan
+from cluster.moves import Plan
 from cluster.primitives.runs.posts import read_count
 from cluster.upkeep.reports import COLUMNS
 from flo.wire.messages import PartitionRow, PartitionTable

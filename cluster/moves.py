@@ -1,14 +1,11 @@
-"""How far a cluster is from its plan: as a node knows it, and as its status document tells it."""
+"""How far a cluster is from its plan: in the form that status documents and findings use."""
 
 from collections.abc import Mapping  # mypyc needs it
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
-
-if TYPE_CHECKING:
-    from cluster.control.topology import Topology
+from typing import Any, Final, NamedTuple
 
 CONTROL: Final = 65_535
 LEAVING: Final = "leaving"
-"""Both as in `cluster/control/document.py`, which the command line does not load for a status."""
+"""Both as in `cluster/control/document.py`, which findings may not import."""
 
 
 class Move(NamedTuple):
@@ -94,40 +91,3 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
         tuple(crowded),
         tuple(told.get("control_voters", ())),
     )
-
-
-def present_plan(topology: "Topology") -> Plan:
-    document = topology.document
-    return Plan(
-        document.version,
-        document.plan_version,
-        document.replication,
-        document.level,
-        document.is_held,
-        tuple([_move(topology, at) for at in document.plan if not topology.is_settled(at)]),
-        _crowded(topology),
-        topology.groups[CONTROL],
-    )
-
-
-def _move(topology: "Topology", number: int) -> Move:
-    reached, wanted = topology.configurations[number], topology.document.plan[number]
-    learners = tuple([each.node for each in reached.learners])
-    return Move(number, topology.groups[number], learners, wanted.nodes, wanted.voters)
-
-
-def _crowded(topology: "Topology") -> tuple[Crowded, ...]:
-    """Nothing is known of a node without a zone: it shares none, and offers none."""
-    document = topology.document
-    zones = {at: e.zone for at, e in document.nodes.items() if e.zone and e.state != LEAVING}
-    found: list[Crowded] = []
-    for number in range(document.partition_count if zones else 0):
-        by_zone: dict[str, list[int]] = {zone: [] for zone in sorted(set(zones.values()))}
-        for node in sorted(document.plan[number].nodes):
-            if node in zones:
-                by_zone[zones[node]].append(node)
-        free = [zone for zone, nodes in by_zone.items() if not nodes]
-        shared = [nodes for nodes in by_zone.values() if len(nodes) > 1]
-        if free and shared:
-            found.append(Crowded(number, tuple(shared[0][:2]), free[0]))
-    return tuple(found)

@@ -30,6 +30,7 @@ from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, 
 from cluster.joiner import join, settled
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sources import Sources
+from cluster.others import others_of
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
@@ -90,10 +91,10 @@ class NodeCore:
         try:
             self._data = NodeData(self.config)
         except DataDamagedError as error:
-            advice = RepairAdvice(settled(self.config)[0], self._command)
+            advice = RepairAdvice(settled(self.config)[0], self._command, others_of)
             raise StartError(f"{error}.\n{advice.how_to_repair(error.partition)}") from error
         self.config = self._data.config
-        self._advice = RepairAdvice(self.config, self._command)
+        self._advice = RepairAdvice(self.config, self._command, others_of)
 
     def _read_certificates(self) -> None:
         if self.config.tls is not None and self.certificates is None:

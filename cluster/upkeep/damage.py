@@ -3,26 +3,20 @@
 import logging
 import os
 import shlex
-from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from cluster.control.directory_files import read_members
-from cluster.control.document import Document, founding_document
-from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.state.errors import CorruptState
-from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalDamaged
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from cluster.config import NodeConfig
 
 logger = logging.getLogger("flo.node")
 
 _RESTORE = "`flo restore DIR --data-dir NEW`"
-_VOTERS_TO_SPARE_ONE = 3
 _JOIN_MAX = 3
 
 
@@ -38,10 +32,25 @@ class BreakablePartition(Protocol):
     def broken(self) -> str | None: ...
 
 
-class RepairAdvice:
-    """Repair instructions, as shell commands. `command` is the one that starts this node."""
+class Others(NamedTuple):
+    """What the other nodes have, of the partitions in which this one votes."""
 
-    def __init__(self, config: "NodeConfig", command: str) -> None:
+    have_data: bool
+    have_majority: bool
+    addresses: tuple[str, ...] = ()
+
+
+class RepairAdvice:
+    """Repair instructions, as shell commands. `command` is the one that starts this node. Where
+    `others_of` knows nothing, the members are those of the settings."""
+
+    def __init__(
+        self,
+        config: "NodeConfig",
+        command: str,
+        others_of: "Callable[[NodeConfig], Others | None] | None" = None,
+    ) -> None:
+        self._others_of = others_of
         self._config = config
         self._command = command
         self._told: set[BreakablePartition] = set()
@@ -57,14 +66,14 @@ class RepairAdvice:
                 f"  {command}",
                 "If the same is said again:",
             ]
-        document, own = self._members(), self._config.node_id
-        held = [each for each in document.plan.values() if own in each.voters]
-        if any(len(each.nodes) == 1 for each in held):
+        stored = None if self._others_of is None else self._others_of(self._config)
+        others = stored or Others(self._config.replication > 1, self._config.replication > 2)
+        if not others.have_data:
             lines.append(
                 "No other node has its data: put an intact copy of the damaged file back, or make"
                 f" a new cluster from a backup: {_RESTORE}"
             )
-        elif any(each.voter_count < _VOTERS_TO_SPARE_ONE for each in held):
+        elif not others.have_majority:
             lines.append(
                 "The other nodes have no majority without it: put an intact copy of the damaged"
                 " file back, or make a new cluster from a backup, or from their data directories:"
@@ -74,31 +83,19 @@ class RepairAdvice:
             lines += [
                 "Let it get new copies from the others, which must stay up until it is ready:",
                 _move_away(data_dir),
-                f"  {self._start_empty(document)}",
+                f"  {self._start_empty(others)}",
                 "If the others are lost for good, make a new cluster from a backup, or from the"
                 f" data directories that are left: {_RESTORE}",
             ]
         return "\n".join(lines)
 
-    def _members(self) -> Document:
-        """As the data directory has them, or the settings if it cannot tell."""
-        config = self._config
-        with suppress(DataDirectoryError):
-            stored = read_members(config.data_dir)
-            if stored is not None:
-                return stored
-        count = min(config.replication, len(config.members))
-        parameters = FoundingParameters(config.members, count, config.partition_count)
-        return founding_document(found_cluster(parameters))
-
-    def _start_empty(self, document: Document) -> str:
+    def _start_empty(self, others: Others) -> str:
         """Without these options, a node that has founded the cluster alone would found another
         one, and one that has joined would get a new id."""
         config, command = self._config, self._command
         words = [each.partition("=")[0] for each in shlex.split(command)]
         if not config.join and len(config.members) == 1:
-            others = [e.address for at, e in document.nodes.items() if at != config.node_id]
-            command += f" --join {shlex.quote(','.join(filter(None, others[:_JOIN_MAX])))}"
+            command += f" --join {shlex.quote(','.join(others.addresses[:_JOIN_MAX]))}"
         elif not config.join:
             return command
         return command if "--id" in words else f"{command} --id {config.node_id}"

@@ -15,9 +15,8 @@ from flo.client import FloClient
 from flo.exceptions import FloError, ProtocolError
 
 if TYPE_CHECKING:
-    from cluster.findings import Finding
+    from cluster.findings import Finding, Plan
     from cluster.knowledge import Known, Vitals
-    from cluster.moves import Plan
 
 Object: TypeAlias = Mapping[str, object]
 
@@ -250,14 +249,14 @@ def best_informed(views: Views) -> Object:
 
 def plan(views: Views) -> "Plan":
     """The plan, and how far the cluster is from it."""
-    from cluster.moves import plan_of
+    from cluster.findings import plan_of
 
     return plan_of(cast("Object | None", best_informed(views).get("plan")))
 
 
 def changes(views: Views) -> list[str]:
     """What is under way without being wrong, a sentence each: drains, removals and moves."""
-    from cluster.findings.members import moves_in_words
+    from cluster.findings import moves_in_words
 
     states = {"draining": "is drained: it leads nothing", "leaving": "is being removed"}
     said = [

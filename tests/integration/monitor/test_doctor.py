@@ -31,7 +31,7 @@ async def test_it_says_that_all_is_well_and_then_what_is_not(three: Watched) -> 
         " 2 of 3 replicas are needed\n"
         "  To do: start node 2 or 3; if they are lost for good, stop the other nodes and make a new"
         " cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup, or the data"
-        " directories that are left\n\nwarning node_unreachable\n"
+        " directories that are left\n\ncritical no_control_leader\n"
     )
 
     async def is_critical() -> bool:
@@ -41,13 +41,14 @@ async def test_it_says_that_all_is_well_and_then_what_is_not(three: Watched) -> 
     coloured = await three.flo("doctor", color=True)
     assert coloured.exit_code == 1
     assert coloured.stdout.startswith(click.style("critical", fg="red", bold=True))
-    assert coloured.stdout.endswith("3 findings; 1 of 3 nodes answered\n")
+    assert coloured.stdout.endswith("4 findings; 1 of 3 nodes answered\n")
     document = json.loads((await three.flo("--format", "json", "doctor")).stdout)
     assert document["healthy"] is False
     assert [each["reachable"] for each in document["nodes"]] == [True, False, False]
 
 
 async def test_it_asks_nodes_that_the_first_one_has_never_met(three: Watched) -> None:
+    three.keep_places()
     await three.stop(3)
     shutil.rmtree(three.data_dir(3))
     await three.start(3)

@@ -108,19 +108,14 @@ async def test_not_connected(three: Watched, fault: pytest.MonkeyPatch) -> None:
         fault.undo()
 
 
-async def test_not_accepted(three: Watched) -> None:
-    await three.stop(2, 3)
-    former = three.data_dir(3).rename(three.data_dir(3).with_suffix(".former"))
-    # Node 1 keeps the place of the former directory.
-    three.running[1]._parts._handler._places._wait_s = 3600
-    await three.start(3)
-    async with three.finding("not_accepted", "node 3 does not take part", at=3):
-        assert any("node 3 does not take part" in each for each in three.issues(3))
-        await three.stop(3)
-        shutil.rmtree(three.data_dir(3))
-        former.rename(three.data_dir(3))
-        await three.start(2, 3)
-    await three.ready()
+async def test_not_accepted(tmp_path: Path) -> None:
+    async with Watched(tmp_path, 3) as nodes:
+        await nodes.start(3)
+        async with nodes.finding("not_accepted", "node 3 does not take part before", at=3) as found:
+            assert any("node 3 does not take part" in each for each in nodes.issues(3))
+            assert found["advice"].startswith("start nodes 1 and 2")
+            await nodes.start(1, 2)
+        await nodes.ready()
 
 
 async def test_replica_learning(three: Watched) -> None:

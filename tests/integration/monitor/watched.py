@@ -62,7 +62,6 @@ class Watched:
         self.peer_ports = dict(enumerate(self._held.numbers[count:], 1))
         self.clocks = {node: SetClock() for node in self.ports}
         self.running: dict[int, NodeCore] = {}
-        self.takeover_wait_s = 0.1
         self._directory = directory
         self._failures: list[Exception] = []
 
@@ -94,7 +93,7 @@ class Watched:
             config = NodeConfig(
                 self.data_dir(node),
                 listen=f"127.0.0.1:{self.ports[node]}",
-                limits=replace(limits, takeover_wait_s=self.takeover_wait_s),
+                limits=replace(limits, takeover_wait_s=0.1),
                 wal=WAL,
                 **place,
                 **settings,
@@ -112,6 +111,11 @@ class Watched:
     async def stop(self, *nodes: int) -> None:
         for node in nodes:
             await self.running.pop(node).stop()
+
+    def keep_places(self) -> None:
+        """The running nodes let no other directory take the id of a node that stops from now on."""
+        for core in self.running.values():
+            core._parts._handler._places._wait_s = 3600.0
 
     async def ready(self) -> None:
         await until("all are ready", lambda: not any(map(self.issues, self.running)))

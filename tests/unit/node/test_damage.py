@@ -11,6 +11,7 @@ from cluster.control import changes
 from cluster.control.directory_files import MEMBERS_FILE
 from cluster.control.document import NodeRecord, founding_document
 from cluster.control.founding import FoundingParameters, found_cluster
+from cluster.others import others_of
 from cluster.storage.sealed_files import write_sealed
 from cluster.upkeep.damage import RepairAdvice
 from tests.unit.node.kit import FakePartition
@@ -21,7 +22,7 @@ COMMAND = "flo node --id 1"
 
 def advice(data_dir: Path, members: str = MEMBERS, command: str = COMMAND) -> RepairAdvice:
     config = NodeConfig(data_dir, node_id=1, listen="127.0.0.1:9", members=members)
-    return RepairAdvice(config, command)
+    return RepairAdvice(config, command, others_of)
 
 
 def commands(text: str) -> list[str]:
@@ -62,7 +63,7 @@ def test_a_node_that_founded_the_cluster_alone_joins_it_under_its_id(tmp_path: P
 def test_a_node_that_has_joined_keeps_its_id(tmp_path: Path) -> None:
     _grown(tmp_path, 3)
     config = NodeConfig(tmp_path, node_id=3, listen="127.0.0.1:9", join="n1:1")
-    text = RepairAdvice(config, "flo node --join n1:1").how_to_repair()
+    text = RepairAdvice(config, "flo node --join n1:1", others_of).how_to_repair()
     assert commands(text)[-1] == "flo node --join n1:1 --id 3"
 
 

@@ -6,8 +6,8 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from cluster.control.document import ACTIVE, DRAINING, LEAVING
+from cluster.control.progress import present_plan
 from cluster.findings.members import moves_in_words
-from cluster.moves import present_plan
 
 if TYPE_CHECKING:
     from cluster.control.document import Document
