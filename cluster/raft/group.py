@@ -111,11 +111,7 @@ class RaftGroup(Standing):
         )
         self._core = Core(config, journal, clock, self)
         self._inbound.attach(self._core)
-        members.on_change = self._members_changed
-        self.note_applied(applied_index)
-        self._election.restart_deadline(clock.monotonic())
-        if not members.peers:
-            self._election.hurry(clock.monotonic(), leader=0)
+        self._begin(applied_index)
 
     # --- input ---
 
@@ -275,6 +271,13 @@ class RaftGroup(Standing):
             self._election.restart_deadline(self._clock.monotonic())
 
     # --- inside ---
+
+    def _begin(self, applied_index: int) -> None:
+        self.members.on_change = self._members_changed
+        self.note_applied(applied_index)
+        self._election.restart_deadline(self._clock.monotonic())
+        if not self.members.peers:
+            self._election.hurry(self._clock.monotonic(), leader=0)
 
     def _members_changed(self) -> None:
         self._replication.follow_members()

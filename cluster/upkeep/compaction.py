@@ -13,7 +13,7 @@ time.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from cluster.state.errors import CorruptState
 from cluster.storage.sealed_files import DataDirectoryError
@@ -21,6 +21,7 @@ from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.log_bound import LogBound
 from cluster.upkeep.log_guard import LogGuard
+from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -71,28 +72,6 @@ def _set_log_to(log: GroupLog, info: SnapshotInfo) -> None:
         log.compact(info.last_index)
     else:
         log.reset(info.last_index, info.last_term)
-
-
-class ReplicaHost(Protocol):
-    """The owner of the partitions' states."""
-
-    @property
-    def can_rebuild(self) -> bool:
-        """Whether `reopen_from_snapshot` also replaces a damaged state that has no snapshot."""
-        ...
-
-    def state_bytes(self) -> int:
-        """Size of all partitions' states on disk."""
-        ...
-
-    def reopen_from_snapshot(self, partition: int) -> None:
-        """Replaces a state by the newest snapshot, or by nothing if the log has everything. Blocks;
-        the partition is retired meanwhile."""
-        ...
-
-    def replace(self, partition: int) -> None:
-        """Replaces a retired replica by a new one; called on the event loop."""
-        ...
 
 
 class Compaction:

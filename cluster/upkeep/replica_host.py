@@ -1,0 +1,25 @@
+"""What compaction asks of the rest of a node."""
+
+from typing import Protocol
+
+
+class ReplicaHost(Protocol):
+    """The owner of the partitions' states."""
+
+    @property
+    def can_rebuild(self) -> bool:
+        """Whether `reopen_from_snapshot` also replaces a damaged state that has no snapshot."""
+        ...
+
+    def state_bytes(self) -> int:
+        """Size of all partitions' states on disk."""
+        ...
+
+    def reopen_from_snapshot(self, partition: int) -> None:
+        """Replaces a state by the newest snapshot, or by nothing if the log has everything. Blocks;
+        the partition is retired meanwhile."""
+        ...
+
+    def replace(self, partition: int) -> None:
+        """Replaces a retired replica by a new one; called on the event loop."""
+        ...
