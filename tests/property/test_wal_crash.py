@@ -72,6 +72,7 @@ class History:
         self.ticket: SyncTicket | None = None
         self.sealed_lsn = 0
         self.boundaries = {0}
+        self.dropped: dict[int, int] = {}
         self.wal = Wal.open(self.storage, config)
 
     # What a node does.
@@ -124,6 +125,16 @@ class History:
         group.reset(*base)
         self._record(group_id, state._replace(entries=(), base=base))
         self._check_base(group_id)
+
+    def drop(self, group_id: int, _amount: int) -> None:
+        """Delete a replica; a node creates the next one only when that is durable."""
+        self.wal.group(group_id).drop()
+        self._record(group_id, GroupState())
+        self._check_base(group_id)
+        self.dropped[group_id] = self.wal.lsn
+
+    def is_dropping(self, group_id: int) -> bool:
+        return self.dropped.get(group_id, 0) > self.wal.durable_lsn
 
     def _check_base(self, group_id: int) -> None:
         group, state = self.wal.group(group_id), self.states[-1][group_id]
@@ -248,6 +259,7 @@ class History:
                 *(other for other in noted if other > commit and is_cut),
             ]
         self.states = [found]
+        self.dropped = {}
         self.boundaries = {0}
         self.sealed_lsn = 0
         self.ticket = None
@@ -269,6 +281,9 @@ class History:
             # Of these two the present base is never the older one.
             for entry in now.until(durable_index):
                 assert entry in then.entries
+            if self.is_dropping(group_id):
+                assert durable_index == 0
+                continue
             if durable_index >= now.base[0]:
                 assert then.position(now.base[0]) == now.base
             if now == then:
@@ -285,6 +300,7 @@ _ACTIONS = (
     "note_commit",
     "compact",
     "reset",
+    "drop",
 )
 _WHOLE_LOG = (
     *("seal", "write", "complete", "sync", "sync", "prepare"),
@@ -308,7 +324,8 @@ def _step(history: History, action: str, first: int, second: int) -> None:
     elif action == "fail":
         history.storage.fail((Operation.ANY, Operation.SYNC)[second], after=first)
     elif action in _ACTIONS:
-        getattr(history, action)(first, second)
+        if not history.is_dropping(first):
+            getattr(history, action)(first, second)
     else:
         getattr(history, action)()
 
@@ -372,6 +389,10 @@ def _scripted(history: History) -> None:
             history.compact(1 + turn % 3, 3)
             history.plan()
             history.reset(3, 5 + turn)
+            if turn == 5:
+                history.drop(1, 0)
+                history.plan()
+                history.release()
             history.bound()
 
 

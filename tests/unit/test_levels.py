@@ -8,6 +8,7 @@ from cluster import levels
 from cluster.addresses import parse_members
 from cluster.control.data_directory import DataDirectory, read_founding
 from cluster.control.founding import FoundingParameters
+from cluster.control.topology import CONTROL
 from cluster.control.upgrade import Upgrade
 from cluster.levels import FIRST, LEVELS, NEWEST, Level, decode_level, encode_level
 from cluster.partition.replica import Replica
@@ -265,6 +266,50 @@ def test_a_connection_that_breaks_does_not_begin_the_time_anew():
     cluster.upgrade.disconnected(3)
     cluster.connect(3)
     assert cluster.after(1)
+
+
+def with_control():
+    """All three nodes run the newest release; node 1 also leads the control partition."""
+    cluster, control = Cluster(), FakePartition(CONTROL, 1)
+    control.group, control.replica = Group(), OneState()
+    control.replica.level = cluster.partition.replica.level = NEWEST - 1
+    cluster.upgrade._partitions[CONTROL] = control
+    cluster.connect(2)
+    cluster.connect(3)
+    return cluster, control
+
+
+def test_partitions_follow_the_control_partition_which_waits_the_whole_time():
+    cluster, control = with_control()
+    cluster.after(WAIT_S - 1)
+    control.group.is_ready = False
+    assert not cluster.after(2) + control.group.proposed + cluster.noted
+    control.group.is_ready = True
+    assert not cluster.after(1)
+    assert control.group.proposed
+    control.replica.level = NEWEST
+    assert cluster.after(1)
+
+
+def test_a_hold_outlasts_the_time_and_a_lost_disk_but_not_a_wanted_level():
+    cluster, control = with_control()
+    cluster.upgrade.is_held = cluster.upgrade.is_awaited = True
+    assert not cluster.after(2 * WAIT_S) + control.group.proposed
+    assert "held" in cluster.upgrade.pending()
+    cluster.upgrade.wanted = NEWEST
+    cluster.after(1)
+    assert control.group.proposed
+
+
+def test_a_lost_disk_ends_the_time_only_once_all_nodes_know_configurations():
+    cluster, control = with_control()
+    control.replica.level = cluster.partition.replica.level = levels.MEMBERS - 1
+    cluster.upgrade.is_awaited = True
+    cluster.connect(3, levels.MEMBERS - 1)
+    assert not cluster.after(1) + control.group.proposed
+    cluster.connect(3)
+    cluster.after(1)
+    assert [level for level, _ in control.group.proposed] == [levels.MEMBERS]
 
 
 def test_a_new_cluster_has_its_level_before_anything_else():

@@ -9,6 +9,8 @@ from cluster.addresses import parse_members
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
 from cluster.control.upgrade import Upgrade
+from cluster.levels import NEWEST
+from cluster.peers.identity import Identity
 from cluster.raft.messages import APPEND
 from cluster.raft.types import NodeId
 from cluster.routing.forwarding import FORWARD, FORWARD_REPLY
@@ -46,7 +48,9 @@ class Handled:
         )
 
     def connect(self, node_id: NodeId) -> None:
-        self.directory.remember_peer(node_id, f"{node_id:032x}")
+        cluster_id = self.directory.founding.cluster_id
+        identity = Identity(cluster_id, f"{node_id:032x}", node_id, NEWEST, f"n{node_id}:9000")
+        assert self.handler.verify(identity) is None
         self.handler.on_connected(node_id, f"n{node_id}:9000")
 
 

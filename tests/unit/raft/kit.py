@@ -353,3 +353,11 @@ class Cluster:
             raise AssertionError("the replicas do not come together")
         logs = {tuple(member.payloads()) for member in self.members.values()}
         assert len(logs) == 1, "the logs differ"
+
+
+def led_by_1(size: int = 3, *payloads: bytes, founders: int | None = None) -> Cluster:
+    """All founders have the payloads."""
+    cluster = Cluster(size, founders=founders)
+    cluster.elect(1).propose(*payloads)
+    cluster.run()
+    return cluster

@@ -10,8 +10,6 @@ import pytest
 TESTS = Path(__file__).parents[2]
 LIST = Path(__file__).with_name("DESIGN.md")
 ROWS = range(1, 37)
-ELSEWHERE = {9: "no member joins or leaves: the founding configuration is fixed, see rows 7 and 8"}
-"""Rows without a directed test, and why."""
 NOT_SHOWN_ON_THE_LIBRARY = {
     8: "its membership changes are not used; row 7 shows why",
     9: "as above",
@@ -54,7 +52,7 @@ def listed() -> Iterator[tuple[int, str, str]]:
 
 
 def test_no_row_is_missing() -> None:
-    assert all_rows(rows_of(r"test_row_((?:\d\d_)+)")) == set(ROWS) - set(ELSEWHERE)
+    assert all_rows(rows_of(r"test_row_((?:\d\d_)+)")) == set(ROWS)
 
 
 def test_every_hole_that_can_be_shown_is_shown_on_the_bare_library() -> None:
@@ -65,7 +63,7 @@ def test_every_hole_that_can_be_shown_is_shown_on_the_bare_library() -> None:
 def test_acceptance_list_has_every_row_and_every_test_that_is_named_after_one() -> None:
     tests = {row: set(re.findall(r"`(test_\w+)`", text)) for row, text, _ in listed()}
     assert list(tests) == list(ROWS)
-    assert {row for row, names in tests.items() if not names} == set(ELSEWHERE)
+    assert all(tests.values())
     for name, rows in rows_of(r"test_row_((?:\d\d_)+)").items():
         for row in rows:
             assert name in tests[row], f"row {row}"
@@ -80,7 +78,7 @@ def test_what_the_acceptance_list_names_exists() -> None:
 @pytest.mark.parametrize(("row", "protection"), [(row, text) for row, _, text in listed()])
 def test_protection_is_where_the_list_says(row: int, protection: str) -> None:
     places: list[tuple[str, str]] = re.findall(r"`([\w/]+\.py):(\w+)`", protection)
-    assert places or row in (9, 16)
+    assert places, f"row {row}"
     for path, name in places:
         code = (TESTS.parent / "cluster" / path).read_text()
         assert re.search(rf"\b{name}\b", code), f"{path}: {name}"
