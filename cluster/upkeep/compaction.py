@@ -21,7 +21,7 @@ from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.log_bound import LogBound
 from cluster.upkeep.log_guard import LogGuard
-from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost
+from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost  # noqa: TC001
 
 if TYPE_CHECKING:
     from collections.abc import Callable
