@@ -19,12 +19,13 @@ PLAN = RecoveryPlan(
     keys=500, value_bytes=8_000, rate=40, missed_writes=4_500, window_s=0.5, settle_s=0.2
 )
 """The rate is low, so that the log still has what a node misses during a slow restart."""
+SETTINGS = (*LITTLE_LOG, "FLO_LIMITS_TAKEOVER_WAIT_S=0.2")
 WINDOWS = ["before", "away", "back", "after"]
 
 
 @pytest.mark.early
 async def test_a_node_comes_back_in_every_way(tmp_path: Path) -> None:
-    with MeasuredCluster(3, PARTITIONS, tmp_path, settings=LITTLE_LOG, keep=True) as cluster:
+    with MeasuredCluster(3, PARTITIONS, tmp_path, settings=SETTINGS, keep=True) as cluster:
         rows = await run_recovery(cluster, PLAN, list(SCENARIOS))
     by_scenario = {cast(str, row["scenario"]): row for row in rows}
     assert list(by_scenario) == list(SCENARIOS)
