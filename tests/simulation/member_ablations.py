@@ -12,7 +12,6 @@ from cluster.control.hosting import Hosting
 from cluster.control.upgrade import Upgrade
 from cluster.raft import steps
 from cluster.raft.membership import Membership
-from cluster.raft.replication import Replication
 from cluster.raft.standing import Standing
 from cluster.routing.steward import Steward
 from tests.simulation.node import SimData
@@ -89,8 +88,3 @@ def nodes_are_removed_at_once(patch: pytest.MonkeyPatch) -> None:
 def members_change_before_the_upgrade(patch: pytest.MonkeyPatch) -> None:
     """Nobody asks whether all nodes know the level of configuration entries."""
     patch.setattr(Upgrade, "lacking", lambda _self, _level: None)
-
-
-def learners_get_everything(patch: pytest.MonkeyPatch) -> None:
-    """A replica may hear that it votes no more before that is committed."""
-    patch.setattr(Replication, "_learners_end", lambda self, *_: self._log.last_index)

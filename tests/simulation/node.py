@@ -156,7 +156,8 @@ class SimData:
     def detach_replica(self, number: int) -> "Callable[[], None]":
         node = self._node
         if number in self.replicas:
-            node.world.replica_deleted(node, number)
+            if number in node.last_numbers:  # Otherwise its creation has failed.
+                node.world.replica_deleted(node, number)
             node.world.replica_ends(node.node_id, number)
             self.replicas.pop(number).abandon()
         return partial(node.delete_files, number)

@@ -88,6 +88,7 @@ def test_a_removal_waits_until_a_node_that_only_others_reach_has_stopped_serving
     assert change(KeyCreate(b"k", digest_of(b"k"), WRITE)) == KeysChanged(True)
     leader = next(each for each in world.nodes.values() if each.partitions[CONTROL].group.is_leader)
     far = world.nodes[2 if leader.node_id == 3 else 3]
+    world.parted.add(tuple(sorted((leader.node_id, far.node_id))))
     world.disconnect(leader.node_id, far.node_id)
     assert change(KeyRemove(b"k")) == KeysChanged(True, (far.node_id,))
     caller = far.router.admission.gate.enter("flo", Origin("10.0.0.1"))
