@@ -231,7 +231,7 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._duties = Duties(self._parts, topology, handler.reports, self._api)
-        self._gateway = self._new_gateway()
+        self._gateway = self._new_gateway(topology)
         self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
         self._http = HttpServer(config, self._gateway, self.monitor)
@@ -250,11 +250,12 @@ class NodeCore:
         )
         return Monitor(sources)
 
-    def _new_gateway(self) -> Gateway:
+    def _new_gateway(self, topology: Topology) -> Gateway:
         config = self.config
         flo = partial(FloDoor, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
         pool = Pool(self.router, self._loop.call_soon)
         server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
+        server.voter_count = lambda: min([len(each) for each in topology.replicas])
         resp = partial(RespDoor, server, pool)
         return Gateway(
             self.router, config.limits, self._loop, new_door=flo, serial_doors={FIRST_BYTE: resp}

@@ -86,6 +86,20 @@ async def test_one_node_grows_to_three_and_each_restarts_or_loses_its_disk(tmp_p
         assert list(document(nodes).nodes) == [1, 2, 3]
 
 
+async def test_wait_of_redis_counts_the_present_voters(tmp_path):
+    async with nodes_here(tmp_path, founders=1) as nodes:
+        reader, writer = await asyncio.open_connection("127.0.0.1", nodes.running[1].client_port)
+        wait = b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n"
+        writer.write(wait)
+        assert await reader.readline() == b":0\r\n"
+        await nodes.start(2, 3)
+        await plan_reached(nodes)
+        writer.write(wait)
+        assert await reader.readline() == b":1\r\n"
+        writer.close()
+        await writer.wait_closed()
+
+
 async def test_a_removed_node_never_counts_again(tmp_path):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 20)

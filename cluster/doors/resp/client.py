@@ -67,6 +67,8 @@ class Server:
     ) -> None:
         """Without `broadcast`, messages stay on this node."""
         self.config = config
+        self.voter_count: Callable[[], int] = lambda: config.replication
+        """The fewest voters that a partition has now; a node sets it."""
         self.clock = clock
         self.rng = rng
         self.cursors = Cursors(config.node_id, clock, rng)

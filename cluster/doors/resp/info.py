@@ -148,7 +148,7 @@ def _wait(client: Client, words: Words) -> bytes:
     to_int(words[1])
     if to_int(words[2], "ERR timeout is not an integer or out of range") < 0:
         raise CommandError("ERR timeout is negative")
-    return integer(client.server.config.replication // 2)
+    return integer(client.server.voter_count() // 2)
 
 
 def _none(_client: Client, _words: Words) -> bytes:
