@@ -2,6 +2,7 @@
 
 import asyncio
 import lzma
+import sys
 import tempfile
 from pathlib import Path
 
@@ -15,9 +16,9 @@ async def export_of(client: FloClient) -> list[bytes]:
     return [to_line(found) async for found in client.export()]
 
 
-async def main() -> None:
-    """Writes the exports of all releases anew."""
-    for source in KEPT:
+async def main(*releases: str) -> None:
+    """Writes the exports of these releases anew, or of all."""
+    for source in (each for each in KEPT if not releases or each.parent.name in releases):
         with tempfile.TemporaryDirectory() as folder:
             kept = Kept(source, Path(folder))
             async with running(kept, HeldClock(kept.at_ms)) as (client, _):
@@ -27,4 +28,4 @@ async def main() -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    asyncio.run(main(*sys.argv[1:]))

@@ -2,6 +2,7 @@
 
 import json
 import lzma
+import os
 import tarfile
 import time
 from collections.abc import AsyncGenerator
@@ -14,6 +15,7 @@ from cluster.data import NodeData
 from cluster.node import NodeCore
 from cluster.partition.replica import Replica
 from cluster.state.store import Table
+from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HeldPorts
 from flo import FloClient
 
@@ -51,6 +53,7 @@ class Kept:
         self.folder = folder
         self.at_ms: int = note["at_ms"]
         self.nodes = range(1, note["nodes"] + 1)
+        self.joined: list[int] = note.get("joined", [])
         self.partitions: int = note["partitions"]
         self.told = note["told"]
         self.seen: dict[str, object] = dict(seen)
@@ -61,15 +64,32 @@ class Kept:
 
     def config(self, node: int, ports: list[int], **settings: float) -> NodeConfig:
         """Of a node that uses the copy; ports of all nodes, for clients and then for peers."""
-        peers = enumerate(ports[len(self.nodes) :], start=1)
+        peers = self._peers(ports)
+        founders = {at: each for at, each in peers.items() if at not in self.joined}
+        place = {"members": ",".join(f"{at}={each}" for at, each in founders.items())}
+        if node in self.joined:
+            place = {"join": ",".join(founders.values()), "peer_listen": peers[node]}
         return NodeConfig(
             self.folder / f"node-{node}",
             node_id=node,
             listen=f"127.0.0.1:{ports[node - 1]}",
-            members=",".join(f"{peer}=127.0.0.1:{port}" for peer, port in peers),
             partition_count=self.partitions,
+            **place,
             **settings,
         )
+
+    def move(self, ports: list[int]) -> None:
+        """Replaces the addresses in `members.json`: those ports may be another test's by now."""
+        peers = self._peers(ports)
+        for path in self.folder.glob("node-*/members.json"):
+            document = read_sealed(path)
+            for node, record in document["nodes"].items():
+                record["address"] = peers[int(node)]
+            write_sealed(path, document, os.fsync)
+
+    def _peers(self, ports: list[int]) -> dict[int, str]:
+        peers = enumerate(ports[len(self.nodes) :], start=1)
+        return {node: f"127.0.0.1:{port}" for node, port in peers}
 
     def export(self) -> list[bytes]:
         """The lines that `export_of` has to give."""
@@ -114,6 +134,7 @@ async def running(
     failures = []
     async with AsyncExitStack() as stack:
         ports = stack.enter_context(HeldPorts(2 * len(kept.nodes))).numbers
+        kept.move(ports)
         nodes = []
         for number in kept.nodes:
             config = kept.config(number, ports, level_wait_s=level_wait_s)

@@ -36,6 +36,7 @@ class Recording:
         self._target = HERE / release / name
         program = runpy.run_path(str(HERE / release / "write.py"))
         self.write, self.end = program["write"], program["end"]
+        self.change = program.get("change")
         self.cluster = cluster
         self._digests: dict[int, dict[int, str]] = {n: {} for n in range(cluster.partitions)}
 
@@ -44,7 +45,8 @@ class Recording:
         there was a new entry."""
         before = sum(map(len, self._digests.values()))
         for node in nodes:
-            for partition, known in self._digests.items():
+            for partition in _held(self.cluster, node):
+                known = self._digests[partition]
                 request = ClusterStatusRequest(partition, digest=True)
                 answer = json.loads(ask(self.cluster.client_ports[node], request).document)
                 (row,) = answer["partitions"]
@@ -64,6 +66,7 @@ class Recording:
         document = {
             "at_ms": time.time_ns() // 1_000_000,
             "nodes": len(self.cluster.client_ports),
+            "joined": sorted(getattr(self.cluster, "joined", ())),
             "partitions": self.cluster.partitions,
             "digests": self._digests,
             "told": told,
@@ -127,6 +130,28 @@ async def three(release: str) -> None:
         recording.pack()
 
 
+async def changed(release: str) -> None:
+    """One node that others have joined, all killed. Only for releases whose members can change."""
+    os.environ.update(SMALL_LOG)
+    with LocalCluster(1, PARTITIONS) as cluster:
+        recording = Recording(release, "changed", cluster)
+        if recording.change is None:
+            return
+        async with _client(cluster) as client:
+            told = await recording.write(client)
+            await recording.change(cluster, lambda: _compact(client, cluster))
+            told["open"] = await recording.end(client)
+            await recording.note_all(client, told, *cluster.client_ports)
+            for node in cluster.client_ports:
+                cluster.kill(node)
+        recording.pack()
+
+
+def _held(cluster: LocalCluster, node: int) -> list[int]:
+    status = ask(cluster.client_ports[node], ClusterStatusRequest(None, digest=False))
+    return [row["partition"] for row in json.loads(status.document)["partitions"]]
+
+
 def _oldest_segment(cluster: LocalCluster) -> Path:
     return min(cluster.directory.glob("node-1/wal/*.segment"))
 
@@ -169,7 +194,7 @@ def _client(cluster: LocalCluster) -> FloClient:
 
 async def main(release: str) -> None:
     assert not Path(flo.__file__).is_relative_to(HERE.parents[1]), "this is the present code"
-    for recorded in (stopped, killed, three):
+    for recorded in (stopped, killed, three, changed):
         await recorded(release)
 
 

@@ -32,6 +32,8 @@ def _at_the_end(
     try:
         assert not data.is_new, "the level would be raised at once"
         for partition, digests in enumerate(kept.digests):
+            if kept.joined and partition not in data.replicas:
+                continue
             replica, last = data.replicas[partition], data.wal.group(partition).last_index
             told = [index for index in digests if replica.applied_index <= index <= last]
             assert told or not needs_digest, f"partition {partition} passes no known digest"

@@ -5,40 +5,10 @@ from functools import partial
 import pytest
 
 from cluster.levels import NEWEST
-from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
-from tests.old_release import ROOT, MixedCluster, OldRelease
+from tests.old_release import PRESENT, MixedCluster
 from tests.releases.neighbour import LEVEL, RELEASE, build_neighbour
-
-PRESENT = OldRelease(ROOT)
-
-
-class Upgraded(MixedCluster):
-    """Nodes with the release that `old` names, and a `level_wait_s` of their start."""
-
-    level_wait_s = 3600
-
-    def _environment(self, node):
-        return {**self.old[node].environment, "FLO_LEVEL_WAIT_S": str(self.level_wait_s)}
-
-    async def change(self, release, traffic):
-        """Restarts the nodes one by one with another release."""
-        for node in self.client_ports:
-            self.stop(node)
-            self.old[node] = release
-            self.start(node)
-            await traffic.more(100)
-
-    async def levels(self):
-        """Those of all replicas."""
-        async with FloClient(self.endpoints, timeout_ms=20_000) as client:
-            documents = [
-                await client.cluster_status(endpoint) for endpoint in self.endpoints.split(",")
-            ]
-        return {row["level"] for document in documents for row in document["partitions"]}
-
-    async def is_at(self, level):
-        return await self.levels() == {level}
+from tests.releases.upgraded import Upgraded
 
 
 async def test_nodes_are_upgraded_one_by_one_and_may_go_back_until_the_level_is_raised(tmp_path):
