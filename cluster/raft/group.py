@@ -182,6 +182,8 @@ class RaftGroup(Standing):
         self.members.linked.remove(peer)
         self._core.peer_disconnected(peer)
         self._replication.peer_disconnected(peer)
+        if peer == self._transfer_to:
+            self._transfer_to = 0
         if self.is_leader:
             self._probe(self._reads.unconfirmed)
         if peer == self._core.leader:
@@ -190,7 +192,8 @@ class RaftGroup(Standing):
     def transfer_leadership(self, peer: NodeId) -> bool:
         """Stops proposing and makes `peer` the leader once it has the whole log.
 
-        If `peer` does not take over within an election timeout, this replica continues.
+        If `peer` does not take over within an election timeout, or disconnects, this replica
+        continues.
         """
         is_fit = peer in self.members.linked and self._replication.counts(peer)
         if not self.is_leader or not is_fit:

@@ -67,6 +67,20 @@ def test_leader_resumes_when_nobody_takes_over() -> None:
     assert leader.applied == [b"value"]
 
 
+def test_leader_resumes_at_once_when_the_target_disconnects() -> None:
+    cluster = Cluster()
+    leader = cluster.elect(1)
+    cluster.run()
+    leader.group.transfer_leadership(3)
+    cluster.disconnect(1, 2)
+    assert not leader.group.accepts_proposals, "another peer changes nothing"
+    cluster.connect(1, 2)
+    cluster.isolate(3)
+    leader.propose(b"value")
+    cluster.run((1, 2))
+    assert leader.applied == [b"value"]
+
+
 def test_unreachable_or_unknown_target_is_refused() -> None:
     cluster = Cluster()
     leader = cluster.elect(1)
