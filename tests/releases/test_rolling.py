@@ -135,10 +135,9 @@ async def test_a_lost_disk_is_replaced_when_the_last_node_is_upgraded(before_mem
             await cluster.change(PRESENT, traffic, 1)
             await cluster.restart(3, PRESENT, empty=True)
             await cluster.logged(3, "start node 2 with Flo 0.12.0 or newer")
-            await traffic.more(100)
-            assert {cluster.level_on_disk(node) for node in (1, 2)} == {PULSES}
-            # No partition has a majority meanwhile, so requests wait.
-            await cluster.change(PRESENT, traffic, 2)
+        assert {cluster.level_on_disk(node) for node in (1, 2)} == {PULSES}
+        await cluster.restart(2, PRESENT)  # No partition has a majority meanwhile.
+        async with loaded(cluster):
             await has_caught_up(cluster, 3)
             await cluster.flo("cluster", "wait")
             await cluster.lose(1)
