@@ -117,11 +117,12 @@ async def test_a_node_joins_when_the_last_one_is_upgraded(before_members, tmp_pa
         async with loaded(cluster) as traffic:
             await cluster.change(PRESENT, traffic, 1, 2)
             cluster.options[4] = ["--join", f"127.0.0.1:{cluster.peer_ports[1]}"]
-            joining = asyncio.create_task(cluster.join())
-            await cluster.logged(4, "after the upgrade to Flo 0.12.0: it has to run on node 3")
+            with pytest.raises(RuntimeError, match="node 4 did not start"):
+                await cluster.join()
+            assert "upgrade node 3 to Flo 0.12.0 or newer first" in cluster.log(4)
             assert {cluster.level_on_disk(node) for node in (1, 2, 3)} == {PULSES}
             await cluster.change(PRESENT, traffic, 3)
-            await joining
+            await cluster.restart(4, PRESENT)
             await cluster.flo("cluster", "wait")
             await cluster.reach(MEMBERS)
         assert (await cluster.statuses())[4]["partitions"]
