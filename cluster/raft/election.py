@@ -43,6 +43,7 @@ class Election:
         self._granted: set[NodeId] | None = None
         """Peers that granted the current pre-vote; None when there is none."""
         self._heard_leader_at = -inf
+        self._has_given_way = False
 
     # --- the deadline ---
 
@@ -57,8 +58,10 @@ class Election:
         low, high = self._config.election_min_s, self._config.election_max_s
         self._deadline = now + low + (high - low) * self._rng.random()
         self._granted = None
+        self._has_given_way = False
 
     def heard_leader(self, now: float) -> None:
+        self._has_given_way = False
         self._heard_leader_at = now
         if not self.is_vouched:
             self.restart_deadline(now)
@@ -117,6 +120,19 @@ class Election:
         return True
 
     # --- being asked ---
+
+    def give_way(self, now: float, peer: NodeId) -> None:
+        """Ends this replica's pre-vote, as it has granted that of a peer with a better rank. On
+        busy nodes a round trip outlasts a step of rank, so both would stand and split the vote.
+
+        It happens once for each election, as the peer may be unable to win.
+        """
+        voters, own = self._members.voters, self._config.node_id
+        if self._granted is None or self._has_given_way or own not in voters:
+            return
+        if peer in voters[: voters.index(own)]:
+            self._has_given_way, self._granted = True, None
+            self._deadline = now + self._config.election_min_s / 2
 
     def has_live_leader(self, now: float, leader: NodeId, term: int) -> bool:
         """Whether a pre-vote must be refused because a connected leader is alive."""

@@ -292,6 +292,8 @@ class Inbound:
             and not core.is_leader
             and not has_leader
         )
+        if granted and sender != core.leader:  # A leader that has resigned may hear nobody.
+            self._election.give_way(self._clock.monotonic(), sender)
         reply: tuple[object, ...] = (
             messages.PREVOTE_REPLY,
             self._group_id,

@@ -131,6 +131,32 @@ def test_next_rank_leads_when_the_first_cannot() -> None:
     assert cluster.clock.now - broken_at < 0.2
 
 
+def test_followers_whose_prevotes_cross_do_not_split_the_vote() -> None:
+    cluster = Cluster()
+    term = cluster.elect(1).group.term
+    cluster.run()
+    cluster.isolate(1)
+    cluster.run((2, 3), rounds=1, step_s=0.06)
+    cluster.run((2, 3), rounds=8, step_s=0.0)
+    assert (cluster.leaders, cluster[2].group.term) == ([1, 2], term + 1)
+
+
+def test_a_replica_gives_way_only_once_to_a_peer_that_does_not_stand() -> None:
+    cluster = Cluster()
+    cluster.elect(1)
+    cluster.run()
+    cluster.isolate(1)
+    request = [messages.PREVOTE, 0, cluster[3].group.term + 1]
+    request += [cluster[3].log.last_index, cluster[3].log.last_term, 77]
+    until = cluster.clock.now + 2 * cluster[3].config.election_min_s
+    while cluster[3].group.role is not Role.LEADER:
+        assert cluster.clock.now < until
+        cluster.clock.now += 0.02
+        cluster[3].tick()
+        cluster[3].group.step(2, list(request))
+        cluster.run((2, 3), rounds=3, step_s=0.0, ticking=[])
+
+
 def test_first_replica_leads_a_new_cluster_without_waiting_for_a_timeout() -> None:
     cluster = Cluster()
     started_at = cluster.clock.now
