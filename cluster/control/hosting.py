@@ -179,12 +179,17 @@ class Hosting:
         self.hurry()
         try:
             job.result()
-            self.failure = ""
+            # Cleaning up after a failure does not end it.
+            if self._devices.clock.monotonic() >= self._not_before:
+                self.failure = ""
         except (OSError, DataDirectoryError) as error:
             self._failed(number, error)
         if number in self._directory.replica_numbers:
             self._host.begin_replica(number)
             self._copies[number] = (0, 0), self._devices.clock.monotonic()
+        elif self.failure and number in self._data.replicas:
+            # The plan may change before the next try, and nothing else would close it.
+            self._run(number, self._data.detach_replica(number))
 
     def _failed(self, number: int, error: Exception) -> None:
         self._not_before = self._devices.clock.monotonic() + _AGAIN_S

@@ -11,6 +11,7 @@ from cluster.raft.types import NodeId
 from cluster.routing.registry import Change, Changed
 from cluster.storage.memory_files import Crash
 from cluster.upkeep.compaction import INSTALLING
+from tests.simulation.devices import SimStorage
 from tests.simulation.node import Setup, SimNode
 from tests.simulation.world import World
 
@@ -172,3 +173,18 @@ def test_emptied_founder_gives_up_its_replicas_and_gets_new_ones(four: Four) -> 
 def test_founder_keeps_replicas_that_have_been_in_use(four: Four) -> None:
     assert not four.nodes[3].parts.members.hosting.succeed()
     assert four.nodes[3].partition.serves
+
+
+def test_replica_that_could_not_be_recorded_is_not_left_behind(four: Four) -> None:
+    fourth = four.nodes[4]
+    fourth.directory._storage = SimStorage(four.world.faults)
+    fourth.directory._storage.space_bytes = 0
+    four.plan(1, 2, 4)
+    four.until(lambda: fourth.parts.members.hosting.failure)
+    four.run(1.0)
+    assert 0 not in fourth.replicas
+    assert 0 not in fourth.all_snapshots
+    assert "ENOSPC" in fourth.parts.members.hosting.failure
+    fourth.directory._storage.heal()
+    four.arrive(1, 2, 4)
+    assert not fourth.parts.members.hosting.failure
