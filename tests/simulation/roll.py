@@ -64,8 +64,8 @@ class Roll:
                 self.look_at(each)
         for number in self.committed:
             intact = {_replica_on(each, number) for each in others}
-            for each in self.possible(number):
-                if len(intact.intersection(each.voters)) - margin <= len(each.voters) // 2:
+            for voters in (each.voters for each in self.possible(number)):
+                if len(intact.intersection(voters)) - margin <= len(voters) // 2:
                     return False
         return True
 

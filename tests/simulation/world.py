@@ -128,7 +128,7 @@ class World:
         refused = me.handler.verify(other)
         if refused is None:
             return None
-        causes = {
+        causes: dict[int, tuple[str, bool]] = {
             RefusalCode.NOT_READY: ("peer refused", True),
             RefusalCode.PROTOCOL_VERSION: ("old release refused", other.level < me.directory.level),
             RefusalCode.INCARNATION: (
