@@ -177,6 +177,7 @@ def test_founder_keeps_replicas_that_have_been_in_use(four: Four) -> None:
 
 def test_replica_that_could_not_be_recorded_is_not_left_behind(four: Four) -> None:
     fourth = four.nodes[4]
+    four.until(lambda: fourth.directory.level == NEWEST)
     fourth.directory._storage = SimStorage(four.world.faults)
     fourth.directory._storage.space_bytes = 0
     four.plan(1, 2, 4)
