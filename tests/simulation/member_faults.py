@@ -94,18 +94,14 @@ def _machine_returns(world: MemberWorld) -> None:
     if not world.away:
         return
     node = world.away[world.rng.choice(list(world.away))]
-    if node.directory.held.is_removed and node.node_id in world.former:
+    if node.directory.held.is_removed and world.has_usable_former_disk(node.node_id):
         world.put_former_disk_back(node)
     if world.document.is_removed(node.node_id) or world.rng.random() < 0.3:
         world.switch_on(node.node_id)
 
 
 def _former_directory_returns(world: MemberWorld) -> None:
-    nodes = [
-        each
-        for at, each in world.nodes.items()
-        if at in world.former and not world.former[at].directory.held.is_removed
-    ]
+    nodes = [each for at, each in world.nodes.items() if world.has_usable_former_disk(at)]
     if nodes and world.crash_for_good(node := world.rng.choice(nodes), Crash.PROCESS):
         world.put_former_disk_back(node)
 
