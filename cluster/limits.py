@@ -48,8 +48,6 @@ class Limits:
     """Maximum blocked calls among them, so that there is room for others."""
     peer_calls_max: int = 4_096
     """Maximum calls being sent to one other node, without those that are blocked there."""
-    takeover_wait_s: float = 10.0
-    """How long a node must have been away before another data directory may take its id."""
     apply_bytes_per_turn: int = 256 << 10
     scan_page_bytes_max: int = 200_000
     log_bytes_max: int = 256 << 20
@@ -58,6 +56,8 @@ class Limits:
     answer_bytes_max: int = 8 << 20
     """Maximum bytes of values in one answer, which is sent in one frame when another node leads the
     partition."""
+    takeover_wait_s: float = 10.0
+    """How long a node must have been away before another data directory may take its id."""
 
     def __post_init__(self) -> None:
         for each in fields(self):

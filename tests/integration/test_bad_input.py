@@ -50,7 +50,7 @@ BAD_FILES = (
     ('[node]\nlisten = "nowhere"', "has no port: write host:port [node.listen: "),
     ('[node]\npeer_listen = "a:x"', "[node.peer_listen: "),
     ('[node]\nadvertise = "a:0"', "[node.advertise: "),
-    ('[node]\ncluster = "1=127.0.0.1:1"', "give its node_id (--id) [node.cluster: "),
+    ('[node]\ncluster = "1=127.0.0.1:1"', "as join (--join) [node.cluster: "),
     ('[node]\ncluster = ["1=a:1", "1=b:1"]\nid = 1', "node id 1 appears twice"),
     ("[node]\npartitions = 1025", "node.partitions must be 1 to 1024, not 1025"),
     ("[node]\nreplication = 2", "the cluster has 1: correct replication (--replication)"),
