@@ -23,7 +23,7 @@ from tests.simulation.run import Run
 from tests.simulation.test_simulation import run
 from tests.simulation.world import World
 
-FIXED_SEEDS = (0, 1, 3, 6)
+FIXED_SEEDS = (0, 1, 3, 4, 6)
 ABLATION_SEEDS = 40
 AT_LEAST = {
     "cut during the faults": 25,
