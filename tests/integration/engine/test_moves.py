@@ -40,6 +40,8 @@ async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> N
                     await until("the run has begun", lambda: steps)
 
                     await nodes.start(2, engine=InlineEngine, secret="the secret of this cluster")
+                    pool = client._link._router.pool
+                    await until("the client knows node 2", lambda: len(pool._nodes) > 1)
                     await nodes.order("cluster", "set", "replication=1")
                     await nodes.order("cluster", "remove", "1", "--wait")
                     await nodes.stop(1)
