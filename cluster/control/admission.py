@@ -20,6 +20,7 @@ def own_identity(directory: DataDirectory, client_address: str, level: int = NEW
         founding_digest=directory.founding.digest,
         is_new=directory.is_new,
         is_founder=directory.is_founder,
+        is_untried=directory.is_untried,
     )
 
 
@@ -71,7 +72,7 @@ def admit(
 
 def _remember(directory: DataDirectory, identity: Identity) -> Refused | None:
     node_id, own_id = identity.node_id, directory.node_id
-    if identity.is_new and not directory.is_founder:
+    if (identity.is_new or identity.is_untried) and not directory.is_founder:
         # This node cannot know the first incarnation, but the founding is long over.
         message = f"node {node_id} has an empty data directory, and the cluster exists"
         return Refused(RefusalCode.INCARNATION, message)

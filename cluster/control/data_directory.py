@@ -139,6 +139,15 @@ class DataDirectory:
         return self.is_founder and is_unconfirmed and self.document is None
 
     @property
+    def is_untried(self) -> bool:
+        """Whether it is a founder that nothing tells from an emptied one: those that have accepted
+        it may be emptied too, and are too few to let it vote."""
+        if not self.is_founder or self.document is not None:
+            return False
+        own = [nodes for nodes in self.founding.replicas if self.node_id in nodes]
+        return not any(self.may_vote(nodes) for nodes in [*own, tuple(self.founding.zones)])
+
+    @property
     def is_founder(self) -> bool:
         """False if it has joined, or replaces a lost directory."""
         return self.held.is_founder
@@ -224,8 +233,12 @@ class DataDirectory:
                 self._hold(self.held._replace(numbers=numbers))
 
     def succeed(self) -> None:
-        """Gives up all founding replicas. Raises DataDirectoryError."""
+        """Gives up all founding replicas, and forgets the peers: one that has accepted this
+        directory as a founder may be emptied too. Raises DataDirectoryError."""
         with self._held_lock:
+            if self._peers:
+                self._write(PEERS_FILE, {})
+                self._peers = {}
             self._hold(holdings.Holdings({}, is_founder=False))
 
     def mark_removed(self) -> None:
@@ -240,8 +253,8 @@ class DataDirectory:
 
     def record_met(self, node_id: int) -> None:
         """Record that a remembered peer has accepted our incarnation; synced when this returns."""
-        known = self._peers[str(node_id)]
-        if not known["met"]:
+        known = self._peers.get(str(node_id))  # `succeed` may have forgotten it.
+        if known is not None and not known["met"]:
             self._store_peer(node_id, {**known, "met": True})
 
     def may_vote(self, replicas: Sequence[int]) -> bool:

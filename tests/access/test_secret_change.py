@@ -4,6 +4,7 @@ import asyncio
 import shutil
 from codecs import BOM_UTF8
 from contextlib import ExitStack, closing
+from itertools import permutations
 
 import pytest
 
@@ -127,6 +128,25 @@ def test_new_directories_take_over_the_id_also_after_they_have_met_each_other(op
     for each in (one, two, three, four, late):
         assert read_founding(each.path).cluster_id == first_id
         assert not each.is_new
+
+
+@pytest.mark.parametrize("meets_it_again", [False, True])
+def test_an_emptied_founder_is_not_taken_for_the_first_directory(opened, tmp_path, meets_it_again):
+    first = {node: opened(node, "s") for node in range(1, 6)}
+    for one, other in permutations(first.values(), 2):
+        assert meet(one, other) == [0, 0]
+        one.record_met(other.node_id)
+    for node in (1, 2):
+        first[node].path = first[node].path.rename(tmp_path / f"put-aside-{node}")
+    one, two = opened(1, "s"), opened(2, "s")
+    assert meet(one, two) == [0, 0]
+    one.record_met(2)
+    two.record_met(1)
+    assert meet(first[3], one) == [RefusalCode.INCARNATION, 0]
+    one.succeed()
+    if meets_it_again:
+        assert meet(one, two) == [RefusalCode.INCARNATION, 0]
+    assert meet(one, first[2]) == [0, 0]
 
 
 def test_no_id_is_taken_over_from_or_by_another_cluster(opened):

@@ -174,22 +174,8 @@ class MemberWorld(World):
             node.release = PRESENT
 
     def has_usable_former_disk(self, node_id: NodeId) -> bool:
-        """A directory that took an emptied founder for the first one refuses the real one."""
         former = self.former.get(node_id)
-        if former is None or former.directory.held.is_removed:
-            return False
-        if not former.directory.is_founder or former.directory.replaces_one:
-            return True
-        disks = [*self.nodes.values(), *self.away.values(), *self.former.values()]
-        known = {
-            name
-            for each in disks
-            for at, _, name in each.directory.incarnations()
-            if at == node_id != each.directory.node_id
-        }
-        is_known = known <= {former.directory.incarnation}
-        self.faults["first directory mistaken"] += not is_known
-        return is_known
+        return former is not None and not former.directory.held.is_removed
 
     def put_former_disk_back(self, node: SimNode) -> None:
         """Swaps the disks of a stopped node."""
