@@ -8,10 +8,14 @@ from itertools import count
 from pathlib import Path
 from random import Random
 
-from flo import FloClient
-from flo.wire.routing import partition_of, stream_home
-from tests.chaos.cluster import PARTITIONS, ChaosCluster
-from tests.chaos.rounds import (
+from bench.chaos.cluster import PARTITIONS, ChaosCluster
+from bench.chaos.histories.deliveries import Evidence
+from bench.chaos.loads.key_traffic import OneNode
+from bench.chaos.loads.queue_accounts import Account, Caller, Queue, Stream, Target
+from bench.chaos.loads.queue_load import Load
+from bench.chaos.loads.queue_verdict import check_evidence, check_logs, judge_load, reading
+from bench.chaos.loads.worked import Worked, working
+from bench.chaos.rounds import (
     Rounds,
     Say,
     Settings,
@@ -20,13 +24,9 @@ from tests.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
-from tests.chaos.traffic import OneNode
-from tests.histories.deliveries import Evidence
+from flo import FloClient
+from flo.wire.routing import partition_of, stream_home
 from tests.integration.kit import check_replicas_agree
-from tests.integration.queue_accounts import Account, Caller, Queue, Stream, Target
-from tests.integration.queue_load import Load
-from tests.integration.queue_verdict import check_evidence, check_logs, judge_load, reading
-from tests.integration.worked import Worked, working
 
 _PATIENT_MS, _CALL_MS, _HASTY_MS = 30_000, 5_000, 200
 """Time-outs: the first outlasts every fault, the last is often left without an answer."""

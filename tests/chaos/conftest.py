@@ -9,9 +9,9 @@ from random import SystemRandom
 
 import pytest
 
-from tests.chaos.faults import FAULTS, POWER_FAULTS
-from tests.chaos.power import PowerDisk, build_shim, find_compiler
-from tests.chaos.rounds import Settings
+from bench.chaos.faults import FAULTS, POWER_FAULTS
+from bench.chaos.power import PowerDisk, build_shim, find_compiler
+from bench.chaos.rounds import Settings
 
 Execute = Callable[[str], None]
 

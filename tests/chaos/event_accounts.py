@@ -7,17 +7,16 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from cluster.state.store import Table
-from cluster.storage.lmdb_store import read_copy
-from cluster.upkeep.damage import state_folder
-from flo import FloClient
-from flo.wire.run_terms import RunState
-from tests.chaos.accounts import open_callers
-from tests.chaos.clocks import Clocks
-from tests.chaos.cluster import PARTITIONS, ChaosCluster
-from tests.chaos.event_app import ARRIVALS, REACTORS, SCHEDULED, WORKFLOWS, app
-from tests.chaos.event_traffic import Customers
-from tests.chaos.rounds import (
+from bench.chaos.clocks import Clocks
+from bench.chaos.cluster import PARTITIONS, ChaosCluster
+from bench.chaos.histories.events import BEGIN, END, judge_book, judge_lanes, judge_stored
+from bench.chaos.loads.event_app import ARRIVALS, REACTORS, SCHEDULED, WORKFLOWS, app
+from bench.chaos.loads.event_traffic import Customers
+from bench.chaos.loads.queue_accounts import Stream
+from bench.chaos.loads.queue_verdict import check_logs
+from bench.chaos.loads.run_audit import audit, keys_of
+from bench.chaos.loads.run_workers import Workers
+from bench.chaos.rounds import (
     PATIENCE_S,
     Rounds,
     Say,
@@ -27,13 +26,14 @@ from tests.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
+from cluster.state.store import Table
+from cluster.storage.lmdb_store import read_copy
+from cluster.upkeep.damage import state_folder
+from flo import FloClient
+from flo.wire.run_terms import RunState
+from tests.chaos.accounts import open_callers
 from tests.chaos.run_accounts import has_no_posts
-from tests.chaos.run_workers import Workers
-from tests.histories.events import BEGIN, END, judge_book, judge_lanes, judge_stored
 from tests.integration.kit import check_replicas_agree, eventually
-from tests.integration.queue_accounts import Stream
-from tests.integration.queue_verdict import check_logs
-from tests.unit.state.run_audit import audit, keys_of
 
 _CUSTOMERS_PER_STORY = 2
 _UNFINISHED = ("ready", "running", "waiting", "delayed")

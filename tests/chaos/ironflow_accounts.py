@@ -11,13 +11,9 @@ from typing import NamedTuple
 
 from ironflow.serve import register
 
-from tests.chaos.cluster import ChaosCluster
-from tests.chaos.ironflow_app import functions
-from tests.chaos.ironflow_front import Front
-from tests.chaos.ironflow_ledger import Ledger
-from tests.chaos.ironflow_traffic import Calls, Customers, counts_in, until
-from tests.chaos.ironflow_workers import Processes
-from tests.chaos.rounds import (
+from bench.chaos.cluster import ChaosCluster
+from bench.chaos.loads.queue_verdict import check_logs
+from bench.chaos.rounds import (
     Rounds,
     Say,
     Settings,
@@ -26,10 +22,14 @@ from tests.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
+from tests.chaos.ironflow_app import functions
+from tests.chaos.ironflow_front import Front
+from tests.chaos.ironflow_ledger import Ledger
+from tests.chaos.ironflow_traffic import Calls, Customers, counts_in, until
+from tests.chaos.ironflow_workers import Processes
 from tests.chaos.run_accounts import has_no_posts
 from tests.histories import ironflow as judge
 from tests.integration.kit import check_replicas_agree
-from tests.integration.queue_verdict import check_logs
 
 _WRITERS = ("a", "b")
 _CALM_S = 20

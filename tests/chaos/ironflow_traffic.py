@@ -13,9 +13,9 @@ from typing import Any
 from ironflow import AsyncIronflowRPC, IronflowClient, IronflowError, PreconditionFailedError
 from ironflow.rpc import v1
 
+from bench.chaos.histories.explain import Violation
 from tests.chaos.ironflow_app import PAID, PLACED, TOPIC, WAITS
 from tests.chaos.ironflow_ledger import Ledger
-from tests.histories.explain import Violation
 from tests.histories.ironflow import MODES, Order, Run, Swap
 from tests.ironflow.kit import ENDS, plain, request
 

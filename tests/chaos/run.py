@@ -4,10 +4,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from flo.wire.routing import partition_of
-from tests.chaos.cluster import PARTITIONS, ChaosCluster
-from tests.chaos.member_faults import MEMBER_FAULTS, ChangingCluster
-from tests.chaos.rounds import (
+from bench.chaos.cluster import PARTITIONS, ChaosCluster
+from bench.chaos.histories.judge import Verdict, judge
+from bench.chaos.histories.operations import Kind, Outcome, Recorder, load
+from bench.chaos.loads.key_traffic import Traffic
+from bench.chaos.member_faults import MEMBER_FAULTS, ChangingCluster
+from bench.chaos.rounds import (
     Rounds,
     Say,
     Settings,
@@ -16,9 +18,7 @@ from tests.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
-from tests.chaos.traffic import Traffic
-from tests.histories.judge import Verdict, judge
-from tests.histories.operations import Kind, Outcome, Recorder, load
+from flo.wire.routing import partition_of
 from tests.integration.kit import check_replicas_agree
 
 _CALLS_PER_FAULT_MIN = 20

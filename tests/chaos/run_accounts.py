@@ -9,15 +9,15 @@ from pathlib import Path
 from random import Random
 from typing import TypeVar
 
-from bench.cluster_view import replicas_of
-from cluster.state.store import Table
-from cluster.storage.lmdb_store import read_copy
-from cluster.upkeep.damage import state_folder
-from flo import ConflictError, FloClient, Run
-from flo.wire.run_terms import RunState
-from tests.chaos.accounts import open_callers
-from tests.chaos.cluster import PARTITIONS, ChaosCluster
-from tests.chaos.rounds import (
+from bench.chaos.cluster import PARTITIONS, ChaosCluster
+from bench.chaos.histories.operations import counter_value
+from bench.chaos.histories.runs import CLOSING, Result, RunAccount, judge_runs
+from bench.chaos.loads.queue_accounts import Stream
+from bench.chaos.loads.queue_verdict import check_logs
+from bench.chaos.loads.run_app import TARGETS, flow
+from bench.chaos.loads.run_audit import audit, keys_of
+from bench.chaos.loads.run_workers import Workers
+from bench.chaos.rounds import (
     PATIENCE_S,
     Rounds,
     Say,
@@ -26,14 +26,14 @@ from tests.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
-from tests.chaos.run_app import TARGETS, flow
-from tests.chaos.run_workers import Workers
-from tests.histories.operations import counter_value
-from tests.histories.runs import CLOSING, Result, RunAccount, judge_runs
+from bench.cluster_view import replicas_of
+from cluster.state.store import Table
+from cluster.storage.lmdb_store import read_copy
+from cluster.upkeep.damage import state_folder
+from flo import ConflictError, FloClient, Run
+from flo.wire.run_terms import RunState
+from tests.chaos.accounts import open_callers
 from tests.integration.kit import EXPECTED, check_replicas_agree, eventually
-from tests.integration.queue_accounts import Stream
-from tests.integration.queue_verdict import check_logs
-from tests.unit.state.run_audit import audit, keys_of
 
 _CUSTOMERS = 24
 _MORE_RUNS = 3

@@ -13,14 +13,9 @@ from random import Random
 
 from ironflow.rpc import v1
 
-from flo import FloClient
-from flo.functions._log import START, Log, event_of
-from flo.wire.engine_terms import EVENTS
-from tests.chaos.cluster import ChaosCluster
-from tests.chaos.ironflow_ledger import Ledger
-from tests.chaos.ironflow_traffic import PATIENCE_S, Calls, until
-from tests.chaos.ironflow_workers import Processes
-from tests.chaos.rounds import (
+from bench.chaos.cluster import ChaosCluster
+from bench.chaos.loads.queue_verdict import check_logs
+from bench.chaos.rounds import (
     Rounds,
     Say,
     Settings,
@@ -29,6 +24,12 @@ from tests.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
+from flo import FloClient
+from flo.functions._log import START, Log, event_of
+from flo.wire.engine_terms import EVENTS
+from tests.chaos.ironflow_ledger import Ledger
+from tests.chaos.ironflow_traffic import PATIENCE_S, Calls, until
+from tests.chaos.ironflow_workers import Processes
 from tests.chaos.run_accounts import has_no_posts
 from tests.chaos.sourcing_app import EXTERNAL, OF_APP, PARTITIONED, PROJECTIONS, WHOLE
 from tests.chaos.sourcing_followers import STATES, TABLE, Group, Readers, Subscriber
@@ -37,7 +38,6 @@ from tests.chaos.sourcing_traffic import ACCOUNTS, Traffic
 from tests.histories import sourcing as judge
 from tests.histories.ironflow import NEAR_S, Line, judge_outputs
 from tests.integration.kit import check_replicas_agree
-from tests.integration.queue_verdict import check_logs
 
 _WRITERS = {"a": True, "b": True, "c": True, "d": False}
 """Whether each expects a version."""

@@ -19,8 +19,8 @@ from pathlib import Path
 from ironflow.projection import create_projection
 from ironflow.worker import StreamingWorker, function
 
+from bench.chaos.loads import run_app
 from flo import App, Event
-from tests.chaos import run_app
 from tests.chaos.ironflow_app import Execution
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import until

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
-from tests.chaos.proxy import Link
+from bench.chaos.proxy import Link
 
 _CHUNK_BYTES = 1 << 16
 _SAVE = b"/SaveProjectionState HTTP/1.1"

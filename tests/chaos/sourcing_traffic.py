@@ -12,8 +12,8 @@ import httpx
 from ironflow import IronflowError
 from ironflow.rpc import v1
 
+from bench.chaos.histories.explain import Violation
 from tests.chaos.ironflow_traffic import PATIENCE_S, Calls, Clerk, until
-from tests.histories.explain import Violation
 from tests.histories.sourcing import ANY_VERSION, ASKED, CHANGED, DECIDED, INJECTED, Append, Entry
 from tests.ironflow.kit import ENDS, request
 

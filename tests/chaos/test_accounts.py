@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from bench.chaos.cluster import ChaosCluster, Stop
+from bench.chaos.histories.deliveries import Evidence
+from bench.chaos.loads.queue_accounts import Account, Queue
+from bench.chaos.rounds import Rounds, Settings, TooLittle
 from tests.chaos.accounts import Report, check_enough, run_accounts
-from tests.chaos.cluster import ChaosCluster, Stop
-from tests.chaos.rounds import Rounds, Settings, TooLittle
 from tests.chaos.test_chaos import say
-from tests.histories.deliveries import Evidence
-from tests.integration.queue_accounts import Account, Queue
 
 FIXED_SEED = 216
 """It pauses the node that leads most for longer than a lease lasts."""

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.faults import FAULTS
-from tests.chaos.member_faults import MEMBER_FAULTS, WITHOUT_PEER_LINKS
-from tests.chaos.rounds import Settings
+from bench.chaos.faults import FAULTS
+from bench.chaos.member_faults import MEMBER_FAULTS, WITHOUT_PEER_LINKS
+from bench.chaos.rounds import Settings
 from tests.chaos.run import run_chaos
 
 FIXED_SEED = 1

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.engine_faults import ENGINE_FAULTS
+from bench.chaos.engine_faults import ENGINE_FAULTS
+from bench.chaos.histories.events import BEGIN, END, judge_book, judge_lanes, judge_stored
+from bench.chaos.histories.explain import Violation
+from bench.chaos.rounds import Settings
 from tests.chaos.event_accounts import run_events
-from tests.chaos.rounds import Settings
 from tests.chaos.test_chaos import say
-from tests.histories.events import BEGIN, END, judge_book, judge_lanes, judge_stored
-from tests.histories.explain import Violation
 
 FIXED_SEED = 1
 NAMES = ("terminate a node", "all clocks an hour ahead", "all clocks seconds behind")

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from bench.chaos.rounds import Settings
 from tests.chaos.ironflow_accounts import run_ironflow
-from tests.chaos.rounds import Settings
 from tests.chaos.test_chaos import say
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from bench.chaos.histories.explain import Violation
 from tests.histories import ironflow as judge
-from tests.histories.explain import Violation
 from tests.histories.ironflow import CLUSTER, MODES, UNDONE, Line, Order, Run, Span, Swap
 
 STEP = "work:0"

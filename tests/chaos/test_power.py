@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
+from bench.chaos.power import LosesAll, PowerDisk
 from cluster.storage.wal_format import segment_name
 from tests.chaos.conftest import Execute
-from tests.chaos.power import LosesAll, PowerDisk
 from tests.old_release import ROOT
 
 

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.faults import POWER_FAULTS
-from tests.chaos.rounds import Settings
+from bench.chaos.faults import POWER_FAULTS
+from bench.chaos.histories.explain import Violation
+from bench.chaos.rounds import Settings
 from tests.chaos.run import run_chaos
 from tests.chaos.test_chaos import say
-from tests.histories.explain import Violation
 
 FIXED_SEED = 1
 

@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 
-from tests.chaos.faults import until
-from tests.chaos.proxy import Link
+from bench.chaos.faults import until
+from bench.chaos.proxy import Link
 
 
 class Echo:

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.rounds import Settings
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.runs import STEPS, Result, RunAccount, judge_runs
+from bench.chaos.rounds import Settings
 from tests.chaos.run_accounts import run_functions
 from tests.chaos.test_chaos import say
-from tests.histories.explain import Violation
-from tests.histories.runs import STEPS, Result, RunAccount, judge_runs
 
 FIXED_SEED = 1
 NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")

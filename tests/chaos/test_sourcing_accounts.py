@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.rounds import Settings
+from bench.chaos.rounds import Settings
 from tests.chaos.sourcing_accounts import run_sourcing
 from tests.chaos.test_chaos import say
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here

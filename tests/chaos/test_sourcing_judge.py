@@ -5,8 +5,8 @@ from functools import reduce
 
 import pytest
 
+from bench.chaos.histories.explain import Violation
 from tests.histories import sourcing as judge
-from tests.histories.explain import Violation
 from tests.histories.ironflow import Run
 from tests.histories.sourcing import ASKED, CHANGED, INJECTED, PAID, Append, Entry, Query, Reading
 

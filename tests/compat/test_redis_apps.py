@@ -8,8 +8,8 @@ import json
 
 import pytest
 
+from bench.chaos.proxy import Direction, Link
 from bench.cluster_view import leader_of_database
-from tests.chaos.proxy import Direction, Link
 from tests.compat.redis_apps import APPS, running
 
 REDELIVERING = ("dramatiq", "taskiq-stream", "apscheduler")

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from tests.histories.events import judge_book
-from tests.histories.explain import Violation
+from bench.chaos.histories.events import judge_book
+from bench.chaos.histories.explain import Violation
 
 MODES = ("pull", "push")
 BOOKED = ("flight", "hotel", "car")

@@ -6,8 +6,8 @@ from hashlib import sha256
 from itertools import accumulate, zip_longest
 from typing import Any, NamedTuple
 
-from tests.histories.events import judge_book
-from tests.histories.explain import Violation
+from bench.chaos.histories.events import judge_book
+from bench.chaos.histories.explain import Violation
 from tests.histories.ironflow import Run
 
 CHANGED, PAID, ASKED, DECIDED = "account.changed", "bank.paid", "review.asked", "review.decided"

@@ -2,43 +2,21 @@
 
 import asyncio
 import json
-import time
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from bench.chaos.waiting import EXPECTED as EXPECTED
+from bench.chaos.waiting import PATIENCE_S as PATIENCE_S
+from bench.chaos.waiting import eventually as eventually
 from bench.cluster_view import ask
 from bench.local_cluster import LocalCluster
 from flo import (
-    ConnectionFailedError,
     FloClient,
     FloError,
-    OverloadedError,
-    RequestTimeoutError,
-    UnavailableError,
-    UnexpectedEofError,
 )
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest
 
-PATIENCE_S = 60.0
 _POLL_S = 0.02
-
-EXPECTED = (
-    ConnectionFailedError,
-    OverloadedError,
-    RequestTimeoutError,
-    UnavailableError,
-    UnexpectedEofError,
-)
-"""What clients may meet while nodes fail."""
-
-
-async def eventually(what: str, condition: Callable[[], Awaitable[bool]]) -> None:
-    """Waits until `condition` holds; fails, saying what did not happen, after a minute."""
-    until = time.monotonic() + PATIENCE_S
-    while not await condition():
-        assert time.monotonic() < until, f"did not happen: {what}"
-        await asyncio.sleep(_POLL_S)
 
 
 @dataclass

@@ -1,7 +1,7 @@
 """A crash after every single operation on the disk: of a snapshot, of letting go of the log and of
 switching segments, of an install, and of the start that finds what such a crash has left.
 
-A program does each of these once under the library of `tests/chaos/power_shim.c`, which keeps what
+A program does each of these once under the library of `bench/chaos/power_shim.c`, which keeps what
 every operation has changed. So the directory can be built as it was before any of them: with all
 that the process had written, or with that alone which was synced, or with some of the rest.
 """
@@ -19,9 +19,9 @@ from typing import NamedTuple
 
 import pytest
 
+from bench.chaos.power import PowerDisk, Record, build_shim, find_compiler, read_journal
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.snapshots import SnapshotInfo
-from tests.chaos.power import PowerDisk, Record, build_shim, find_compiler, read_journal
 from tests.unit.node.test_snapshot_crashes import (
     BOOT,
     NEW,

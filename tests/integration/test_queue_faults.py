@@ -6,14 +6,14 @@ import asyncio
 import signal
 from random import Random
 
+from bench.chaos.loads.queue_accounts import Account, Caller, Queue, Stream, Target
+from bench.chaos.loads.queue_load import Load
+from bench.chaos.loads.queue_verdict import check_evidence, check_logs, judge_load, reading
 from bench.cluster_view import leaders_of
 from bench.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.routing import partition_of, stream_home
 from tests.integration.kit import check_replicas_agree
-from tests.integration.queue_accounts import Account, Caller, Queue, Stream, Target
-from tests.integration.queue_load import Load
-from tests.integration.queue_verdict import check_evidence, check_logs, judge_load, reading
 
 _DEFAULT_NAMESPACE = b"default"
 _PATIENT_MS, _HASTY_MS = 30_000, 50

@@ -2,6 +2,7 @@
 
 import pytest
 
+from bench.chaos.loads.run_audit import audit, keys_of
 from cluster.levels import NEWEST
 from cluster.partition.replica import Replica
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
@@ -24,7 +25,6 @@ from flo.wire.run_terms import RunState
 from tests.property.run_requests import Requests
 from tests.unit.state.export_kit import bring_back
 from tests.unit.state.helpers import NO_SESSION, START_MS, commands_entry, level_entry
-from tests.unit.state.run_audit import audit, keys_of
 
 PARTITIONS = 2
 ROUNDS = 250

@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar
 
+from bench.chaos.histories.deliveries import NEVER_ANSWERED
+from bench.chaos.histories.operations import Outcome
 from flo.wire import group_messages, messages, queue_messages, stream_messages
 from flo.wire.routing import partition_of
-from tests.histories.deliveries import NEVER_ANSWERED
-from tests.histories.operations import Outcome
 from tests.simulation.caller import NAMESPACE, Call, Client
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from random import Random
 
+    from bench.chaos.histories.deliveries import Added
     from cluster.primitives.operation import Answer
     from flo.wire.messages import Body
-    from tests.histories.deliveries import Added
     from tests.simulation.caller import Session
     from tests.simulation.world import World
 

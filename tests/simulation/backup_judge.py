@@ -4,6 +4,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from math import inf
 
+from bench.chaos.histories.operations import counter_bytes
 from cluster.control.keys import TableReader
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
@@ -15,7 +16,6 @@ from cluster.state.commands import encode_entry
 from cluster.state.memory_store import MemoryStore
 from cluster.storage.records import COMMANDS_KIND, Entry
 from flo.wire.crc import crc32
-from tests.histories.operations import counter_bytes
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.releases import NEXT
 from tests.simulation.run_facts import require

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, cast
 
+from bench.chaos.histories.operations import NEVER, Answer, Kind, Operation, Outcome, counter_bytes
 from flo.wire import messages as wire
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
-from tests.histories.operations import NEVER, Answer, Kind, Operation, Outcome, counter_bytes
 from tests.simulation.caller import NAMESPACE, Call, Client, Session
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from tests.simulation.stream_judge import judge_stream
 from tests.simulation.txn_clients import TxnClient
 
 if TYPE_CHECKING:
-    from tests.histories.deliveries import Evidence
+    from bench.chaos.histories.deliveries import Evidence
     from tests.simulation.caller import Actor
     from tests.simulation.plan import Plan
     from tests.simulation.world import World

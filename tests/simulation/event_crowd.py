@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 from unittest.mock import patch
 
+from bench.chaos.loads.run_audit import audit, keys_of
 from cluster.primitives.runs import reads, rows
 from cluster.primitives.runs.record import read_run
 from cluster.state.store import Table
@@ -27,7 +28,6 @@ from tests.simulation.event_judge import Found, Stored, judge_events
 from tests.simulation.event_ledger import NEVER, EventLedger
 from tests.simulation.faults import set_clocks_right
 from tests.simulation.programs import Program
-from tests.unit.state.run_audit import audit, keys_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -20,7 +20,7 @@ _SIMULATED = (
     "flo/engine",
     "flo/functions",
     "tests/simulation",
-    "tests/histories",
+    "bench/chaos/histories",
 )
 
 

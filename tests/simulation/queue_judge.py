@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from cluster.primitives.queue.dedup import DEDUP_MS
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome as Report
-from flo.wire.outcomes import Settled
-from tests.histories.deliveries import (
+from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
     Deliveries,
@@ -17,8 +13,12 @@ from tests.histories.deliveries import (
     Taken,
     judge_deliveries,
 )
-from tests.histories.explain import Violation
-from tests.histories.operations import Outcome
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.operations import Outcome
+from cluster.primitives.queue.dedup import DEDUP_MS
+from flo.wire import queue_messages as wire
+from flo.wire.outcomes import Outcome as Report
+from flo.wire.outcomes import Settled
 from tests.simulation.queue_clients import EXTEND_MS
 
 if TYPE_CHECKING:

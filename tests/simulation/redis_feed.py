@@ -10,8 +10,8 @@ from collections import Counter
 from itertools import permutations
 from typing import TYPE_CHECKING
 
+from bench.chaos.histories.operations import Outcome
 from flo.wire import redis_messages as wire
-from tests.histories.operations import Outcome
 from tests.simulation.redis_clients import RedisCall, RedisClient, text_of
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 
-from tests.histories.operations import Outcome
+from bench.chaos.histories.operations import Outcome
 from tests.simulation.accounts import Account
 from tests.simulation.redis_clients import TTL_MS, RedisCall, text_of
 

@@ -8,12 +8,12 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
+from bench.chaos.histories.judge import Verdict, judge
+from bench.chaos.histories.operations import Kind, Outcome
 from cluster.primitives.kv.queries import GET
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from flo.wire.routing import partition_of
-from tests.histories.judge import Verdict, judge
-from tests.histories.operations import Kind, Outcome
 from tests.simulation.caller import NAMESPACE, Actor
 from tests.simulation.clients import KEYS
 from tests.simulation.crowd import Crowd
@@ -24,7 +24,7 @@ from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
 
 if TYPE_CHECKING:
-    from tests.histories.deliveries import Evidence
+    from bench.chaos.histories.deliveries import Evidence
 
 QUIET_S = 0.04
 QUIET_ROUNDS = 1_500

@@ -7,6 +7,8 @@ from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
+from bench.chaos.histories.operations import counter_value
+from bench.chaos.loads.run_audit import audit
 from cluster.gate.ask import Ask, Asker
 from cluster.state.store import Table
 from flo.wire import run_messages as wire
@@ -15,13 +17,11 @@ from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, Order, RunState, StepStatus
 from flo.wire.status import Reason, Refusal
 from flo.wire.stream_messages import Records, StreamRead
-from tests.histories.operations import counter_value
 from tests.simulation import run_clients as clients
 from tests.simulation.caller import NAMESPACE, Session
 from tests.simulation.run_facts import Found
 from tests.simulation.run_judge import judge_runs
 from tests.simulation.run_ledger import BRIEF, FUNCTIONS, LIMITED, Ledger, RunCall
-from tests.unit.state.run_audit import audit
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

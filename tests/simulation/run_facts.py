@@ -6,10 +6,10 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
+from bench.chaos.histories.explain import Violation
 from flo.wire import run_messages as wire
 from flo.wire.messages import KvIncr
 from flo.wire.stream_messages import StreamAppend
-from tests.histories.explain import Violation
 from tests.simulation.run_ledger import NEVER, RunCall
 
 if TYPE_CHECKING:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from flo.wire import group_messages as groups
-from flo.wire import stream_messages as wire
-from tests.histories.deliveries import (
+from bench.chaos.histories.deliveries import (
     Added,
     Deliveries,
     Evidence,
@@ -16,8 +14,10 @@ from tests.histories.deliveries import (
     judge_deliveries,
     judge_log,
 )
-from tests.histories.explain import Violation
-from tests.histories.operations import Outcome
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.operations import Outcome
+from flo.wire import group_messages as groups
+from flo.wire import stream_messages as wire
 from tests.simulation.stream_clients import LEASE_MS
 
 if TYPE_CHECKING:

@@ -2,10 +2,10 @@
 
 import pytest
 
+from bench.chaos.histories.explain import Violation
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import InvariantBrokenError
 from tests.builds import interpreted_only
-from tests.histories.explain import Violation
 from tests.simulation.ablations import ABLATIONS, Ablation
 from tests.simulation.plan import plan_of
 from tests.simulation.shrink import failure_of

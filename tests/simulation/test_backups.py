@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from bench.chaos.histories.explain import Violation
 from cluster.control.topology import CONTROL
 from cluster.gate.ask import Ask, Asker
 from flo._keys import digest_of
@@ -12,7 +13,6 @@ from flo.wire.access_messages import READ, KeyCreate, KeysChanged
 from flo.wire.backup_messages import CutMade, CutMake
 from flo.wire.messages import CallContext
 from flo.wire.status import Reason
-from tests.histories.explain import Violation
 from tests.simulation import backup_ablations as ablations
 from tests.simulation.backup_aims import AIMS, late_order, lost_entry, there_and_back
 from tests.simulation.backup_run import BackupRun

@@ -6,6 +6,7 @@ The audit of each replica judges the rows, and the announcements must tell each 
 from collections import Counter
 from itertools import count
 
+from bench.chaos.loads.run_audit import audit
 from cluster.primitives.runs.announcing import status_of
 from cluster.primitives.stream.rows import next_id
 from flo.functions._event_records import decode_event
@@ -23,7 +24,6 @@ from tests.simulation.plan import plan_of
 from tests.simulation.run_crowd import RunCrowd
 from tests.simulation.test_simulation import run_of
 from tests.unit.node.run_kit import done, sleep
-from tests.unit.state.run_audit import audit
 
 SPACE = b"lanes"
 RULES = Rules(concurrency=1, release_paused=True, sticky_ms=300)

@@ -9,7 +9,7 @@ from secrets import randbits
 
 import pytest
 
-from tests.histories.operations import Kind, Outcome
+from bench.chaos.histories.operations import Kind, Outcome
 from tests.simulation.keeper import keep, kept
 from tests.simulation.plan import SIZES, Plan, plan_of
 from tests.simulation.run import Run

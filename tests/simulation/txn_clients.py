@@ -6,12 +6,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
+from bench.chaos.histories.operations import Answer, Kind, Operation, Outcome
 from cluster.primitives.transaction.outcomes import OUTCOME_MS
 from flo.wire import messages as wire
 from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
-from tests.histories.operations import Answer, Kind, Operation, Outcome
 from tests.simulation.caller import NAMESPACE, Call, Client
 
 if TYPE_CHECKING:

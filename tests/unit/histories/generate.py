@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from random import Random
 
-from tests.histories.operations import (
+from bench.chaos.histories.operations import (
     NEVER,
     Answer,
     Kind,
@@ -12,7 +12,7 @@ from tests.histories.operations import (
     Outcome,
     counter_value,
 )
-from tests.histories.register import ABSENT, State, effect, step
+from bench.chaos.histories.register import ABSENT, State, effect, step
 
 REGISTER_KINDS = (Kind.GET, Kind.PUT, Kind.PUT_IF_ABSENT, Kind.CAS, Kind.DELETE)
 COUNTER_KINDS = (Kind.GET, Kind.INCR)

@@ -6,9 +6,9 @@ after it began, once, or never.
 
 import pytest
 
-from tests.histories.explain import Violation
-from tests.histories.judge import Verdict, judge
-from tests.histories.operations import (
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.judge import Verdict, judge
+from bench.chaos.histories.operations import (
     NEVER,
     Answer,
     Kind,

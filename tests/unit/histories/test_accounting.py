@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.histories.explain import Violation
-from tests.histories.judge import judge
-from tests.histories.operations import (
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.judge import judge
+from bench.chaos.histories.operations import (
     Answer,
     Kind,
     Operation,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.histories.deliveries import (
+from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
     Deliveries,
@@ -14,8 +14,8 @@ from tests.histories.deliveries import (
     judge_log,
     judge_reader,
 )
-from tests.histories.explain import Violation
-from tests.histories.operations import Outcome
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.operations import Outcome
 
 OK, UNKNOWN, FAILED = Outcome.OK, Outcome.UNKNOWN, Outcome.FAILED
 LEASE_S = 10.0

@@ -2,6 +2,7 @@
 
 from itertools import count
 
+from bench.chaos.loads.run_audit import audit
 from cluster.storage.wal_config import WalConfig
 from flo.wire import run_messages as wire
 from flo.wire.engine_messages import FunctionRule
@@ -10,7 +11,6 @@ from flo.wire.run_ids import new_id
 from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from tests.unit.node.small_cluster import SmallCluster
-from tests.unit.state.run_audit import audit
 
 NS = b"shop"
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from bench.chaos.loads.run_audit import keys_of
 from cluster.state.store import Table
 from flo.wire import run_messages as wire
 from flo.wire.rules import checked
@@ -9,7 +10,6 @@ from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, Order, RunState
 from tests.unit.node.run_kit import NS, receive
 from tests.unit.node.test_export_engine import copy_of
-from tests.unit.state.run_audit import keys_of
 
 
 def taken(runs, worker=b"w"):

@@ -1,0 +1,1 @@
+"""`flo chaos`: real nodes, real faults, and a verdict. See DESIGN.md."""

@@ -1,0 +1,167 @@
+"""Faults for clusters that run engines: of those processes, and of clocks."""
+
+import asyncio
+import os
+import signal
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from bench.chaos.cluster import ChaosCluster
+from bench.chaos.faults import Draw, Fault, Terminate, until
+
+_HOUR_S = 3600
+_WRONG_S = 1.0
+"""The least time for which a clock is wrong: the interval of a schedule."""
+
+
+def _stat(pid: int) -> tuple[str, int]:
+    """The state and the parent of a process; one that is gone counts as a zombie."""
+    try:
+        state, parent, *_ = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    except OSError:
+        return "Z", 0
+    return state, int(parent)
+
+
+def engine_of(cluster: ChaosCluster, node: int) -> int | None:
+    """The pid of the node's living child, once that runs Python."""
+    assert cluster.clocks is not None
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        if _stat(pid)[1] == cluster.processes[node].pid and cluster.clocks.is_read_by(node, pid):
+            return pid
+    return None
+
+
+async def _engine(cluster: ChaosCluster, node: int) -> int:
+    while True:
+        await until(f"node {node} has an engine", lambda: engine_of(cluster, node) is not None)
+        if pid := engine_of(cluster, node):
+            return pid
+
+
+def _is_in(state: str, pid: int) -> bool:
+    return _stat(pid)[0] == state
+
+
+@dataclass
+class KillEngines:
+    """kill -9; each node has to start another."""
+
+    busy: Sequence[int]
+    silenced: Sequence[int] = ()
+    majority: bool = True
+
+    async def inject(self, cluster: ChaosCluster) -> None:
+        pids = [await _engine(cluster, node) for node in self.busy]
+        for pid in pids:
+            os.kill(pid, signal.SIGKILL)
+        for pid in pids:
+            await until(f"engine {pid} ends", partial(_is_in, "Z", pid))
+
+    async def heal(self, cluster: ChaosCluster) -> None:
+        for node in self.busy:
+            await _engine(cluster, node)
+
+
+@dataclass
+class PauseEngine:
+    """SIGSTOP: the node still leads, and the engines of others have to stand in."""
+
+    busy: Sequence[int]
+    silenced: Sequence[int] = ()
+    majority: bool = True
+    _pid: int = 0
+
+    async def inject(self, cluster: ChaosCluster) -> None:
+        self._pid = await _engine(cluster, self.busy[0])
+        os.kill(self._pid, signal.SIGSTOP)
+        await until(f"engine {self._pid} is stopped", partial(_is_in, "T", self._pid))
+
+    async def heal(self, cluster: ChaosCluster) -> None:
+        # After a long pause the node has replaced it.
+        if engine_of(cluster, self.busy[0]) == self._pid:
+            with suppress(ProcessLookupError):
+                os.kill(self._pid, signal.SIGCONT)
+
+
+@dataclass
+class RollingRestart:
+    """Each node is terminated and started, one after the other."""
+
+    busy: Sequence[int]
+    silenced: Sequence[int] = ()
+    majority: bool = False
+
+    async def inject(self, cluster: ChaosCluster) -> None:
+        for node in self.busy:
+            restart = Terminate([node])
+            await restart.inject(cluster)
+            await restart.heal(cluster)
+
+    async def heal(self, cluster: ChaosCluster) -> None:
+        pass
+
+
+@dataclass
+class Jump:
+    """The clocks of nodes and their engines jump, and later jump back to the right time."""
+
+    nodes: Sequence[int]
+    by_s: int
+    busy: Sequence[int] = ()
+    silenced: Sequence[int] = ()
+    majority: bool = False
+    """No progress is asked for meanwhile: a schedule rests while its clock is behind."""
+
+    async def inject(self, cluster: ChaosCluster) -> None:
+        assert cluster.clocks is not None
+        for node in self.nodes:
+            has_clock = partial(cluster.clocks.is_read_by, node, cluster.processes[node].pid)
+            await until(f"node {node} reads its clock from the file", has_clock)
+            await _engine(cluster, node)
+        self._set(cluster, self.by_s)
+        await asyncio.sleep(_WRONG_S)
+
+    async def heal(self, cluster: ChaosCluster) -> None:
+        self._set(cluster, 0)
+
+    def _set(self, cluster: ChaosCluster, wrong_by_s: int) -> None:
+        assert cluster.clocks is not None
+        for node in self.nodes:
+            cluster.clocks.set(node, wrong_by_s)
+
+
+class Leap(Jump):
+    """All clocks jump beyond every time that one has shown, and stay there.
+
+    Without it, the partitions would go at half speed from the first jump to the end, and later
+    jumps ahead would not move their time.
+    """
+
+    async def inject(self, cluster: ChaosCluster) -> None:
+        assert cluster.clocks is not None
+        self.by_s += cluster.clocks.furthest_s - cluster.clocks.right_s
+        await super().inject(cluster)
+        cluster.clocks.right_s += self.by_s
+
+
+def _minutes(draw: Draw) -> int:
+    return draw.another_rng().randint(60, 300)
+
+
+ENGINE_FAULTS: dict[str, Callable[[Draw], Fault]] = {
+    "kill an engine": lambda draw: KillEngines([draw.one()]),
+    "kill all engines": lambda draw: KillEngines(draw.nodes),
+    "pause an engine": lambda draw: PauseEngine([draw.one()]),
+    "restart all in turn": lambda draw: RollingRestart(draw.nodes),
+    "a clock an hour ahead": lambda draw: Jump([draw.one()], _HOUR_S),
+    "a clock an hour behind": lambda draw: Jump([draw.one()], -_HOUR_S),
+    "a clock minutes ahead": lambda draw: Jump([draw.one()], _minutes(draw)),
+    "a clock minutes behind": lambda draw: Jump([draw.one()], -_minutes(draw)),
+    "all clocks an hour ahead": lambda draw: Jump(draw.nodes, _HOUR_S),
+    "all clocks seconds behind": lambda draw: Jump(draw.nodes, -5),
+    "all clocks ahead for good": lambda draw: Leap(draw.nodes, _minutes(draw)),
+}

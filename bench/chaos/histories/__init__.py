@@ -1,0 +1,1 @@
+"""What clients were told, and the rules that it has to obey."""

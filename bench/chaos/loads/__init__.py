@@ -1,0 +1,1 @@
+"""Clients of each primitive, who record what they are told."""

@@ -1,0 +1,78 @@
+"""`python -m bench.chaos.loads.run_app ENDPOINTS`: a worker of functions whose steps never give the same
+result twice. So results and effects show which execution of a step has counted."""
+
+import asyncio
+import os
+import sys
+from secrets import token_hex
+
+from bench.chaos.histories.runs import CLOSING, Result
+from flo import App, Context, FloClient, FloError
+
+LEASE_S = 5
+TARGETS = tuple(f"effects-{number}" for number in range(6))
+"""Names of streams, and of counters of their records; they lie in several partitions."""
+_ATTEMPTS = 1000
+_STEP_S = 0.05
+_TIME_OUTS_MAX = 3
+
+app = App()
+
+
+def target_of(key: str) -> str:
+    return TARGETS[int(key) % len(TARGETS)]
+
+
+async def draw(key: str, step: str) -> str:
+    """Prints a line for each execution."""
+    drawn = f"{key} {step} {token_hex(4)}"
+    os.write(sys.stdout.fileno(), f"{drawn}\n".encode())
+    await asyncio.sleep(_STEP_S)
+    return drawn
+
+
+@app.function(attempts=_ATTEMPTS, lease=LEASE_S, spread=True)
+async def job(key: str) -> str:
+    return await draw(key, "job")
+
+
+@app.function(attempts=_ATTEMPTS, lease=LEASE_S)
+async def flow(ctx: Context, key: str) -> Result:
+    """Returns everything that it has learned, and has posted each piece when it learned it."""
+    result = Result([], [], 0)
+
+    def note(learned: list[str], text: str) -> None:
+        learned.append(text)
+        ctx.outbox.stream.append(target_of(key), text)
+        ctx.outbox.kv.incr(target_of(key))
+
+    note(result.drawn, await ctx.step(draw, key, "first"))
+    for each in await asyncio.gather(ctx.call(job, key), ctx.step(draw, key, "beside")):
+        note(result.drawn, each)
+    await ctx.sleep("50ms")
+    note(result.drawn, await ctx.step(draw, key, "last"))
+    while True:
+        timeout = "200ms" if result.time_outs < _TIME_OUTS_MAX else None
+        message = await ctx.receive("word", str, timeout=timeout, default=None)
+        if message == CLOSING:
+            return result
+        if message is None:
+            result.time_outs += 1
+        else:
+            note(result.received, message)
+
+
+async def main(endpoints: str, app: App) -> None:
+    client = FloClient(endpoints)
+    while True:
+        try:
+            await client.connect()
+            break
+        except FloError:  # It may begin while all nodes are down.
+            await asyncio.sleep(_STEP_S)
+    async with client.new_worker(app, concurrency=8) as worker:
+        await worker.start()
+
+
+if __name__ == "__main__":
+    asyncio.run(main(sys.argv[1], app))

@@ -1,0 +1,91 @@
+"""What a run has done and found. `asdict` of a `Result` is the JSON report."""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+
+class Status(StrEnum):
+    """Of a check, and of a whole run."""
+
+    GOOD = "all good"
+    FAILED = "failed"
+    """A guarantee was broken, or the cluster did not come back."""
+    INCONCLUSIVE = "inconclusive"
+    """Nothing wrong was seen, but a fault did not happen, or there was too little to judge."""
+
+
+@dataclass
+class Check:
+    """One guarantee, and what the run says about it."""
+
+    subject: str
+    """The name of a load, or "cluster"."""
+    claim: str
+    """One sentence, such as "Every key is linearizable."."""
+    evidence: str = ""
+    """How much it rests on, in one line of figures."""
+    status: Status = Status.GOOD
+    detail: str = ""
+    """Unless it is good: the explanation, in as many lines as it takes."""
+
+
+@dataclass
+class Round:
+    """Faults that came together. Times are seconds since the loads began."""
+
+    names: list[str]
+    groups: list[str]
+    """Of each name, as `--faults` takes them."""
+    nodes: list[int]
+    """Those that were hit."""
+    began_s: float
+    healed_s: float | None = None
+    """None if the run ended before."""
+    has_majority: bool = True
+    """Whether a majority of the nodes was well and in contact, so that calls could succeed."""
+    gap_s: float | None = None
+    """The longest time in which some partition acknowledged no write, until the next round."""
+    recovery_s: float | None = None
+    """From the healing until every partition had acknowledged a write."""
+
+
+@dataclass
+class Second:
+    """The calls that ended in one second. Latencies are of those that succeeded."""
+
+    at_s: int
+    succeeded: dict[str, int]
+    """By load."""
+    failed: int
+    p50_ms: float | None
+    p99_ms: float | None
+
+
+@dataclass
+class Result:
+    """Everything that a report shows."""
+
+    seed: int
+    command: str
+    """It repeats the run: the same faults in the same order."""
+    release: str
+    machine: str
+    cluster: str
+    """What was hurt, in a few words."""
+    began: str
+    """In ISO 8601."""
+    seconds: float = 0.0
+    verdict: Status = Status.INCONCLUSIVE
+    checks: list[Check] = field(default_factory=list)
+    rounds: list[Round] = field(default_factory=list)
+    left_out: dict[str, str] = field(default_factory=dict)
+    """Groups of faults that this machine or cluster cannot have, each with the reason."""
+    timeline: list[Second] = field(default_factory=list)
+
+
+def verdict_of(checks: list[Check]) -> Status:
+    """The worst of them."""
+    found = {each.status for each in checks}
+    if Status.FAILED in found:
+        return Status.FAILED
+    return Status.GOOD if found == {Status.GOOD} else Status.INCONCLUSIVE

@@ -1,0 +1,51 @@
+"""`python -m bench.chaos.small_node`: `flo node`, but with a small log.
+
+Its segments are switched, its snapshots taken and sent, every few seconds instead of every few
+hours: in every run. It logs what it does.
+"""
+
+import argparse
+import logging
+import sys
+
+from cluster.config import Limits, NodeConfig
+from cluster.process import run
+from cluster.storage.wal_config import WalConfig
+
+_LIMITS = Limits(
+    value_bytes_max=64 << 10, batch_bytes_max=64 << 10, log_bytes_max=384 << 10, takeover_wait_s=0.5
+)
+_WAL = WalConfig(
+    segment_bytes=192 << 10, tail_bytes=16 << 10, batch_bytes_max=160 << 10, groups_max=8
+)
+
+
+def main() -> int:
+    """Runs until SIGTERM; the exit code."""
+    parser = argparse.ArgumentParser()
+    for name in ("--listen", "--peer-listen", "--advertise", "--data-dir"):
+        parser.add_argument(name, required=True)
+    parser.add_argument("--id", required=True, type=int)
+    for name in ("--cluster", "--join"):
+        parser.add_argument(name)
+    for name in ("--partitions", "--ironflow-port"):
+        parser.add_argument(name, type=int)
+    given = parser.parse_args()
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    founding = {"members": given.cluster, "partition_count": given.partitions}
+    config = NodeConfig(
+        given.data_dir,
+        node_id=given.id,
+        listen=given.listen,
+        peer_listen=given.peer_listen,
+        advertise=given.advertise,
+        ironflow_port=given.ironflow_port,
+        limits=_LIMITS,
+        wal=_WAL,
+        **({"join": given.join} if given.join else founding),
+    )
+    return run(config)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

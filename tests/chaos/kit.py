@@ -1,0 +1,29 @@
+"""A run of `flo chaos` within a test."""
+
+import sys
+
+from bench.chaos.cluster import ChaosCluster
+from bench.chaos.result import Result, Status
+from bench.chaos.run import STATE_FILE, Run
+
+
+def say(line):
+    sys.stdout.write(line + "\n")
+
+
+async def run_of(directory, settings, *loads, **options) -> Result:
+    """`options` are those of the cluster."""
+    cluster = ChaosCluster(directory, settings.shim, **options)
+    blank = Result(settings.seed, command="", release="", machine="", cluster="", began="")
+    result = await Run(cluster, loads, settings, blank).go(say)
+    for each in result.checks:
+        say(f"{each.status}: {each.subject}: {each.claim} {each.evidence}\n{each.detail}".strip())
+    if (state := cluster.directory / STATE_FILE).exists():
+        say(state.read_text())
+    return result
+
+
+async def good_run_of(directory, settings, *loads, **options) -> Result:
+    result = await run_of(directory, settings, *loads, **options)
+    assert result.verdict is Status.GOOD, [each for each in result.checks if each.detail]
+    return result
