@@ -13,6 +13,7 @@ from cluster.control.document import LEAVING, NodeRecord
 from cluster.control.joining import REFUSED, WAIT, Welcome, applicant_of
 from cluster.levels import MEMBERS, release_of
 from cluster.routing.registry import Change
+from cluster.storage.sealed_files import DataDirectoryError
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -160,6 +161,13 @@ class Reception:
     ) -> None:
         if isinstance(outcome, Refusal):
             answer([REFUSED if refusals else WAIT, outcome.message])
+            return
+        try:
+            # Without this file the joined node would take this one for an emptied founder.
+            if self._directory.document is None:
+                self._directory.store_document(outcome.after)
+        except DataDirectoryError as error:
+            answer([WAIT, f"node {self._topology.node_id} cannot store its members: {error}"])
         else:
             answer(self._welcome(changes.id_of_joined(outcome.after, incarnation), outcome.after))
 

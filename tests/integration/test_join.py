@@ -11,6 +11,7 @@ import pytest
 
 from cluster import Node, NodeConfig
 from cluster.control import changes
+from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import NewDirectory
 from cluster.control.joining import REFUSED
 from cluster.errors import ConfigError, NodeRemovedError, StartError
@@ -180,6 +181,20 @@ async def test_a_join_that_was_cut_off_gets_the_same_id(tmp_path, monkeypatch):
                 await nodes.start(2)
         await nodes.start(2, peer_listen=nodes.peers[3])
         assert (nodes.running[2].config.node_id, document(nodes).next_id) == (2, 3)
+
+
+@interpreted_only("replaces a method of the data directory")
+async def test_a_join_waits_while_the_first_node_cannot_store_it(tmp_path, monkeypatch, caplog):
+    def fail(*_):
+        raise DataDirectoryError("the disk is full")
+
+    async with nodes_here(tmp_path, founders=1) as nodes:
+        with monkeypatch.context() as patch:
+            patch.setattr(DataDirectory, "store_document", fail)
+            joining = asyncio.create_task(nodes.start(2))
+            await until("it tells why it waits", lambda: "cannot store its members" in caplog.text)
+        await asyncio.wait_for(joining, 60)
+        await plan_reached(nodes)
 
 
 async def test_mistakes_are_named_and_add_no_member(tmp_path):

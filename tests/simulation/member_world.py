@@ -12,6 +12,7 @@ from cluster.raft.configuration import FOUNDING, ReplicaId
 from cluster.raft.types import NodeId
 from cluster.routing.registry import Change, Changed
 from cluster.storage.memory_files import Crash
+from cluster.storage.sealed_files import DataDirectoryError
 from flo.wire.status import Reason, Refusal
 from tests.simulation.network import Link, unpacked
 from tests.simulation.node import SimNode
@@ -91,6 +92,13 @@ class MemberWorld(World):
     # --- machines ---
 
     def start_joined(self, node_id: NodeId) -> None:
+        """A node that founded alone answers a join only when it has stored its members."""
+        first = self.nodes.get(1) if len(self.founding.zones) == 1 else None
+        if first is not None and first.directory.is_new:
+            try:
+                first.directory.store_document(self.unstarted[node_id])
+            except DataDirectoryError:
+                return
         document = self.unstarted.pop(node_id)
         node = SimNode(self, node_id, document)
         node.directory.incarnation = document.nodes[node_id].incarnation

@@ -133,7 +133,8 @@ class World:
             RefusalCode.PROTOCOL_VERSION: ("old release refused", other.level < me.directory.level),
             RefusalCode.INCARNATION: (
                 "emptied founder refused",
-                self.nodes[other.node_id].directory.replaces_one,
+                self.nodes[other.node_id].directory.replaces_one
+                or (other.is_untried and not me.directory.is_founder),
             ),
             RefusalCode.REMOVED: (
                 "removed node refused",
