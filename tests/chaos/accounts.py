@@ -1,17 +1,14 @@
 """One run with queues, streams and groups: load, faults from a seed, and everything must add up."""
 
-from collections.abc import AsyncGenerator
-from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import count
 from pathlib import Path
 from random import Random
 
 from bench.chaos.cluster import PARTITIONS, ChaosCluster
 from bench.chaos.histories.deliveries import Evidence
-from bench.chaos.loads.key_traffic import OneNode
-from bench.chaos.loads.queue_accounts import Account, Caller, Queue, Stream, Target
+from bench.chaos.loads.callers import open_callers
+from bench.chaos.loads.queue_accounts import Account, Queue, Stream, Target
 from bench.chaos.loads.queue_load import Load
 from bench.chaos.loads.queue_verdict import check_evidence, check_logs, judge_load, reading
 from bench.chaos.loads.worked import Worked, working
@@ -24,7 +21,6 @@ from bench.chaos.rounds import (
     wait_for_leaders,
     wait_until_level,
 )
-from flo import FloClient
 from flo.wire.routing import partition_of, stream_home
 from tests.integration.kit import check_replicas_agree
 
@@ -114,19 +110,3 @@ def _name_in(partition: int) -> str:
         for name in names
         if partition_of(b"default", stream_home(name.encode()), PARTITIONS) == partition
     )
-
-
-@asynccontextmanager
-async def open_callers(cluster: ChaosCluster) -> AsyncGenerator[list[Caller]]:
-    """A patient one, a hasty one, and one for each node, which reaches that one alone."""
-    async with AsyncExitStack() as stack:
-        callers = [
-            Caller(FloClient(cluster.endpoints, timeout_ms=timeout_ms))
-            for timeout_ms in (_PATIENT_MS, _HASTY_MS)
-        ]
-        for node, link in cluster.client_links.items():
-            client = FloClient(cluster.endpoints, timeout_ms=_CALL_MS, connector=OneNode(link.port))
-            callers.append(Caller(client, partial(cluster.earliest, node)))
-        for caller in callers:
-            await stack.enter_async_context(caller.client)
-        yield callers

@@ -3,12 +3,11 @@
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 from bench.chaos.histories.deliveries import (
-    NEVER_ANSWERED,
     Added,
     Deliveries,
     Place,
@@ -17,7 +16,8 @@ from bench.chaos.histories.deliveries import (
     Taken,
 )
 from bench.chaos.histories.operations import Outcome
-from bench.chaos.waiting import EXPECTED, eventually
+from bench.chaos.loads.callers import Caller, Ended
+from bench.chaos.waiting import eventually
 from flo import (
     DequeueOptions,
     FloClient,
@@ -42,41 +42,6 @@ _AHEAD_MAX = 100
 """Producers do not go further ahead of the consumers."""
 
 _T = TypeVar("_T")
-
-
-class Ended(NamedTuple, Generic[_T]):
-    """What became of a call."""
-
-    start: float
-    end: float
-    outcome: Outcome
-    answer: _T | None
-
-
-def _as_asked(start: float) -> float:
-    return start
-
-
-class Caller(NamedTuple):
-    """One client."""
-
-    client: FloClient
-    earliest: Callable[[float], float] = _as_asked
-    """The earliest moment at which a call may have reached a node: from its start, at its end."""
-
-    async def ended(self, call: Awaitable[_T]) -> Ended[_T]:
-        """Waits for a call. One that may still take effect later never ends. Raises what no
-        fault explains.
-        """
-        start = time.monotonic()
-        try:
-            answer = await call
-        except EXPECTED as error:
-            start = self.earliest(start)
-            if error.outcome == "unknown":
-                return Ended(start, NEVER_ANSWERED, Outcome.UNKNOWN, None)
-            return Ended(start, time.monotonic(), Outcome.FAILED, None)
-        return Ended(self.earliest(start), time.monotonic(), Outcome.OK, answer)
 
 
 class Item(NamedTuple):
