@@ -1,0 +1,69 @@
+"""What the terminal shows at the end of a run."""
+
+import shutil
+from io import StringIO
+from textwrap import indent
+
+import click
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from bench.chaos.report import words
+from bench.chaos.result import Check, Result, Status
+from flo._display import escaped
+from flo.cli.output import is_terminal
+
+_COLOURS = {Status.GOOD: "green", Status.FAILED: "red", Status.INCONCLUSIVE: "yellow"}
+_DETAIL_MAX = 6000
+
+
+def summary(result: Result) -> str:
+    """A table with colours if stdout is a terminal, else plain lines. The last is the verdict."""
+    has_colours = is_terminal("stdout")
+
+    def coloured(text: str, status: Status) -> str:
+        return click.style(text, fg=_COLOURS[status], bold=True) if has_colours else text
+
+    parts = [_table(result.checks) if has_colours else "\n".join(map(_line, result.checks))]
+    left_out = (escaped(f"left out: {group}: {why}") for group, why in result.left_out.items())
+    parts.append("\n".join(left_out))
+    for each in words.findings(result):
+        title = coloured(escaped(f"{each.status}: {each.subject}: {each.claim}"), each.status)
+        detail = indent(escaped(words.explanation(each, _DETAIL_MAX), "\n\t"), "    ")
+        parts.append(f"{title}\n{detail}".rstrip())
+    if result.verdict is not Status.GOOD:
+        parts.append(f"This command repeats the run:\n    {escaped(result.command)}")
+    ending = [words.outcome(result), _figures(result), coloured(result.verdict, result.verdict)]
+    return "\n\n".join(filter(None, [*parts, "\n".join(ending)]))
+
+
+def _figures(result: Result) -> str:
+    text = f"{words.counted(words.calls(result), 'call')} succeeded."
+    if (gap_s := words.longest_gap_s(result)) is None:
+        return text
+    return f"{text} With a majority, the longest gap in writes was {words.tenths(gap_s)}."
+
+
+def _mark(check: Check) -> str:
+    """Not "all good", which a search in the output must find only as the verdict."""
+    return "ok" if check.status is Status.GOOD else check.status
+
+
+def _line(check: Check) -> str:
+    return "\t".join(map(escaped, (_mark(check), check.subject, check.claim, check.evidence)))
+
+
+def _table(checks: list[Check]) -> str:
+    table = Table(box=None, show_header=False, pad_edge=False)
+    table.add_column(no_wrap=True)
+    table.add_column(no_wrap=True)
+    table.add_column(overflow="fold")
+    for each in checks:
+        said = Text(escaped(each.claim))
+        if each.evidence:
+            said.append(f"\n{escaped(each.evidence)}", "dim")
+        table.add_row(Text(_mark(each), _COLOURS[each.status]), Text(escaped(each.subject)), said)
+    text = StringIO()
+    Console(file=text, force_terminal=True, width=shutil.get_terminal_size().columns).print(table)
+    return text.getvalue().rstrip()
