@@ -3,7 +3,7 @@
 import json
 import os
 import ssl
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from errno import ECONNREFUSED
 
 from flo import FloClient
@@ -33,9 +33,11 @@ class Reach:
 
     endpoints: str
     namespace: str = "default"
-    key: str | None = None
+    key: str | None = field(default=None, repr=False)
     has_tls: bool = False
     authority_file: str | None = None
+    certificate_file: str | None = None
+    certificate_key_file: str | None = None
 
     @property
     def entrances(self) -> tuple[Endpoint, ...]:
@@ -43,7 +45,12 @@ class Reach:
         return parse_endpoints(self.endpoints)
 
     def tls(self) -> ssl.SSLContext | None:
-        return ssl.create_default_context(cafile=self.authority_file) if self.has_tls else None
+        if not self.has_tls:
+            return None
+        context = ssl.create_default_context(cafile=self.authority_file)
+        if self.certificate_file is not None:
+            context.load_cert_chain(self.certificate_file, self.certificate_key_file, password="")
+        return context
 
     def client(self, timeout_ms: int = 5_000, only: Endpoint | None = None) -> FloClient:
         """Not connected yet. With `only`, it reaches that entrance alone."""
