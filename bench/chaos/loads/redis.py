@@ -1,0 +1,300 @@
+"""Redis clients at every node: all types, blocking pops, MULTI and a script."""
+
+import asyncio
+import json
+import time
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from sys import intern
+from typing import Any
+
+from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.redis_keys import KEYS, Call, Tokens, check_keys
+from bench.chaos.histories.redis_pops import Pop, check_pops
+from bench.chaos.histories.rows import row_of
+from bench.chaos.load import Load, Scene
+from bench.chaos.loads.redis_link import Command, RedisLink
+from bench.chaos.loads.tags import tags_of
+from bench.chaos.result import Check
+from bench.chaos.rounds import TooLittle
+from bench.chaos.waiting import eventually
+
+HISTORY_FILE = "redis.jsonl"
+
+_CALLS_PER_S = 180
+_GENERATION_CALLS = 100
+_KEPT = 32
+"""So many generations wait for their last read, so that they meet later faults."""
+_LASTING = 10
+"""One of so many generations stays until the end of the run."""
+_PATIENT_S, _HASTY_S = 8.0, 0.5
+"""The first outlasts the node's own time-out, and so gets its error replies."""
+_BLOCK_S = "0.2"
+_JOBS = "jobs"
+"""The list that is popped."""
+_TOKEN_BYTES = 10
+_SCRIPT = """
+local replies = {}
+for at, key in ipairs(KEYS) do
+    local words = cjson.decode(ARGV[at])
+    replies[at] = redis.call(words[1], key, unpack(words, 3))
+end
+return replies
+"""
+_READS = {
+    "string": ("GET",),
+    "list": ("LRANGE", "0", "-1"),
+    "stream": ("XRANGE", "-", "+"),
+    "hash": ("HGETALL",),
+    "set": ("SMEMBERS",),
+    "zset": ("ZRANGE", "0", "-1", "WITHSCORES"),
+    _JOBS: ("LRANGE", "0", "-1"),
+}
+
+
+@dataclass
+class Generation:
+    """One key of each type in one partition, and all calls on them. Short histories judge fast."""
+
+    name: str
+    calls: list[Call] = field(default_factory=list[Call])
+    pushes: list[Call] = field(default_factory=list[Call])
+    pops: list[Pop] = field(default_factory=list[Pop])
+    left: Tokens | None = None
+    """What the last read found in the list that is popped."""
+    begun: int = 0
+    ended: int = 0
+    is_deleted: bool = False
+
+    @property
+    def may_have_keys(self) -> bool:
+        """A write without an answer may make a key again after its deletion."""
+        calls: list[Call | Pop] = [*self.calls, *self.pushes, *self.pops]
+        return not self.is_deleted or any(each.outcome is Outcome.UNKNOWN for each in calls)
+
+    def key(self, kind: str) -> str:
+        return f"{self.name}-{kind}"
+
+    def read(self, kind: str) -> Command:
+        name, *arguments = _READS[kind]
+        return (name, self.key(kind), *arguments)
+
+    def add(self, kind: str, token: str) -> Command:
+        """A second run of any of these would show in the key or in the reply."""
+        name, *arguments = {
+            "string": ("APPEND", f"{token},"),
+            "list": ("RPUSH", token),
+            "stream": ("XADD", "*", "token", token),
+            "hash": ("HINCRBY", token, "1"),
+            "set": ("SADD", token),
+            "zset": ("ZINCRBY", "1", token),
+            _JOBS: ("RPUSH", token),
+        }[kind]
+        return (name, self.key(kind), *arguments)
+
+
+_Step = Callable[[RedisLink, Generation], Awaitable[None]]
+
+
+class Redis(Load):
+    """It selects the namespace of the run, whose keys lie in all partitions, and no database."""
+
+    name = "redis"
+
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        self._tags = tags_of(scene.cluster, self.name)
+        self._all: list[Generation] = []
+        self._present = [self._generation(tag) for tag in self._tags]
+        self._former: deque[Generation] = deque()
+        self._tokens = count(1)
+        self._acknowledged = 0
+
+    async def work(self) -> None:
+        reach = self.scene.cluster.reach
+        nodes = range(1, len(reach.entrances) + 1)
+        writes: list[_Step] = [self._add, self._add, self._add, self._push, self._pop]
+        # Readers never wait behind a write, so a deposed leader is still asked.
+        roles = ((writes, _PATIENT_S), (writes, _HASTY_S), ([self._read], _HASTY_S))
+        workers = [(RedisLink(reach, node, s), steps) for node in nodes for steps, s in roles]
+        closers = [RedisLink(reach, node, _PATIENT_S) for node in nodes]
+        pause_s = len(workers) / (_CALLS_PER_S * self.scene.pace)
+        try:
+            async with asyncio.TaskGroup() as group:
+                for link, steps in workers:
+                    group.create_task(self._call_on(link, steps, pause_s))
+                group.create_task(self._close_former(closers))
+            rest = deque(each for each in self._all if each.may_have_keys)
+            async with asyncio.TaskGroup() as group:
+                for link in closers:
+                    group.create_task(self._close_all(link, rest))
+        finally:
+            for link in (*closers, *(link for link, _ in workers)):
+                await link.close()
+
+    async def more(self) -> None:
+        enough = self._acknowledged + 3
+
+        async def has_grown() -> bool:
+            return self._acknowledged >= enough
+
+        await eventually("writes of Redis clients are acknowledged", has_grown)
+
+    def judge(self, *, has_ended: bool) -> list[Check]:
+        with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
+            for each in self._all:
+                parts = {"calls": each.calls, "pushes": each.pushes, "pops": each.pops}
+                rows = {name: list(map(row_of, calls)) for name, calls in parts.items()}
+                file.write(json.dumps({"keys": each.name, **rows, "left": each.left}) + "\n")
+        late = 0
+        for each in self._all:
+            late += check_keys(each.name, each.calls)
+            check_pops(each.key(_JOBS), each.pushes, each.pops, each.left)
+        return self._checks(late) if has_ended else []
+
+    def _checks(self, late: int) -> list[Check]:
+        calls = [call for each in self._all for call in each.calls]
+        writes = Counter(each.outcome for each in calls if each.token)
+        forms = Counter(each.form for each in calls if each.token and each.outcome is Outcome.OK)
+        reads = sum(each.token is None for each in calls)
+        pushed = sum(one.outcome is Outcome.OK for each in self._all for one in each.pushes)
+        pops = [pop for each in self._all for pop in each.pops]
+        taken = Counter(each.is_blocking for each in pops if each.token)
+        if not forms:
+            raise TooLittle("no write of a Redis client was acknowledged")
+        keys = (
+            f"{forms.total()} writes ({forms['MULTI']} by MULTI, {forms['script']} by scripts) and"
+            f" {reads} reads in {len(self._tags)} partitions; {writes[Outcome.FAILED]} writes not"
+            f" run; {writes[Outcome.UNKNOWN]} without an answer, of which {late} took effect"
+        )
+        lists = (
+            f"{pushed} pushed, {taken.total()} popped ({taken[True]} by BLPOP);"
+            f" {sum(each.outcome is Outcome.UNKNOWN for each in pops)} pops without an answer"
+        )
+        claim = "Each command, MULTI and script on six Redis types ran once, at one moment."
+        return [
+            Check(self.name, claim, keys),
+            Check(self.name, "Lists gave out each element once, and in order.", lists),
+        ]
+
+    def _generation(self, tag: str) -> Generation:
+        self._all.append(Generation(f"{tag}{len(self._all)}"))
+        return self._all[-1]
+
+    async def _call_on(self, link: RedisLink, steps: Sequence[_Step], pause_s: float) -> None:
+        while not self.scene.healed.is_set():
+            at = self.rng.randrange(len(self._tags))
+            generation = self._present[at]
+            generation.begun += 1
+            if generation.begun == _GENERATION_CALLS:
+                self._present[at] = self._generation(self._tags[at])
+                if len(self._all) % _LASTING:
+                    self._former.append(generation)
+            await self.rng.choice(steps)(link, generation)
+            generation.ended += 1
+            await asyncio.sleep(self.rng.uniform(0, 2 * pause_s))
+
+    async def _add(self, link: RedisLink, generation: Generation) -> None:
+        form = self.rng.choice(("command", "command", "MULTI", "script"))
+        kinds = tuple(self.rng.sample(KEYS, 1 if form == "command" else 3))
+        token = self._token()
+        commands = [generation.add(kind, token) for kind in kinds]
+        if form == "MULTI":
+            commands = [("MULTI",), *commands, ("EXEC",)]
+        elif form == "script":
+            keys = map(generation.key, kinds)
+            commands = [("EVAL", _SCRIPT, str(len(kinds)), *keys, *map(json.dumps, commands))]
+        call = Call(link.node, form, kinds, token, time.monotonic())
+        generation.calls.append(call)
+        reply = await self._send(link, call, commands)
+        if call.outcome is Outcome.OK:
+            call.counts = tuple(map(_count_in, kinds, [reply] if form == "command" else reply))
+            self._acknowledged += 1
+
+    async def _push(self, link: RedisLink, generation: Generation) -> None:
+        token = self._token()
+        call = Call(link.node, "command", (_JOBS,), token, time.monotonic())
+        generation.pushes.append(call)
+        await self._send(link, call, [generation.add(_JOBS, token)])
+
+    async def _pop(self, link: RedisLink, generation: Generation) -> None:
+        pop = Pop(link.node, self.rng.random() < 0.6, time.monotonic())
+        generation.pops.append(pop)
+        key = generation.key(_JOBS)
+        command = ("BLPOP", key, _BLOCK_S) if pop.is_blocking else ("LPOP", key)
+        reply = await self._send(link, pop, [command])
+        pop.token = reply[1] if reply and pop.is_blocking else reply
+
+    async def _read(self, link: RedisLink, generation: Generation) -> None:
+        kinds = self.rng.sample(KEYS, self.rng.choice((1, 1, 3)))
+        await self._look(link, generation, tuple(kinds))
+
+    async def _look(self, link: RedisLink, generation: Generation, kinds: tuple[str, ...]) -> None:
+        """Reads keys at one moment."""
+        commands, is_single = list(map(generation.read, kinds)), len(kinds) == 1
+        call = Call(link.node, "command" if is_single else "MULTI", kinds, None, time.monotonic())
+        sent = commands if is_single else [("MULTI",), *commands, ("EXEC",)]
+        reply = await self._send(link, call, sent)
+        if call.outcome is Outcome.OK:
+            found = dict(zip(kinds, [reply] if is_single else reply, strict=True))
+            if _JOBS in found:
+                generation.left = tuple(found.pop(_JOBS))
+            call.keys, call.found = tuple(found), tuple(map(_tokens_in, found, found.values()))
+            generation.calls.append(call)
+
+    async def _send(self, link: RedisLink, call: Call | Pop, commands: Sequence[Command]) -> Any:
+        call.outcome, reply = await link.call(commands)
+        if call.outcome is not Outcome.UNKNOWN:
+            call.end = time.monotonic()
+        start = None if isinstance(call, Pop) and call.is_blocking else call.start
+        self.scene.meter.note(self.name, start, is_ok=call.outcome is Outcome.OK)
+        return reply
+
+    def _token(self) -> str:
+        return intern(str(next(self._tokens)).zfill(_TOKEN_BYTES - 1))
+
+    async def _close_former(self, links: Sequence[RedisLink]) -> None:
+        """Keeps the data small, as it is in every snapshot that a fault causes."""
+        former = self._former
+        while not self.scene.healed.is_set():
+            is_due = len(former) > _KEPT and former[0].ended == former[0].begun
+            if is_due and await self._close(self.rng.choice(links), former[0]):
+                former.popleft().is_deleted = True
+            else:
+                await asyncio.sleep(0.1)
+
+    async def _close_all(self, link: RedisLink, generations: deque[Generation]) -> None:
+        while generations:
+            closing = partial(self._close, link, generations.popleft())
+            await eventually(f"node {link.node} reads and deletes Redis keys", closing)
+
+    async def _close(self, link: RedisLink, generation: Generation) -> bool:
+        """Reads all keys a last time, and deletes them; False if it has to be called again."""
+        if generation.left is None:
+            await self._look(link, generation, tuple(_READS))
+        if generation.left is None:
+            return False
+        outcome, _ = await link.call([("DEL", *map(generation.key, _READS))])
+        return outcome is Outcome.OK
+
+
+def _count_in(kind: str, reply: Any) -> int:
+    """What `Call.counts` has of the reply to `Generation.add`."""
+    if kind == "stream":
+        return 1
+    return int(reply) // _TOKEN_BYTES if kind == "string" else int(reply)
+
+
+def _tokens_in(kind: str, reply: Any) -> Tokens:
+    """What was counted up more than once is there twice."""
+    if kind == "string":
+        reply = reply.removesuffix(",").split(",") if reply else ()
+    elif kind == "stream":
+        reply = [fields[1] for _, fields in reply]
+    elif kind in ("hash", "zset"):
+        pairs = zip(reply[::2], reply[1::2], strict=True)
+        reply = [token for token, times in pairs for _ in range(1 if times == "1" else 2)]
+    return tuple(map(intern, reply))

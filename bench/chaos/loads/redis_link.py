@@ -1,0 +1,83 @@
+"""One connection of redis-py, and what its errors say about the outcome of a command."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from redis import exceptions
+from redis.asyncio import Connection, SSLConnection
+
+from bench.chaos.histories.operations import Outcome
+from bench.chaos.reach import Reach
+
+Command = tuple[str, ...]
+
+_NOT_RUN = ("not run:", "script ran too long")
+_BROKEN = (exceptions.ConnectionError, exceptions.TimeoutError, OSError)
+
+
+class RedisLink:
+    """For one call at a time. It sends nothing twice, as redis-py's `Redis` would."""
+
+    def __init__(self, reach: Reach, node: int, timeout_s: float) -> None:
+        self.node = node
+        """Whose entrance it uses."""
+        self._timeout_s = timeout_s
+        host, port = reach.entrances[node - 1]
+        options: dict[str, Any] = {
+            "host": host,
+            "port": port,
+            "db": reach.namespace,
+            "password": reach.key,
+            "protocol": 2,
+            "decode_responses": True,
+            "encoding_errors": "backslashreplace",
+            "socket_timeout": None,
+            "socket_connect_timeout": None,
+        }
+        self._connection = (
+            SSLConnection(ssl_ca_certs=reach.authority_file, ssl_check_hostname=True, **options)
+            if reach.has_tls
+            else Connection(**options)
+        )
+
+    async def call(self, commands: Sequence[Command]) -> tuple[Outcome, Any]:
+        """Sends the commands at once; the outcome and the reply are those of the last one.
+
+        Raises AssertionError for an error that no fault explains.
+        """
+        connection, unread, reply = self._connection, None, None
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                await connection.connect()
+                unread = len(commands)
+                await connection.send_packed_command(connection.pack_commands(commands))
+                while unread:
+                    unread -= 1
+                    reply = await connection.read_response()
+        except (exceptions.RedisError, OSError) as error:
+            await self.close()
+            outcome = outcome_of(error)
+            if outcome is None:
+                raise AssertionError(f"node {self.node} replied {error!r} to {commands}") from error
+            if unread is None:
+                return Outcome.FAILED, None
+            return Outcome.UNKNOWN if unread else outcome, None
+        if isinstance(reply, list) and any(isinstance(each, Exception) for each in reply):
+            raise AssertionError(f"node {self.node} replied {reply!r} to {commands}")
+        return Outcome.OK, reply
+
+    async def close(self) -> None:
+        """The next call connects again."""
+        await self._connection.disconnect(nowait=True)
+
+
+def outcome_of(error: Exception) -> Outcome | None:
+    """For the command that met the error; None if no fault explains it."""
+    if isinstance(error, exceptions.AuthenticationError):
+        return None
+    if str(error).removeprefix("MISCONF ").startswith(_NOT_RUN):
+        return Outcome.FAILED
+    if isinstance(error, _BROKEN) or str(error).startswith("outcome unknown:"):
+        return Outcome.UNKNOWN
+    return None

@@ -1,0 +1,243 @@
+"""Transfers between accounts, by Flo's own transactions, with a journal in another partition."""
+
+import asyncio
+import json
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count
+from typing import TypeVar
+
+from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.rows import row_of
+from bench.chaos.histories.transfers import Read, State, Transfer, check_transfers
+from bench.chaos.load import Load, Scene
+from bench.chaos.loads.callers import Caller, open_callers
+from bench.chaos.loads.tags import tags_of
+from bench.chaos.result import Check
+from bench.chaos.rounds import TooLittle
+from bench.chaos.waiting import EXPECTED, eventually
+from flo import (
+    ConflictError,
+    FloError,
+    NoSuchTransactionError,
+    PutOptions,
+    StreamReadOptions,
+)
+from flo.kv_txn import Transaction
+
+HISTORY_FILE = "transactions.jsonl"
+
+_TRANSFERS_PER_S = 24
+"""Each takes seven calls."""
+_READS_PER_S = 45
+_ACCOUNTS = 4
+_ROLLED_BACK = 0.1
+_PAGE = 1000
+_REFUSALS = (ConflictError, NoSuchTransactionError)
+_ERRORS = (*EXPECTED, *_REFUSALS)
+
+_T = TypeVar("_T")
+
+
+@dataclass
+class Bank:
+    """Accounts and a counter of their transfers in one partition, and all calls on them."""
+
+    tag: str
+    stream: str
+    transfers: list[Transfer] = field(default_factory=list[Transfer])
+    reads: list[Read] = field(default_factory=list[Read])
+    journal: list[int] | None = None
+    """As it was read at the end."""
+
+    def key(self, account: int | str) -> str:
+        return f"{self.tag}{account}"
+
+
+class Transactions(Load):
+    """A transaction may conflict with another, or be lost with its leader."""
+
+    name = "transactions"
+
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        tags = tags_of(scene.cluster, "bank")
+        self._banks = [Bank(tag, f"{tags[at - 1]}journal") for at, tag in enumerate(tags)]
+        self._numbers = count(1)
+        self._committed = 0
+        self._refusals: Counter[type[FloError]] = Counter()
+        self._not_open: list[Transfer] = []
+        """Those whose commit was told that there is no such transaction."""
+
+    async def work(self) -> None:
+        async with open_callers(self.scene.cluster, self.scene.meter, self.name) as callers:
+            steps = ((self._transfer_any, _TRANSFERS_PER_S), (self._read, _READS_PER_S))
+            async with asyncio.TaskGroup() as group:
+                for caller in callers:
+                    for step, per_s in steps:
+                        pause_s = len(callers) / (per_s * self.scene.pace)
+                        group.create_task(self._call_on(partial(step, caller), pause_s))
+            async with asyncio.TaskGroup() as group:
+                for bank in self._banks:
+                    group.create_task(self._close(callers[0], bank))
+
+    async def more(self) -> None:
+        before = self._committed
+
+        async def has_grown() -> bool:
+            return self._committed > before
+
+        await eventually("a transaction is committed", has_grown)
+
+    def judge(self, *, has_ended: bool) -> list[Check]:
+        self._doubt_refusals()
+        with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
+            for bank in self._banks:
+                for call in (*bank.transfers, *bank.reads):
+                    file.write(json.dumps({"bank": bank.tag, **row_of(call)}) + "\n")
+                file.write(json.dumps({"bank": bank.tag, "journal": bank.journal}) + "\n")
+        applied: set[int] = set()
+        for bank in self._banks:
+            applied |= check_transfers(bank.tag, bank.transfers, bank.reads, bank.journal)
+        return self._checks(len(applied)) if has_ended else []
+
+    def _checks(self, applied: int) -> list[Check]:
+        outcomes = Counter(each.outcome for bank in self._banks for each in bank.transfers)
+        reads = Counter(each.count is None for bank in self._banks for each in bank.reads)
+        if self._committed <= len(self._banks) * _ACCOUNTS // 2:
+            raise TooLittle("no transaction was committed before the end of the faults")
+        commits = (
+            f"{self._committed} commits in {len(self._banks)} partitions;"
+            f" {self._refusals[ConflictError]} conflicts;"
+            f" {self._refusals[NoSuchTransactionError]} lost with their leader;"
+            f" {outcomes[Outcome.UNKNOWN]} without an answer,"
+            f" of which {applied - self._committed} took effect"
+        )
+        seen = f"{reads[False]} reads of all accounts, {reads[True]} within transactions"
+        claim = "Each transaction took effect once with its outbox, or not at all, as it was told."
+        return [
+            Check(self.name, claim, commits),
+            Check(self.name, "Balances added up in every read, and none was stale.", seen),
+        ]
+
+    def _doubt_refusals(self) -> None:
+        """A partition knows a commit for ten minutes of its time, which a clock may leap over."""
+        clocks = self.scene.cluster.clocks
+        spans = [] if clocks is None else clocks.unsteady
+        for each in self._not_open:
+            if any(since <= each.end and each.start <= until for since, until in spans):
+                each.outcome = Outcome.UNKNOWN
+
+    async def _call_on(self, step: Callable[[Bank], Awaitable[bool]], pause_s: float) -> None:
+        while not self.scene.healed.is_set():
+            await step(self.rng.choice(self._banks))
+            await asyncio.sleep(self.rng.uniform(0, 2 * pause_s))
+
+    async def _transfer_any(self, caller: Caller, bank: Bank) -> bool:
+        accounts = self.rng.sample(range(_ACCOUNTS), 2)
+        return await self._transfer(caller, bank, accounts, self.rng.random() >= _ROLLED_BACK)
+
+    async def _transfer(
+        self, caller: Caller, bank: Bank, accounts: Sequence[int], commits: bool
+    ) -> bool:
+        """Whether it was acknowledged."""
+        with suppress(*_ERRORS):
+            async with await self._noted(caller, caller.client.kv.begin(bank.tag)) as txn:
+                transfer = await self._prepare(caller, bank, txn, accounts)
+                return commits and await self._commit(caller, txn, transfer)
+        return False
+
+    async def _prepare(
+        self, caller: Caller, bank: Bank, txn: Transaction, accounts: Sequence[int]
+    ) -> Transfer:
+        read: list[State] = []
+        versions: list[int] = []
+        for account in accounts:
+            start = time.monotonic()
+            found = await self._noted(caller, txn.get(bank.key(account)))
+            read.append(_state_in(account, b"" if found is None else found.value))
+            versions.append(0 if found is None else found.version)
+            bank.reads.append(Read(start, time.monotonic(), (read[-1],)))
+        number, amount = next(self._numbers), self.rng.randint(1, 99)
+        written = tuple(
+            State(each.account, each.balance + change, each.changes + 1, number)
+            for each, change in zip(read, (-amount, amount), strict=True)
+        )
+        transfer = Transfer(number, tuple(read), written)
+        bank.transfers.append(transfer)
+        for state, version in zip(written, versions, strict=True):
+            value, options = b"%d %d %d" % state[1:], PutOptions(cas_version=version)
+            await self._noted(caller, txn.put(bank.key(state.account), value, options))
+        await self._noted(caller, txn.incr(bank.key("count")))
+        txn.outbox.stream.append(bank.stream, b"%d" % number)
+        return transfer
+
+    async def _commit(self, caller: Caller, txn: Transaction, transfer: Transfer) -> bool:
+        """Asks a second time after an unknown outcome, as the documentation allows."""
+        transfer.start, transfer.outcome = time.monotonic(), Outcome.UNKNOWN
+        for is_first in (True, False):
+            try:
+                await self._noted(caller, txn.commit())
+            except _ERRORS as error:
+                is_refused = is_first or isinstance(error, _REFUSALS)
+                if error.outcome == "unknown" or not is_refused:
+                    continue
+                transfer.outcome = Outcome.FAILED
+                if isinstance(error, NoSuchTransactionError):
+                    self._not_open.append(transfer)
+            else:
+                transfer.outcome = Outcome.OK
+                self._committed += 1
+            transfer.end = time.monotonic()
+            break
+        return transfer.outcome is Outcome.OK
+
+    async def _noted(self, caller: Caller, call: Awaitable[_T]) -> _T:
+        start = time.monotonic()
+        try:
+            answer = await call
+        except _ERRORS as error:
+            self._refusals[type(error)] += 1
+            caller.note(start, is_ok=isinstance(error, ConflictError))
+            raise
+        caller.note(start)
+        return answer
+
+    async def _read(self, caller: Caller, bank: Bank) -> bool:
+        keys = [*map(bank.key, range(_ACCOUNTS)), bank.key("count")]
+        start, end, _, entries = await caller.ended(caller.client.kv.mget(keys))
+        if entries is not None:
+            *values, counter = (each.value for each in entries)
+            states = tuple(map(_state_in, range(_ACCOUNTS), values))
+            bank.reads.append(Read(start, end, states, int.from_bytes(counter, "little")))
+        return entries is not None
+
+    async def _close(self, caller: Caller, bank: Bank) -> None:
+        """Writes every account once more, so that a commit which comes late has to conflict."""
+        for first in range(0, _ACCOUNTS, 2):
+            transfer = partial(self._transfer, caller, bank, (first, first + 1), True)
+            await eventually("a last transaction is committed", transfer)
+        await eventually("the accounts are read", partial(self._read, caller, bank))
+        journal: list[int] = []
+        options = StreamReadOptions(count=_PAGE)
+
+        async def is_complete() -> bool:
+            page = (await caller.ended(caller.client.stream.read(bank.stream, options))).answer
+            if page is not None and page.records:
+                journal.extend(int(each.payload) for each in page.records)
+                options.start = page.records[-1].id.next()
+                return False
+            return page is not None and len(journal) >= (bank.reads[-1].count or 0)
+
+        # The judge tells which entries have not come.
+        with suppress(AssertionError):
+            await eventually("the journal is complete", is_complete)
+        bank.journal = journal
+
+
+def _state_in(account: int, value: bytes) -> State:
+    return State(account, *map(int, value.split()))
