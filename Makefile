@@ -8,7 +8,7 @@ STAMP  := $(VENV)/.installed
 # Apart, as an environment that sees this checkout would run its sources.
 COMPILED := .apart/compiled
 WHEEL    := .apart/wheel
-# This checkout with the compiled packages in place of its sources.
+# This checkout with the compiled packages in place of its sources. The benches in the wheel may be older.
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
@@ -100,9 +100,10 @@ docs: $(STAMP) ## run every example and command of the documentation
 
 $(CHECKED)/.made: $(STAMP) $(COMPILED)/.installed $(shell git ls-files tests bench docs examples 2>/dev/null)
 	@rm -rf $(CHECKED) && mkdir $(CHECKED)
+	@$(BIN)/python -m zipfile -e $(WHEEL)/*.whl $(CHECKED)
+	@rm -rf $(CHECKED)/bench
 	@tar -c --exclude='./.*' --exclude=./build --exclude=./cluster --exclude=./flo --exclude=__pycache__ . \
 		| tar -x -C $(CHECKED)
-	@$(BIN)/python -m zipfile -e $(WHEEL)/*.whl $(CHECKED)
 	@touch $@
 
 compiled-pytest: $(CHECKED)/.made ## tests again on a compiled build, where it could differ

@@ -45,7 +45,7 @@ class BuildWithCommit(build_py):
         if not self.editable_mode:
             # An earlier build may have left modules that have moved since, or another commit.
             built = Path(self.build_lib)
-            for folder in ("flo", "cluster"):
+            for folder in ("flo", "cluster", "bench"):
                 shutil.rmtree(built / folder, ignore_errors=True)
             for shared in built.glob("flo__mypyc*"):
                 shared.unlink()

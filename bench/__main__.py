@@ -1,23 +1,12 @@
 """`python -m bench`: measures Flo on this machine, against a cluster that it starts."""
 
+import sys
+from pathlib import Path
+
 import click
 
-from bench.commands.access import access
-from bench.commands.backup import backup
-from bench.commands.costs import client_cost, idle, queue_length
-from bench.commands.faults import endurance, failover, recovery
-from bench.commands.files import compare, plot
-from bench.commands.http import http
-from bench.commands.ironflow import ironflow
-from bench.commands.members import members, rolling
-from bench.commands.peers import peers
-from bench.commands.projections import projections
-from bench.commands.redis import redis
-from bench.commands.run import run
-from bench.commands.runs import runs, sleepers
-from bench.commands.scaling import scaling
-from bench.commands.workflows import workflow_costs, workflows
-from bench.counters import counters
+from bench.commands.catalog import COMMANDS, COUNTERS_ELSEWHERE
+from bench.installation import IS_CLONE, ROOT
 from flo.cli.groups import Group
 
 
@@ -27,10 +16,16 @@ class Measurements(Group):
     def harmless(self, ctx: click.Context) -> list[str]:
         return self.list_commands(ctx)
 
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if cmd_name == "counters" and cmd_name not in self.commands:
+            ctx.fail(COUNTERS_ELSEWHERE)
+        return super().get_command(ctx, cmd_name)
+
 
 @click.group(
     "python -m bench",
     cls=Measurements,
+    commands=dict(COMMANDS),
     context_settings={"show_default": True, "max_content_width": 100},
 )
 def main() -> None:
@@ -45,34 +40,11 @@ def main() -> None:
     """
 
 
-for _command in (
-    run,
-    compare,
-    plot,
-    peers,
-    redis,
-    http,
-    access,
-    runs,
-    sleepers,
-    workflows,
-    workflow_costs,
-    ironflow,
-    projections,
-    counters,
-    failover,
-    endurance,
-    recovery,
-    members,
-    rolling,
-    backup,
-    idle,
-    client_cost,
-    queue_length,
-    scaling,
-):
-    main.add_command(_command)
+# An editable installation brings the packages of a clone, but not its tests.
+if IS_CLONE and ROOT in (Path(each).absolute() for each in sys.path):
+    from bench.counters import counters
 
+    main.add_command(counters)
 
 if __name__ == "__main__":
     main()

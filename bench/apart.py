@@ -12,10 +12,11 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from bench.installation import cache_directory
+
 OFFICIAL_SDK = "flo-python==0.1.2"
 REDIS = "redis==5.2.1"
 
-_PARENT = Path(__file__).parents[1] / ".apart"
 _INSTALL_TIMEOUT_S = 300
 
 
@@ -67,10 +68,17 @@ def _digest(packages: Sequence[str]) -> str:
 
 def _installed(name: str, command: Sequence[str]) -> Path:
     """`command` installs into the directory that is appended to it."""
-    _PARENT.mkdir(exist_ok=True)
-    with (_PARENT / f"{name}.lock").open("w") as lock:
+    parent = cache_directory()
+    try:
+        parent.mkdir(parents=True, exist_ok=True)
+        lock = (parent / f"{name}.lock").open("w")
+    except OSError as error:
+        raise NotInstalledError(
+            f"cannot write to {parent}: {error.strerror}; XDG_CACHE_HOME names another cache"
+        ) from None
+    with lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        target = _PARENT / name
+        target = parent / name
         if not target.is_dir():
             _install(command, target)
         return target
@@ -78,7 +86,7 @@ def _installed(name: str, command: Sequence[str]) -> Path:
 
 def _install(command: Sequence[str], target: Path) -> None:
     # Renamed when complete, so that an interrupted installation is not mistaken for a complete one.
-    with tempfile.TemporaryDirectory(dir=_PARENT) as unfinished:
+    with tempfile.TemporaryDirectory(dir=target.parent) as unfinished:
         made = Path(unfinished) / "packages"
         try:
             ended = subprocess.run(

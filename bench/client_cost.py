@@ -22,9 +22,10 @@ from typing import NamedTuple
 from bench import cost_program
 from bench.apart import OFFICIAL_SDK, REDIS, NotInstalledError, installed, run_apart
 from bench.cluster_view import wait_until_settled
+from bench.installation import ROOT
 from bench.local_cluster import LocalCluster, free_ports
 
-_OURS = (Path(__file__).parents[1], Path(sysconfig.get_path("platlib")))
+_OURS = (ROOT, Path(sysconfig.get_path("platlib")))
 """Our package and its dependencies: the blocking client brings its own event loop."""
 _MANY = 64
 _TITLE = (

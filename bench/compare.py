@@ -36,11 +36,11 @@ class Compared(NamedTuple):
     second: Row
 
     def ratios(self) -> dict[str, float]:
-        """Second divided by first, except where the first is 0, or only one row has units."""
+        """Second divided by first, except where the first is 0, or only one row has costs."""
         return {
             name: value(self.second) / value(self.first)
             for name, value in _FIGURES.items()
-            if value(self.first) and (value(self.second) or name != "units")
+            if value(self.first) and (value(self.second) or name not in ("server CPU", "units"))
         }
 
     def differing(self) -> list[str]:

@@ -12,7 +12,8 @@ from functools import partial
 from struct import Struct
 from typing import NamedTuple, TypeAlias, cast
 
-from bench.frames import NAMESPACE, fresh_names
+from bench.entrance import PLAIN, Entrance
+from bench.frames import OWN_SPACE, Space, fresh_names
 from bench.takes import RanDryError as RanDryError
 from bench.takes import Taker, Taking
 from bench.window import Sample, Window, measure
@@ -81,7 +82,7 @@ class Talk(asyncio.Protocol):
 
     def close(self) -> None:
         self.failed.cancel()
-        self._transport.close()
+        self._transport.abort()
 
     def _request(self, slot: "Slot", bodies: tuple[Body, ...], frames: list[bytes]) -> None:
         for place, body in enumerate(bodies):
@@ -151,6 +152,10 @@ class Slot:
         self._begun = time.perf_counter()
         return self._sent(next(current))
 
+    def finish(self) -> None:
+        """Makes the present operation the last."""
+        self._dialogues = iter(())
+
     def go_on(self, place: int, result: Result | Refusal) -> tuple[Body, ...]:
         """Handles one answer; returns the next requests after the last answer."""
         self._answers[place] = result
@@ -183,6 +188,8 @@ class Stage(NamedTuple):
     payload: bytes
     spread: bool = False
     """Send operations to all nodes equally, not to leaders."""
+    space: Space = OWN_SPACE
+    entrance: Entrance = PLAIN
 
 
 async def run_dialogues(
@@ -198,11 +205,12 @@ async def run_dialogues(
 
     If operations take data, `stock` payloads are added first. Raises RanDryError if these run out.
     """
-    names = fresh_names(len(stage.leaders))[:outstanding]
+    names = fresh_names(len(stage.leaders), stage.space)[:outstanding]
     if operation.fill is not None:
         await _fill(stage, operation, names, stock)
     sample = Sample()
     begin = operation.begin
+    slots: list[Slot] = []
     async with connected(stage, TakersTalk if isinstance(begin, Taking) else Talk) as talks:
         everywhere = list(talks.values())
         for number in range(outstanding):
@@ -214,8 +222,15 @@ async def run_dialogues(
             if isinstance(begin, Taking):
                 cast(TakersTalk, talk).add(Taker(number + 1, begin, name, operation.size, sample))
             else:
-                talk.begin(Slot(begin(name, stage.payload), sample))
-        return await measure(sample, window, cpu_seconds, partial(watch, talks))
+                slots.append(Slot(begin(name, stage.payload), sample))
+                talk.begin(slots[-1])
+        measured = await measure(sample, window, cpu_seconds, partial(watch, talks))
+        # An abandoned transaction would count against its node's limit for a minute.
+        for slot in slots:
+            slot.finish()
+        while not all(slot.ended for slot in slots):
+            await watch(talks, 0.002)
+        return measured
 
 
 async def _fill(stage: Stage, operation: Operation, names: list[bytes], stock: int) -> None:
@@ -260,18 +275,29 @@ async def _put(
     return sample.errors
 
 
+async def converse(stage: Stage, name: bytes, dialogue: Dialogue) -> None:
+    """Runs one dialogue at the leader of a name. RuntimeError if a request is refused."""
+    sample = Sample()
+    slot = Slot(iter([dialogue]), sample)
+    async with connected(stage) as talks:
+        talks[_leader(stage, name)].begin(slot)
+        while not slot.ended:
+            await watch(talks, 0.002)
+    if sample.errors:
+        raise RuntimeError(f"a request for {name.decode()} was refused before the measurement")
+
+
 def _leader(stage: Stage, name: bytes) -> int:
-    return stage.leaders[partition_of(NAMESPACE, name, len(stage.leaders))]
+    return stage.leaders[partition_of(stage.space.namespace, name, len(stage.leaders))]
 
 
 @asynccontextmanager
 async def connected(stage: Stage, kind: type[Talk] = Talk) -> AsyncGenerator[dict[int, Talk]]:
     """A connection to each node that operations talk to, or that leads."""
-    loop = asyncio.get_running_loop()
     talks: dict[int, Talk] = {}
     try:
         for node in sorted(stage.addresses if stage.spread else set(stage.leaders.values())):
-            _, talks[node] = await loop.create_connection(kind, *stage.addresses[node])
+            talks[node] = await stage.entrance.connect(kind, stage.addresses[node])
         yield talks
     finally:
         for talk in talks.values():

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from random import Random
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from flo.wire.connection import encode_request
 from flo.wire.messages import Body, CallContext, KvGet, KvMget, KvPut, KvScan
@@ -28,6 +28,18 @@ _DIGITS_OF_A_PAGE = 2
 """A scan covers keys that differ in this many last digits: up to 100."""
 
 
+class Space(NamedTuple):
+    """Where a bench keeps its data."""
+
+    namespace: bytes = NAMESPACE
+    prefix: bytes = b""
+    """Keys begin with it; queues, streams and the keys of transactions with a brace and it."""
+
+
+OWN_SPACE = Space()
+"""For a cluster that the bench has started."""
+
+
 @dataclass(frozen=True)
 class Workload:
     """Encoded requests by partition, so that each can be sent to its leader.
@@ -38,14 +50,21 @@ class Workload:
     frames: dict[int, list[bytes]]
 
     @classmethod
-    def puts(cls, *, keys: int, value_bytes: int, partitions: int) -> "Workload":
+    def puts(
+        cls, *, keys: int, value_bytes: int, partitions: int, space: Space = OWN_SPACE
+    ) -> "Workload":
         value = payload(value_bytes)
-        return cls.of_keys(partitions, (KvPut(NAMESPACE, key, value) for key in _keys(keys)))
+        return cls.of_keys(
+            partitions, (KvPut(space.namespace, key, value) for key in _keys(keys, space))
+        )
 
     @classmethod
-    def gets(cls, *, keys: int, partitions: int, stale: bool = False) -> "Workload":
+    def gets(
+        cls, *, keys: int, partitions: int, stale: bool = False, space: Space = OWN_SPACE
+    ) -> "Workload":
         context = CallContext(stale=True) if stale else None
-        return cls.of_keys(partitions, (KvGet(NAMESPACE, key) for key in _keys(keys)), context)
+        bodies = (KvGet(space.namespace, key) for key in _keys(keys, space))
+        return cls.of_keys(partitions, bodies, context)
 
     @classmethod
     def of_keys(
@@ -88,6 +107,7 @@ class Ground:
     partitions: int
     keys: int
     value_bytes: int
+    space: Space = OWN_SPACE
 
 
 def payload(size: int) -> bytes:
@@ -97,18 +117,18 @@ def payload(size: int) -> bytes:
 
 def mgets(ground: Ground) -> Workload:
     """Mgets of random keys in several partitions."""
-    rng, keys = Random(1), _keys(ground.keys)
+    rng, keys = Random(1), _keys(ground.keys, ground.space)
     wanted = (tuple(rng.choices(keys, k=MGET_KEYS)) for _ in range(min(_DRAWS, ground.keys)))
     return Workload.of_any_partition(
-        ground.partitions, (KvMget(NAMESPACE, each) for each in wanted)
+        ground.partitions, (KvMget(ground.space.namespace, each) for each in wanted)
     )
 
 
 def scans(ground: Ground) -> Workload:
     """Scans of keys and values, which are in all partitions."""
-    prefixes = dict.fromkeys(key[:-_DIGITS_OF_A_PAGE] for key in _keys(ground.keys))
+    prefixes = dict.fromkeys(key[:-_DIGITS_OF_A_PAGE] for key in _keys(ground.keys, ground.space))
     return Workload.of_any_partition(
-        ground.partitions, (KvScan(NAMESPACE, prefix) for prefix in prefixes)
+        ground.partitions, (KvScan(ground.space.namespace, prefix) for prefix in prefixes)
     )
 
 
@@ -117,43 +137,45 @@ def mixed(ground: Ground) -> Workload:
 
     It is drawn for all partitions together, so a partition with a popular key gets more requests.
     """
-    rng = Random(1)
+    rng, namespace = Random(1), ground.space.namespace
     value = payload(ground.value_bytes)
-    keys = _keys(ground.keys)
+    keys = _keys(ground.keys, ground.space)
     rng.shuffle(keys)
     encode = functools.cache(_encode)
     frames = _none(ground.partitions)
     for number in itertools.islice(zipfian(rng, len(keys)), _DRAWS):
         key = keys[number]
         reads = rng.random() < READ_SHARE
-        body = KvGet(NAMESPACE, key) if reads else KvPut(NAMESPACE, key, value)
-        frames[partition_of(NAMESPACE, key, ground.partitions)].append(encode(body))
+        body = KvGet(namespace, key) if reads else KvPut(namespace, key, value)
+        frames[partition_of(namespace, key, ground.partitions)].append(encode(body))
     return Workload(frames)
 
 
 def enqueues(ground: Ground) -> Workload:
     """One queue in each partition."""
     item = payload(ground.value_bytes)
-    names = fresh_names(ground.partitions)
-    return Workload.of_names(names, lambda name: [QueueEnqueue(NAMESPACE, name, item)])
+    names = fresh_names(ground.partitions, ground.space)
+    return Workload.of_names(names, lambda name: [QueueEnqueue(ground.space.namespace, name, item)])
 
 
 def appends(ground: Ground) -> Workload:
     """One stream in each partition."""
     item = StreamItem(payload(ground.value_bytes))
-    names = fresh_names(ground.partitions)
-    return Workload.of_names(names, lambda name: [StreamAppend(NAMESPACE, name, (item,))])
+    names = fresh_names(ground.partitions, ground.space)
+    return Workload.of_names(
+        names, lambda name: [StreamAppend(ground.space.namespace, name, (item,))]
+    )
 
 
 StreamIds: TypeAlias = dict[bytes, list[StreamId]]
 """For each stream, the records where reads start."""
 
 
-def reads(ids: StreamIds, limit: int) -> Workload:
+def reads(ids: StreamIds, limit: int, namespace: bytes = NAMESPACE) -> Workload:
     """Reads records from random positions, with one stream in each partition."""
     return Workload.of_names(
         list(ids),
-        lambda name: [StreamRead(NAMESPACE, name, start=start, limit=limit) for start in ids[name]],
+        lambda name: [StreamRead(namespace, name, start=start, limit=limit) for start in ids[name]],
     )
 
 
@@ -171,20 +193,20 @@ def zipfian(rng: Random, count: int) -> Iterator[int]:
 _runs = itertools.count()
 
 
-def fresh_names(partitions: int) -> list[bytes]:
+def fresh_names(partitions: int, space: Space = OWN_SPACE) -> list[bytes]:
     """A new name for each partition on every call, so that no old data exists."""
     run = next(_runs)
     found: dict[int, bytes] = {}
     for number in itertools.count():
-        name = b"{bench-%d-%d}" % (run, number)
-        found.setdefault(partition_of(NAMESPACE, name, partitions), name)
+        name = b"{%sbench-%d-%d}" % (space.prefix, run, number)
+        found.setdefault(partition_of(space.namespace, name, partitions), name)
         if len(found) == partitions:
             break
     return [found[partition] for partition in range(partitions)]
 
 
-def _keys(count: int) -> list[bytes]:
-    return [_KEY % number for number in range(count)]
+def _keys(count: int, space: Space) -> list[bytes]:
+    return [space.prefix + _KEY % number for number in range(count)]
 
 
 def _none(partitions: int) -> dict[int, list[bytes]]:

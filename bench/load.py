@@ -14,6 +14,7 @@ from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING, cast
 
+from bench.entrance import PLAIN, Entrance
 from bench.frames import Workload
 from bench.window import Sample, Window, measure
 
@@ -77,7 +78,7 @@ class LoadConnection(asyncio.Protocol):
         self._send(outstanding)
 
     def close(self) -> None:
-        self._transport.close()
+        self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
         succeeded, self._rest = split_answers(self._rest + data if self._rest else data)
@@ -106,6 +107,7 @@ async def run_load(
     outstanding: int,
     window: Window,
     cpu_seconds: "Callable[[], float]",
+    entrance: Entrance = PLAIN,
 ) -> Sample:
     """Keeps `outstanding` requests running during the window.
 
@@ -119,7 +121,9 @@ async def run_load(
         for node, share in shares(workload, list(addresses), leaders, outstanding).items():
             frames = _frames_of(workload, node, leaders)
             rng.shuffle(frames)
-            connection = await connect_load(addresses[node], itertools.cycle(frames), sample)
+            connection = await connect_load(
+                addresses[node], itertools.cycle(frames), sample, entrance
+            )
             connections.append((connection, share))
         for connection, share in connections:
             connection.start(share)
@@ -141,6 +145,7 @@ async def preload(
     leaders: dict[int, int],
     *,
     count: int | None = None,
+    entrance: Entrance = PLAIN,
 ) -> None:
     """Sends every request once, or the first `count` of them, beginning anew after the last.
 
@@ -157,7 +162,7 @@ async def preload(
             own = len(frames) if count is None else count // len(workload.frames)
             total += own
             rest = itertools.islice(itertools.cycle(frames), own)
-            connection = await connect_load(addresses[leaders[partition]], rest, sample)
+            connection = await connect_load(addresses[leaders[partition]], rest, sample, entrance)
             connections.append(connection)
             connection.start(each)
         while len(sample.latencies) < total:
@@ -170,13 +175,10 @@ async def preload(
 
 
 async def connect_load(
-    address: tuple[str, int], frames: "Iterator[bytes]", sample: Sample
+    address: tuple[str, int], frames: "Iterator[bytes]", sample: Sample, entrance: Entrance = PLAIN
 ) -> LoadConnection:
     """A connection that sends nothing before its `start`."""
-    loop = asyncio.get_running_loop()
-    make = partial(LoadConnection, frames, sample)
-    _, connection = await loop.create_connection(make, *address)
-    return connection
+    return await entrance.connect(partial(LoadConnection, frames, sample), address)
 
 
 async def close_load(connections: "Iterable[LoadConnection]") -> None:

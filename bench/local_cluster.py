@@ -12,14 +12,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from bench.installation import NODE_PYTHON
 from cluster.http_config import IRONFLOW_PORT_DISTANCE
 from cluster.testing import HeldPorts, free_ports
 
-__all__ = ["LocalCluster", "free_ports"]
+__all__ = ["NODE_PYTHON", "LocalCluster", "free_ports"]
 
 _CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
-NODE_PYTHON = "FLO_BENCH_PYTHON"
-"""This variable names the Python of another environment, whose Flo the nodes shall run."""
 
 
 class LocalCluster:

@@ -3,7 +3,10 @@
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from bench.cluster_view import leaders_of
+from bench.entrance import PLAIN
 from bench.footprint import Memory, disk_mb, memory_of
+from bench.frames import OWN_SPACE
 from bench.local_cluster import LocalCluster
 from bench.peers.servers import children_of
 
@@ -14,6 +17,9 @@ if TYPE_CHECKING:
 class MeasuredCluster(LocalCluster):
     """`settings` are environment variables of the nodes, such as
     "FLO_LIMITS_LOG_BYTES_MAX=10MiB"."""
+
+    space = OWN_SPACE
+    entrance = PLAIN
 
     def __init__(
         self,
@@ -33,6 +39,9 @@ class MeasuredCluster(LocalCluster):
     def addresses(self) -> dict[int, tuple[str, int]]:
         """Where clients connect."""
         return {node: ("127.0.0.1", port) for node, port in self.client_ports.items()}
+
+    async def leaders(self) -> dict[int, int]:
+        return await leaders_of(self)
 
     def data_dir(self, node: int) -> Path:
         return self.directory / f"node-{node}"

@@ -23,7 +23,7 @@ from flo.wire.queue_messages import (
 )
 from flo.wire.stream_messages import Records, StreamAppend, StreamId, StreamItem
 
-_GROUP, _CONSUMER = b"group", b"consumer"
+GROUP, _CONSUMER = b"group", b"consumer"
 _LEASE_MS = 300_000
 _TXN_WRITES, _TXN_KEYS = 3, 10_000
 
@@ -39,12 +39,12 @@ def _again(
     return begin
 
 
-def _dequeue(name: bytes, count: int) -> Body:
-    return QueueDequeue(NAMESPACE, name, count, 0, _LEASE_MS)
+def _dequeue(namespace: bytes, name: bytes, count: int) -> Body:
+    return QueueDequeue(namespace, name, count, 0, _LEASE_MS)
 
 
-def _ack(name: bytes, count: int) -> Body:
-    return QueueAck(NAMESPACE, name, (0,) * count)
+def _ack(namespace: bytes, name: bytes, count: int) -> Body:
+    return QueueAck(namespace, name, (0,) * count)
 
 
 def sequences_of(answer: Result) -> tuple[int, ...]:
@@ -55,12 +55,12 @@ def sequences_of(answer: Result) -> tuple[int, ...]:
     return tuple(message.sequence for message in taken)
 
 
-def _group_read(name: bytes, count: int) -> Body:
-    return GroupRead(NAMESPACE, name, _GROUP, _CONSUMER, count)
+def _group_read(namespace: bytes, name: bytes, count: int) -> Body:
+    return GroupRead(namespace, name, GROUP, _CONSUMER, count)
 
 
-def _group_ack(name: bytes, count: int) -> Body:
-    return GroupAck(NAMESPACE, name, _GROUP, _CONSUMER, (StreamId(0, 0),) * count)
+def _group_ack(namespace: bytes, name: bytes, count: int) -> Body:
+    return GroupAck(namespace, name, GROUP, _CONSUMER, (StreamId(0, 0),) * count)
 
 
 def ids_of(answer: Result) -> tuple[StreamId, ...]:
@@ -71,32 +71,37 @@ def ids_of(answer: Result) -> tuple[StreamId, ...]:
     return tuple(record.id for record in taken)
 
 
-def _transaction(rng: Random, name: bytes, payload: bytes) -> Dialogue:
-    (begun,) = yield (TxnBegin(NAMESPACE, name),)
+def _transaction(rng: Random, namespace: bytes, name: bytes, payload: bytes) -> Dialogue:
+    (begun,) = yield (TxnBegin(namespace, name),)
     txn = cast(TxnBegun, begun).txn
     for number in rng.sample(range(_TXN_KEYS), _TXN_WRITES):
-        yield (KvPut(NAMESPACE, b"%s%d" % (name, number), payload, txn=txn),)
-    yield (TxnCommit(NAMESPACE, name, txn),)
+        yield (KvPut(namespace, b"%s%d" % (name, number), payload, txn=txn),)
+    yield (TxnCommit(namespace, name, txn),)
 
 
-def _messages(name: bytes, payload: bytes, count: int) -> Body:
-    return QueueEnqueueBatch(NAMESPACE, name, (QueueItem(payload),) * count)
+def _messages(namespace: bytes, name: bytes, payload: bytes, count: int) -> Body:
+    return QueueEnqueueBatch(namespace, name, (QueueItem(payload),) * count)
 
 
-def _records(name: bytes, payload: bytes, count: int) -> Body:
-    return StreamAppend(NAMESPACE, name, (StreamItem(payload),) * count)
+def _records(namespace: bytes, name: bytes, payload: bytes, count: int) -> Body:
+    return StreamAppend(namespace, name, (StreamItem(payload),) * count)
 
 
-_OF_QUEUE = Taking(_dequeue, _ack, message_ids)
-_OF_GROUP = Taking(_group_read, _group_ack, record_ids)
+def operations_in(namespace: bytes) -> dict[str, Operation]:
+    """See `OPERATIONS`."""
+    of_queue = Taking(partial(_dequeue, namespace), partial(_ack, namespace), message_ids)
+    of_group = Taking(partial(_group_read, namespace), partial(_group_ack, namespace), record_ids)
+    messages, records = partial(_messages, namespace), partial(_records, namespace)
+    return {
+        "dequeue": Operation(of_queue, messages),
+        "dequeue10": Operation(of_queue, messages, 10),
+        "consume": Operation(of_queue._replace(is_together=True), messages),
+        "group": Operation(of_group, records),
+        "group10": Operation(of_group, records, 10),
+        "follow": Operation(of_group._replace(is_together=True), records),
+        "txn3": Operation(_again(partial(_transaction, Random(1), namespace))),
+    }
 
-OPERATIONS = {
-    "dequeue": Operation(_OF_QUEUE, _messages),
-    "dequeue10": Operation(_OF_QUEUE, _messages, 10),
-    "consume": Operation(_OF_QUEUE._replace(is_together=True), _messages),
-    "group": Operation(_OF_GROUP, _records),
-    "group10": Operation(_OF_GROUP, _records, 10),
-    "follow": Operation(_OF_GROUP._replace(is_together=True), _records),
-    "txn3": Operation(_again(partial(_transaction, Random(1)))),
-}
+
+OPERATIONS = operations_in(NAMESPACE)
 """By name. Those of queues and groups take data that was added before, and acknowledge it."""

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-_ROOT = Path(__file__).parents[1]
+from bench.installation import IS_CLONE, ROOT
 
 
 class Program(NamedTuple):
@@ -24,7 +24,12 @@ def find_program(name: str, directory: Path) -> Program:
     into the new `directory`. Raises NoSuchProgramError."""
     if Path(name).is_file():
         return _checked(name, Program((str(Path(name).absolute()), "-P")))
-    git = ["git", "-C", str(_ROOT), "archive", "--end-of-options", name, "flo", "cluster"]
+    if not IS_CLONE:
+        raise NoSuchProgramError(
+            f"{name!r} is no file, and commits need a clone of the repository: install that release"
+            " into another environment, and give the path of its Python"
+        )
+    git = ["git", "-C", str(ROOT), "archive", "--end-of-options", name, "flo", "cluster"]
     try:
         archive = subprocess.run(git, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError) as error:

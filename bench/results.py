@@ -9,10 +9,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TypedDict, cast
 
-from bench.local_cluster import NODE_PYTHON
+from bench.installation import IS_CLONE, NODE_PYTHON, ROOT
 from flo import __version__
-
-_ROOT = Path(__file__).parents[1]
+from flo._version import commit_of
 
 
 class Machine(TypedDict):
@@ -28,12 +27,12 @@ class Header(TypedDict):
     """What was measured."""
 
     command: str
-    """Of `python -m bench`."""
+    """The name of the bench."""
     begun: str
     """UTC."""
     flo: str
     commit: str | None
-    """The git commit, with "-dirty" if files were changed; None outside a repository."""
+    """The git commit, with "-dirty" if files were changed; None if it is not known."""
     machine: Machine
     settings: dict[str, object]
     """The options of the command."""
@@ -91,7 +90,10 @@ def _plain(value: object) -> object:
 
 
 def _commit() -> str | None:
-    command = ["git", "-C", str(_ROOT), "describe", "--always", "--dirty", "--exclude=*"]
+    if not IS_CLONE:
+        # git would describe the repository that the environment lies in.
+        return commit_of(ROOT / "flo")
+    command = ["git", "-C", str(ROOT), "describe", "--always", "--dirty", "--exclude=*"]
     try:
         ended = subprocess.run(
             [*command, "--abbrev=12"], capture_output=True, text=True, timeout=10, check=False

@@ -30,7 +30,7 @@ class Row(TypedDict):
     errors: int
     """Refused operations in all repetitions."""
     server_cpu_s_per_kop: float
-    """CPU seconds of all servers for 1,000 operations."""
+    """CPU seconds of all servers for 1,000 operations; 0 for a user's cluster."""
     server_units_per_kop: float
     """The same in calibration units (see `bench.calibration`); 0 if these were not measured."""
     unit_s: float
@@ -90,13 +90,15 @@ def title() -> str:
     )
 
 
-def line(row: Row) -> str:
-    """The line of a table below `title`."""
+def line(row: Row, *, has_server: bool = True) -> str:
+    """The line of a table below `title`. `has_server`: whether the servers' CPU time is known."""
+    server = f"{row['server_cpu_s_per_kop']:.3f}" if has_server else "-"
+    units = f"{row['server_units_per_kop']:.2f}" if has_server else "-"
     return (
         f"{row['system']:<10} {row['operation']:<10} {row['clients']:<8} {row['outstanding']:>11}"
         f" {row['value_bytes']:>6} {row['ops_s']:>9,.0f} {row['p50_ms']:>8.2f}"
-        f" {row['p99_ms']:>8.2f} {row['errors']:>6} {row['server_cpu_s_per_kop']:>8.3f}"
-        f" {row['server_units_per_kop']:>7.2f} {row['unit_s']:>6.2f}"
+        f" {row['p99_ms']:>8.2f} {row['errors']:>6} {server:>8}"
+        f" {units:>7} {row['unit_s']:>6.2f}"
         f" {row['client_cpu_s_per_kop']:>8.3f}"
         f" {row['other_cores']:>7.2f}"
     )

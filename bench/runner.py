@@ -10,7 +10,7 @@ from bench.measured_cluster import MeasuredCluster
 from bench.progress import Progress
 from bench.rows import Clients, Row, line, row, title
 from bench.window import Sample, Window
-from bench.workloads import ANYWHERE, Target, Workbench
+from bench.workloads import ANYWHERE, Measurable, Target, Workbench
 
 
 @dataclass(frozen=True)
@@ -34,17 +34,19 @@ class RunPlan:
                 yield Target(operation, each, outstanding)
 
 
-async def run_plan(cluster: MeasuredCluster, plan: RunPlan, keep: Callable[[Row], object]) -> None:
+async def run_plan(cluster: Measurable, plan: RunPlan, keep: Callable[[Row], object]) -> None:
     """Prints a table, and passes each complete row to `keep`.
 
     Raises RanDryError if a queue or stream had too little data, and ConnectionError if a node
     fails.
     """
-    await wait_until_settled(cluster)
-    print(
-        f"nodes: {len(cluster.client_ports)}, partitions: {cluster.partitions}; every write is"
-        " synced by a majority before it is acknowledged"
-    )
+    is_own = isinstance(cluster, MeasuredCluster)
+    if isinstance(cluster, MeasuredCluster):
+        await wait_until_settled(cluster)
+        print(
+            f"nodes: {len(cluster.client_ports)}, partitions: {cluster.partitions}; every write is"
+            " synced by a majority before it is acknowledged"
+        )
     print(title(), flush=True)
     targets = list(plan.targets())
     progress = Progress(len(plan.value_bytes) * len(targets) * plan.repetitions)
@@ -54,7 +56,7 @@ async def run_plan(cluster: MeasuredCluster, plan: RunPlan, keep: Callable[[Row]
             for target in targets:
                 done = await _row(workbench, target, plan, value_bytes, progress)
                 progress.clear()
-                print(line(done), flush=True)
+                print(line(done, has_server=is_own), flush=True)
                 keep(done)
     finally:
         progress.clear()

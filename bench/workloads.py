@@ -1,17 +1,15 @@
-"""All operations of `python -m bench run`."""
+"""All operations of `flo bench run`."""
 
-import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple, cast
+from typing import NamedTuple, Protocol, cast
 
 from bench import frames
-from bench.cluster_view import ask, leaders_of
-from bench.dialogues import RanDryError, Stage, run_dialogues
-from bench.frames import NAMESPACE, Ground, StreamIds, Workload, payload
+from bench.dialogues import Dialogue, RanDryError, Stage, converse, run_dialogues
+from bench.entrance import Entrance
+from bench.frames import Ground, Space, StreamIds, Workload, payload
 from bench.load import preload, run_load
-from bench.measured_cluster import MeasuredCluster
-from bench.operations import OPERATIONS
+from bench.operations import operations_in
 from bench.rows import Clients
 from bench.window import Sample, Window
 from flo.wire.stream_messages import Appended, StreamAppend, StreamId, StreamItem
@@ -37,6 +35,9 @@ WORKLOADS = {
 }
 """Describes each operation."""
 
+ON_KEYS = frozenset({"put", "get", "get-stale", "mget16", "scan", "txn3", "mixed"})
+"""The other operations make queues or streams."""
+
 ANYWHERE = frozenset({"mget16", "scan"})
 """Operations on several partitions, which have no single leader."""
 
@@ -45,6 +46,23 @@ _KEYS_BYTES = 256 << 20
 _STOCK_TRIES, _STOCK_GROWTH = 4, 3
 _RECORDS, _RECORDS_BYTES, _APPEND_BYTES = 1_000, 16 << 20, 256 << 10
 """Limits on the records of each stream, and on the size of the requests that fill it."""
+
+
+class Measurable(Protocol):
+    """A cluster that a bench has started, or a user's."""
+
+    partitions: int
+    space: Space
+    entrance: Entrance
+
+    @property
+    def addresses(self) -> dict[int, tuple[str, int]]: ...
+
+    async def leaders(self) -> dict[int, int]:
+        """For each partition, the key in `addresses` to which its requests go."""
+        ...
+
+    def cpu_seconds(self) -> float: ...
 
 
 class Target(NamedTuple):
@@ -65,12 +83,17 @@ class _Framed(NamedTuple):
 
 def _puts(ground: Ground) -> Workload:
     return Workload.puts(
-        keys=ground.keys, value_bytes=ground.value_bytes, partitions=ground.partitions
+        keys=ground.keys,
+        value_bytes=ground.value_bytes,
+        partitions=ground.partitions,
+        space=ground.space,
     )
 
 
 def _gets(ground: Ground, *, stale: bool = False) -> Workload:
-    return Workload.gets(keys=ground.keys, partitions=ground.partitions, stale=stale)
+    return Workload.gets(
+        keys=ground.keys, partitions=ground.partitions, stale=stale, space=ground.space
+    )
 
 
 _FRAMED = {
@@ -93,18 +116,19 @@ class Workbench:
     payloads if all were taken before the window ended.
     """
 
-    def __init__(self, cluster: MeasuredCluster, value_bytes: int, keys: int | None = None) -> None:
+    def __init__(self, cluster: Measurable, value_bytes: int, keys: int | None = None) -> None:
         self._cluster = cluster
         self._stock = keys or min(KEYS, _KEYS_BYTES // value_bytes)
         self._tries = 1 if keys else _STOCK_TRIES
-        self._ground = Ground(cluster.partitions, self._stock, value_bytes)
+        self._ground = Ground(cluster.partitions, self._stock, value_bytes, cluster.space)
+        self._operations = operations_in(cluster.space.namespace)
         self._value = payload(value_bytes)
         self._made: dict[str, Workload] = {}
         self._has_keys = False
 
     async def sample(self, target: Target, window: Window) -> Sample:
         """One warm-up and one measured window. Raises RanDryError, ConnectionError."""
-        if target.operation in OPERATIONS:
+        if target.operation in self._operations:
             for _ in range(self._tries - 1):
                 try:
                     return await self._talk(target, window)
@@ -115,17 +139,24 @@ class Workbench:
         return await run_load(
             self._cluster.addresses,
             workload,
-            leaders=await leaders_of(self._cluster) if target.clients == "leaders" else None,
+            leaders=await self._cluster.leaders() if target.clients == "leaders" else None,
             outstanding=target.outstanding,
             window=window,
             cpu_seconds=self._cluster.cpu_seconds,
+            entrance=self._cluster.entrance,
+        )
+
+    async def _stage(self, *, spread: bool = False) -> Stage:
+        cluster = self._cluster
+        leaders = await cluster.leaders()
+        return Stage(
+            cluster.addresses, leaders, self._value, spread, cluster.space, cluster.entrance
         )
 
     async def _talk(self, target: Target, window: Window) -> Sample:
-        leaders, spread = await leaders_of(self._cluster), target.clients == "spread"
-        operation = OPERATIONS[target.operation]
+        operation = self._operations[target.operation]
         return await run_dialogues(
-            Stage(self._cluster.addresses, leaders, self._value, spread),
+            await self._stage(spread=target.clients == "spread"),
             operation,
             outstanding=target.outstanding,
             stock=self._stock * min(operation.size, 4),
@@ -141,31 +172,30 @@ class Workbench:
     async def _make(self, operation: str) -> Workload:
         if operation in _READS:
             limit = _READS[operation]
-            return frames.reads(await self._streams(limit), limit)
+            return frames.reads(await self._streams(limit), limit, self._cluster.space.namespace)
         framed = _FRAMED[operation]
         if framed.needs_keys and not self._has_keys:
-            puts = _puts(self._ground)
-            await preload(self._cluster.addresses, puts, await leaders_of(self._cluster))
+            puts, stage = _puts(self._ground), await self._stage()
+            await preload(stage.addresses, puts, stage.leaders, entrance=stage.entrance)
             self._has_keys = True
         return framed.make(self._ground)
 
     async def _streams(self, limit: int) -> StreamIds:
         """Fills a stream in each partition; returns ids from which `limit` records can be read."""
-        leaders = await leaders_of(self._cluster)
-        names = frames.fresh_names(self._cluster.partitions)
-        ports = [self._cluster.client_ports[leaders[number]] for number in range(len(names))]
+        stage = await self._stage()
         found: StreamIds = {}
-        for name, port in zip(names, ports, strict=True):
-            ids = await asyncio.to_thread(self._fill_stream, name, port)
+        for name in frames.fresh_names(self._cluster.partitions, stage.space):
+            ids: list[StreamId] = []
+            await converse(stage, name, self._fill_stream(name, ids))
             found[name] = ids[: len(ids) - limit + 1]
         return found
 
-    def _fill_stream(self, name: bytes, port: int) -> list[StreamId]:
+    def _fill_stream(self, name: bytes, ids: list[StreamId]) -> Dialogue:
+        """Adds the ids of the new records to `ids`."""
         records = max(10, min(_RECORDS, _RECORDS_BYTES // len(self._value)))
         each = min(records, max(1, _APPEND_BYTES // len(self._value)))
-        body = StreamAppend(NAMESPACE, name, (StreamItem(self._value),) * each)
-        ids: list[StreamId] = []
+        body = StreamAppend(self._cluster.space.namespace, name, (StreamItem(self._value),) * each)
         while len(ids) < records:
-            first = cast(Appended, ask(port, body)).id
+            (answer,) = yield (body,)
+            first = cast(Appended, answer).id
             ids += [StreamId(first.timestamp_ms, first.sequence + number) for number in range(each)]
-        return ids

@@ -14,6 +14,7 @@ WORKDIR /src
 COPY pyproject.toml setup.py README.md LICENSE ./
 COPY flo ./flo
 COPY cluster ./cluster
+COPY bench ./bench
 ARG COMMIT=
 ARG COMPILE=1
 RUN if [ -n "$COMMIT" ]; then echo "$COMMIT" > flo/COMMIT; fi \

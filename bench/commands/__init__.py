@@ -1,1 +1,1 @@
-"""The commands of `python -m bench`."""
+"""The commands of `flo bench` and `python -m bench`."""

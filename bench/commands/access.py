@@ -1,12 +1,11 @@
-"""`python -m bench access`."""
+"""`flo bench access`."""
 
 from functools import partial
 from pathlib import Path
 
-import click
-
 from bench.access import check_costs, systems
 from bench.beside import BesidePlan, Case, run_beside
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     keep,
     place_options,
@@ -22,7 +21,7 @@ _CALLS = 100_000
 _OUTSTANDING = 64
 
 
-@click.command("access")
+@measurement("access", "--repetitions 1")
 @value_bytes_option
 @partial(window_options, default=Window(seconds=4.0, warmup_s=0.5))
 @place_options

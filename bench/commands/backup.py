@@ -1,4 +1,4 @@
-"""`python -m bench backup`."""
+"""`flo bench backup`."""
 
 import asyncio
 from pathlib import Path
@@ -10,7 +10,15 @@ import uvloop
 from bench.backup import loaded, sizes
 from bench.backup.plan import BackupPlan
 from bench.cluster_view import wait_until_settled
-from bench.commands.options import VALUE_BYTES_MAX, keep, place_options, told_in_a_sentence
+from bench.commands.measurement import measurement
+from bench.commands.options import (
+    VALUE_BYTES_MAX,
+    Seconds,
+    keep,
+    place_options,
+    seconds_option,
+    told_in_a_sentence,
+)
 from bench.measured_cluster import MeasuredCluster
 from bench.tables import Tables
 
@@ -18,7 +26,7 @@ _NODES, _PARTITIONS = 3, 8
 _LOG_LINES = 3
 
 
-@click.command("backup")
+@measurement("backup", "--keys 100000")
 @click.option(
     "--keys", type=click.IntRange(1_000), default=BackupPlan.keys, metavar="N", help="In the end."
 )
@@ -43,12 +51,8 @@ _LOG_LINES = 3
     metavar="N",
     help="Of create under load, and at most of each command without.",
 )
-@click.option(
-    "--window",
-    type=click.FloatRange(0.1),
-    default=BackupPlan.window_s,
-    metavar="S",
-    help="Seconds of each window without a backup.",
+@seconds_option(
+    "--window", Seconds(0.1), BackupPlan.window_s, "Seconds of each window without a backup."
 )
 @click.option(
     "--cuts",

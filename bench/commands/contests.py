@@ -9,11 +9,14 @@ from typing import TypedDict, TypeVar
 import click
 
 from bench.commands.options import (
+    Seconds,
     chosen,
     cluster_options,
     keep,
     numbers,
     repetitions_option,
+    seconds_option,
+    together,
     told_in_a_sentence,
 )
 from bench.runs.contest import RunsPlan, run_contest
@@ -66,7 +69,7 @@ class Given(TypedDict):
 def contest_options(
     systems: dict[str, System], workloads: tuple[str, ...], window: Window
 ) -> Callable[[_C], _C]:
-    options = (
+    return together(
         click.option(
             "--systems",
             default="all",
@@ -88,19 +91,9 @@ def contest_options(
             callback=numbers(1, OUTSTANDING_MAX),
             help=f"Units that are under way at a time, 1 to {OUTSTANDING_MAX}; a row for each.",
         ),
-        click.option(
-            "--seconds",
-            type=click.FloatRange(0.1, 600),
-            default=window.seconds,
-            metavar="S",
-            help="Of a measured window.",
-        ),
-        click.option(
-            "--warmup",
-            type=click.FloatRange(0, 600),
-            default=window.warmup_s,
-            metavar="S",
-            help="Seconds of load before the first one.",
+        seconds_option("--seconds", Seconds(0.1, 600), window.seconds, "Of a measured window."),
+        seconds_option(
+            "--warmup", Seconds(0, 600), window.warmup_s, "Seconds of load before the first one."
         ),
         repetitions_option,
         click.option(
@@ -114,15 +107,8 @@ def contest_options(
             is_flag=True,
             help="Try several tunings of the other systems for each row, and measure the fastest.",
         ),
+        cluster_options,
     )
-
-    def decorate(command: _C) -> _C:
-        command = cluster_options(command)
-        for option in reversed(options):
-            command = option(command)
-        return command
-
-    return decorate
 
 
 def hold_contest(systems: dict[str, System], given: Given, steps: dict[str, int]) -> None:

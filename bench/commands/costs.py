@@ -1,4 +1,4 @@
-"""`python -m bench idle`, `client-cost` and `queue-length`."""
+"""`flo bench idle`, `client-cost` and `queue-length`."""
 
 from pathlib import Path
 
@@ -6,33 +6,29 @@ import click
 import uvloop
 
 from bench.client_cost import run_client_cost
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
+    Seconds,
     cluster_of,
     cluster_options,
     keep,
     numbers,
     repetitions_option,
+    seconds_option,
     value_bytes_option,
 )
 from bench.idle import run_idle
 from bench.queue_length import QueueLengthPlan, run_queue_length
 
 
-@click.command("idle")
-@click.option(
-    "--seconds",
-    type=click.FloatRange(0, min_open=True),
-    default=20.0,
-    metavar="S",
-    help="Length of the measured window.",
-)
-@click.option(
+@measurement("idle", "--partitions 64 --seconds 10")
+@seconds_option("--seconds", Seconds(0, min_open=True), 20.0, "Length of the measured window.")
+@seconds_option(
     "--settle",
-    type=click.FloatRange(0),
-    default=8.0,
-    metavar="S",
-    help="Seconds before that, in which the nodes store their first entries.",
+    Seconds(0),
+    8.0,
+    "Seconds before that, in which the nodes store their first entries.",
 )
 @cluster_options
 def idle(
@@ -50,7 +46,7 @@ def idle(
         keep(json, uvloop.run(run_idle(cluster, settle_s=settle, seconds=seconds)))
 
 
-@click.command("client-cost")
+@measurement("client-cost", "--repetitions 1")
 @click.option(
     "--operations",
     type=click.IntRange(10),
@@ -80,7 +76,7 @@ def client_cost(
     keep(json, rows)
 
 
-@click.command("queue-length")
+@measurement("queue-length", "--lengths 1000,100000")
 @click.option(
     "--lengths",
     default="1000,1000000",
@@ -95,20 +91,10 @@ def client_cost(
     metavar="N",
     help="Operations under way at a time.",
 )
-@click.option(
-    "--seconds",
-    type=click.FloatRange(0, min_open=True),
-    default=QueueLengthPlan.seconds,
-    metavar="S",
-    help="Of a measured window.",
+@seconds_option(
+    "--seconds", Seconds(0, min_open=True), QueueLengthPlan.seconds, "Of a measured window."
 )
-@click.option(
-    "--warmup",
-    type=click.FloatRange(0),
-    default=QueueLengthPlan.warmup_s,
-    metavar="S",
-    help="Seconds of load before it.",
-)
+@seconds_option("--warmup", Seconds(0), QueueLengthPlan.warmup_s, "Seconds of load before it.")
 @value_bytes_option
 @repetitions_option
 @cluster_options

@@ -1,18 +1,21 @@
-"""`python -m bench failover`, `endurance` and `recovery`: what lasts, and what breaks."""
+"""`flo bench failover`, `endurance` and `recovery`: what lasts, and what breaks."""
 
 from pathlib import Path
 
 import click
 import uvloop
 
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
+    Seconds,
     check_page,
     cluster_of,
     cluster_options,
     keep,
     page_option,
     picture_option,
+    seconds_option,
     value_bytes_option,
 )
 from bench.endurance import run_endurance
@@ -22,7 +25,7 @@ from bench.recovery import SCENARIOS, RecoveryPlan, run_recovery
 from bench.report import endurance_table, recovery_tables, write_between_marks
 
 
-@click.command("failover")
+@measurement("failover", "--trials 3 --freeze")
 @click.option("--trials", type=click.IntRange(1), default=10, metavar="N", help="Faults in all.")
 @click.option(
     "--freeze",
@@ -56,7 +59,7 @@ def failover(
         keep(json, uvloop.run(run_failover(cluster, trials, freeze=freeze, client=client)))
 
 
-@click.command("endurance")
+@measurement("endurance", "--minutes 10 --json long.json")
 @click.option(
     "--minutes",
     type=click.FloatRange(0, min_open=True),
@@ -116,7 +119,7 @@ def endurance(
         draw(rows, plot)
 
 
-@click.command("recovery")
+@measurement("recovery", "--json recovery.json")
 @click.argument("scenarios", nargs=-1, type=click.Choice(list(SCENARIOS)), metavar="[SCENARIO]...")
 @click.option(
     "--keys",
@@ -139,12 +142,11 @@ def endurance(
     metavar="N",
     help="What the others take meanwhile, in that scenario.",
 )
-@click.option(
+@seconds_option(
     "--window",
-    type=click.FloatRange(0, min_open=True),
-    default=RecoveryPlan.window_s,
-    metavar="S",
-    help="Seconds that are measured before, and after.",
+    Seconds(0, min_open=True),
+    RecoveryPlan.window_s,
+    "Seconds that are measured before, and after.",
 )
 @value_bytes_option
 @page_option

@@ -1,10 +1,11 @@
-"""`python -m bench compare` and `plot`: what was measured before."""
+"""`flo bench compare` and `plot`: what was measured before."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import click
 
+from bench.commands.measurement import measurement
 from bench.commands.options import picture_option
 from bench.compare import comparison, differences, rows_of
 from bench.plot import draw
@@ -16,10 +17,11 @@ if TYPE_CHECKING:
     from bench.endurance import Second
     from bench.scaling.points import Point
 
+_READ = '{"header", "rows"}, in the files that it reads'
 _RESULTS = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
-@click.command("compare")
+@measurement("compare", "old.json new.json", json_shape=_READ)
 @click.argument("first", type=_RESULTS)
 @click.argument("second", type=_RESULTS)
 def compare(first: Path, second: Path) -> None:
@@ -41,7 +43,7 @@ def compare(first: Path, second: Path) -> None:
     click.echo(comparison(*rows))
 
 
-@click.command("plot")
+@measurement("plot", "old.json new.json --out both.svg", json_shape=_READ)
 @click.argument("files", nargs=-1, required=True, type=_RESULTS, metavar="FILE...")
 @picture_option("--out", "Where to draw: a name that ends in .svg or .png.", required=True)
 def plot(files: tuple[Path, ...], out: Path) -> None:

@@ -1,4 +1,4 @@
-"""`python -m bench http`."""
+"""`flo bench http`."""
 
 from dataclasses import replace
 from functools import partial
@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from bench.beside import BesidePlan, Case, flo, run_beside
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     keep,
     numbers,
@@ -25,7 +26,7 @@ _CONNECTIONS_MAX = 768
 """What three nodes take from one address."""
 
 
-@click.command("http")
+@measurement("http", "--outstanding 64")
 @click.option(
     "--outstanding",
     default="1,64",

@@ -1,4 +1,4 @@
-"""`python -m bench ironflow`."""
+"""`flo bench ironflow`."""
 
 from importlib.util import find_spec
 from typing import Unpack
@@ -6,6 +6,7 @@ from typing import Unpack
 import click
 
 from bench.commands.contests import Given, contest_options, hold_contest
+from bench.commands.measurement import measurement
 from bench.runs import systems
 from bench.window import Window
 
@@ -13,7 +14,7 @@ from bench.window import Window
 SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.ironflow_program")}
 
 
-@click.command("ironflow")
+@measurement("ironflow", "--workloads sync")
 @contest_options(SYSTEMS, ("first", "sync", "five"), Window(3.0, 2.0))
 def ironflow(**given: Unpack[Given]) -> None:
     """Measure events and functions through Ironflow's official SDK.

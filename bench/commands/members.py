@@ -1,20 +1,24 @@
-"""`python -m bench members` and `rolling`: what clients notice of an operator's work."""
+"""`flo bench members` and `rolling`: what clients notice of an operator's work."""
 
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
+from typing import TypedDict, TypeVar, Unpack
 
 import click
 import uvloop
 
+from bench.commands.measurement import measurement
 from bench.commands.options import (
+    Seconds,
     check_page,
-    cluster_of,
     keep,
     page_option,
+    partitions_option,
     picture_option,
     place_options,
+    seconds_option,
+    together,
     told_in_a_sentence,
     value_bytes_option,
 )
@@ -27,8 +31,24 @@ from bench.timeline import Outcome, draw_outcome, is_sound, outcome_table
 _C = TypeVar("_C", bound=Callable[..., object])
 
 
+class _Given(TypedDict):
+    """The values of `_options`."""
+
+    rate: int
+    keys: int
+    window: float
+    pause: float
+    value_bytes: int
+    partitions: int
+    page: Path | None
+    plot: Path | None
+    directory: Path | None
+    setting: tuple[str, ...]
+    json: Path | None
+
+
 def _options(pause: str) -> Callable[[_C], _C]:
-    options = (
+    return together(
         click.option(
             "--rate",
             type=click.IntRange(2, 100_000),
@@ -43,71 +63,41 @@ def _options(pause: str) -> Callable[[_C], _C]:
             metavar="N",
             help="That are there before, up to 10000000.",
         ),
-        click.option(
+        seconds_option(
             "--window",
-            type=click.FloatRange(0, 3600, min_open=True),
-            default=LoadPlan.window_s,
-            metavar="S",
-            help="Seconds of the load alone, before and after a change.",
+            Seconds(0, 3600, min_open=True),
+            LoadPlan.window_s,
+            "Seconds of the load alone, before and after a change.",
         ),
-        click.option(
-            "--pause",
-            type=click.FloatRange(0, 3600),
-            default=LoadPlan.pause_s,
-            metavar="S",
-            help=pause,
-        ),
+        seconds_option("--pause", Seconds(0, 3600), LoadPlan.pause_s, pause),
         value_bytes_option,
-        click.option(
-            "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
-        ),
+        partitions_option,
         page_option,
         picture_option("--plot", "Draw throughput and latency over time, with the events."),
         place_options,
     )
 
-    def decorate(command: _C) -> _C:
-        for option in reversed(options):
-            command = option(command)
-        return command
 
-    return decorate
-
-
-@click.command("members")
+@measurement("members", "--rate 1000 --keys 10000")
 @_options("Seconds for which a killed node is away.")
-def members(
-    *,
-    rate: int,
-    keys: int,
-    window: float,
-    pause: float,
-    value_bytes: int,
-    partitions: int,
-    page: Path | None,
-    plot: Path | None,
-    directory: Path | None,
-    setting: tuple[str, ...],
-    json: Path | None,
-) -> None:
+def members(**given: Unpack[_Given]) -> None:
     """Go from 3 to 5 to 3 nodes under load.
 
     Two nodes join, then two founders are removed. During each change a node is killed with kill -9
     and started again. The exit code is 1 if a write is lost or replicas differ.
     """
-    check_page(page, "members")
-    plan = LoadPlan(keys, value_bytes, rate, window, pause)
-    with cluster_of(FOUNDERS, partitions, directory, setting) as cluster:
-        _report(uvloop.run(run_members(cluster, plan)), "members", json, page, plot)
+    check_page(given["page"], "members")
+    with told_in_a_sentence(), _cluster(given) as cluster:
+        _report(uvloop.run(run_members(cluster, _plan(given))), "members", given)
 
 
-@click.command("rolling")
+@measurement("rolling", "--from old-venv/bin/python")
 @click.option(
     "--from",
     "former",
     metavar="COMMIT|PYTHON",
-    help="Upgrade from this release, 0.2.0 or later: a commit, or the Python of another"
-    " environment. Without it the nodes only restart.",
+    help="Upgrade from this release, 0.2.0 or later: the Python of another environment, or a"
+    " commit in a clone of the repository. Without it the nodes only restart.",
 )
 @click.option(
     "--founded-by",
@@ -116,38 +106,34 @@ def members(
     " the load begins.",
 )
 @_options("Seconds from one node's readiness to the stop of the next.")
-def rolling(
-    *,
-    former: str | None,
-    founded_by: str | None,
-    rate: int,
-    keys: int,
-    window: float,
-    pause: float,
-    value_bytes: int,
-    partitions: int,
-    page: Path | None,
-    plot: Path | None,
-    directory: Path | None,
-    setting: tuple[str, ...],
-    json: Path | None,
-) -> None:
+def rolling(*, former: str | None, founded_by: str | None, **given: Unpack[_Given]) -> None:
     """Restart or upgrade node by node, under load.
 
     Each of three nodes gets SIGTERM and starts again; the next one follows when /ready says so. An
     upgrade ends with raising the level. The exit code is 1 if a write is lost or replicas differ.
     """
     name = "rolling-founded" if founded_by else "rolling-upgrade" if former else "rolling"
-    check_page(page, name)
-    plan = LoadPlan(keys, value_bytes, rate, window, pause)
+    check_page(given["page"], name)
     with tempfile.TemporaryDirectory(prefix="flo-bench-sources-") as sources, told_in_a_sentence():
         before = _program("--from", former, Path(sources, "former"))
         founder = _program("--founded-by", founded_by, Path(sources, "founder")) or before
-        cluster = MeasuredCluster(FOUNDERS, partitions, directory, settings=setting)
+        cluster = _cluster(given)
         if founder is not None:
             cluster.programs = dict.fromkeys(cluster.client_ports, founder)
         with cluster:
-            _report(uvloop.run(run_rolling(cluster, plan, before)), name, json, page, plot)
+            _report(uvloop.run(run_rolling(cluster, _plan(given), before)), name, given)
+
+
+def _plan(given: _Given) -> LoadPlan:
+    return LoadPlan(
+        given["keys"], given["value_bytes"], given["rate"], given["window"], given["pause"]
+    )
+
+
+def _cluster(given: _Given) -> MeasuredCluster:
+    return MeasuredCluster(
+        FOUNDERS, given["partitions"], given["directory"], settings=given["setting"]
+    )
 
 
 def _program(option: str, name: str | None, directory: Path) -> Program | None:
@@ -157,16 +143,14 @@ def _program(option: str, name: str | None, directory: Path) -> Program | None:
         raise click.BadParameter(str(error), param_hint=option) from error
 
 
-def _report(
-    outcome: Outcome, name: str, json: Path | None, page: Path | None, plot: Path | None
-) -> None:
+def _report(outcome: Outcome, name: str, given: _Given) -> None:
     """Call it while the cluster exists: after an error its logs and data are kept."""
-    keep(json, [outcome])
+    keep(given["json"], [outcome])
     table = outcome_table(outcome)
     print("\n".join([table, *outcome["errors"]]))
-    if page:
+    if page := given["page"]:
         write_between_marks(page, name, table)
-    if plot:
+    if plot := given["plot"]:
         draw_outcome(outcome, plot)
     if not is_sound(outcome):
         raise click.ClickException("a write is lost, a read was wrong, or replicas differ")

@@ -1,5 +1,7 @@
 """Options that several commands share, and the cluster that they configure."""
 
+import math
+import os
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +16,8 @@ from bench.plot import CannotDrawError, check_can_draw
 from bench.report import PageError, check_marks
 from bench.results import header, save
 from bench.window import Window
+from flo._durations import amount_of
+from flo.cli.parameters import TAKES_UNITS
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]
@@ -21,6 +25,38 @@ _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]
 OUTSTANDING_MAX = 4_096
 VALUE_BYTES_MAX = 64 << 10
 _WINDOW = Window()
+
+
+class Seconds(click.FloatRange):
+    """A number of seconds, or a duration with units."""
+
+    def convert(
+        self, value: object, param: click.Parameter | None, ctx: click.Context | None
+    ) -> float:
+        try:
+            amount: float | None = float(str(value))
+        except ValueError:
+            amount = amount_of(str(value), 1000)
+        if amount is None or math.isnan(amount):
+            self.fail(f"{value!r} is no duration: give seconds, or a unit, as 5m", param, ctx)
+        return float(super().convert(amount, param, ctx))
+
+
+def seconds_option(
+    name: str, kind: Seconds, default: float | None, text: str
+) -> Callable[[_C], _C]:
+    return click.option(name, type=kind, default=default, metavar="S", help=f"{text} {TAKES_UNITS}")
+
+
+def together(*options: Callable[[_C], _C]) -> Callable[[_C], _C]:
+    """Several options as one, which the help lists in this order."""
+
+    def decorate(command: _C) -> _C:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
 
 
 def numbers(least: int, most: int) -> _Check:
@@ -60,6 +96,8 @@ def _writable(_ctx: click.Context, _param: click.Parameter, value: Path | None) 
     """Checked before the run, which takes long."""
     if value is not None and not value.parent.is_dir():
         raise click.BadParameter(f"there is no directory {value.parent}: make it first")
+    if value is not None and not os.access(value if value.exists() else value.parent, os.W_OK):
+        raise click.BadParameter(f"{value} cannot be written: give another file")
     return value
 
 
@@ -129,14 +167,14 @@ value_bytes_option = click.option(
     metavar="N",
     help="Of a value or payload, up to 65536.",
 )
+partitions_option = click.option(
+    "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
+)
 
 
 def cluster_options(command: _C) -> _C:
     """The options that `cluster_of` needs, and --json."""
-    command = place_options(command)
-    command = click.option(
-        "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
-    )(command)
+    command = partitions_option(place_options(command))
     return click.option(
         "--nodes", type=click.IntRange(1, 9), default=3, metavar="N", help="Usually 1, 3 or 5."
     )(command)
@@ -144,11 +182,13 @@ def cluster_options(command: _C) -> _C:
 
 def place_options(command: _C) -> _C:
     """The options of `cluster_options` except the cluster's size."""
-    options = (
+    return together(
         click.option(
             "--dir",
             "directory",
-            type=click.Path(exists=True, file_okay=False, path_type=Path),
+            type=click.Path(
+                exists=True, file_okay=False, writable=True, resolve_path=True, path_type=Path
+            ),
             metavar="DIR",
             help="Where the nodes keep their data meanwhile, on the disk that is to be measured;"
             " without it the system's directory for temporary files.",
@@ -161,35 +201,19 @@ def place_options(command: _C) -> _C:
             help="For the nodes, as in their environment; may be repeated.",
         ),
         json_option,
-    )
-    for option in reversed(options):
-        command = option(command)
-    return command
+    )(command)
 
 
 def window_options(command: _C, default: Window = _WINDOW) -> _C:
     """The options that `window_of` needs, and --repetitions."""
-    options = (
-        click.option(
-            "--seconds",
-            type=click.FloatRange(0, min_open=True),
-            default=default.seconds,
-            metavar="S",
-            help="Of a measured window.",
+    return together(
+        seconds_option(
+            "--seconds", Seconds(0, min_open=True), default.seconds, "Of a measured window."
         ),
         count_option,
-        click.option(
-            "--warmup",
-            type=click.FloatRange(0),
-            default=default.warmup_s,
-            metavar="S",
-            help="Seconds of load before it.",
-        ),
+        seconds_option("--warmup", Seconds(0), default.warmup_s, "Seconds of load before it."),
         repetitions_option,
-    )
-    for option in reversed(options):
-        command = option(command)
-    return command
+    )(command)
 
 
 def window_of(seconds: float, count: int | None, warmup: float) -> Window:
@@ -226,11 +250,12 @@ def cluster_of(
         yield cluster
 
 
-def keep(path: Path | None, rows: Sequence[object]) -> None:
-    """Writes the file for --json: the rows, and the options of the running command."""
+def keep(path: Path | None, rows: Sequence[object], **found: object) -> None:
+    """Writes the file for --json: the rows, and the options of the running command. `found` has
+    settings that are no options, or take their place."""
     if path is not None:
         ctx = click.get_current_context()
-        save(path, header(ctx.info_name or "", ctx.params), rows)
+        save(path, header(ctx.info_name or "", ctx.params | found), rows)
 
 
 def check_page(page: Path | None, name: str) -> None:

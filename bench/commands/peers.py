@@ -1,4 +1,4 @@
-"""`python -m bench peers`."""
+"""`flo bench peers`."""
 
 from itertools import product
 from pathlib import Path
@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from bench.beside import OPERATIONS, BesidePlan, Case, flo, run_beside
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
     chosen,
@@ -20,7 +21,7 @@ from bench.commands.options import (
 from bench.peers import PEERS, Peer
 
 
-@click.command("peers")
+@measurement("peers", "--operations put,get --outstanding 64")
 @click.option(
     "--systems",
     default="all",
@@ -63,11 +64,13 @@ def peers(
 ) -> None:
     """Measure Flo beside other systems.
 
-    etcd, NATS JetStream, RabbitMQ and Redis, as far as they are installed. Each is started here, in
-    its most durable form, and stopped again; bench/peers/README.md says how. Redis is a single
-    node, which replicates nothing: an upper bound.
+    etcd, NATS JetStream, RabbitMQ and Redis, as far as they are installed; of the others it says
+    how to get them. Each is started here, in its most durable form, and stopped again. Servers that
+    run already are left alone. Redis is a single node, which replicates nothing: an upper bound.
     """
     present = [PEERS[name] for name in systems if is_installed(PEERS[name])]
+    if not present:
+        complain("none of these systems is installed, so Flo is measured alone")
     plan = BesidePlan(
         (flo(nodes, partitions, setting), *present),
         tuple(Case(*each) for each in product(operations, outstanding)),

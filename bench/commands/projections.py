@@ -1,4 +1,4 @@
-"""`python -m bench projections`."""
+"""`flo bench projections`."""
 
 import asyncio
 from importlib.util import find_spec
@@ -8,6 +8,7 @@ import click
 import uvloop
 
 from bench.cluster_view import wait_until_settled
+from bench.commands.measurement import measurement
 from bench.commands.options import chosen, cluster_options, keep, told_in_a_sentence
 from bench.measured_cluster import MeasuredCluster
 from bench.tables import Tables
@@ -35,7 +36,7 @@ _SUBSCRIBERS = {"sockets": ("socket", 1), "SDK, one process": ("sdk", _SLOW)}
 _REBUILT = {"App": "app", "App, 1,000 states": "app-keys", "SDK": "sdk"}
 
 
-@click.command("projections")
+@measurement("projections", "--parts projections --events 5000")
 @click.option("--parts", default="all", callback=chosen(_PARTS), help=", ".join(_PARTS) + ".")
 @click.option("--events", type=click.IntRange(10), default=20_000, metavar="N", help="Of a rate.")
 @click.option("--outstanding", type=click.IntRange(1, 1024), default=64, metavar="N", help="Emits.")

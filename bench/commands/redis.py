@@ -1,4 +1,4 @@
-"""`python -m bench redis`."""
+"""`flo bench redis`."""
 
 import shutil
 from functools import partial
@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from bench.beside import BesidePlan, Case, run_beside
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     chosen,
     keep,
@@ -28,7 +29,7 @@ _CONNECTIONS_MAX = 1_000
 """Below the usual limit of open files."""
 
 
-@click.command("redis")
+@measurement("redis", "--operations set,get --outstanding 64")
 @click.option(
     "--systems",
     default="all",
@@ -41,7 +42,7 @@ _CONNECTIONS_MAX = 1_000
     default="all",
     metavar="NAME,...",
     callback=chosen(list(OPERATIONS)),
-    help=f"Some of {', '.join(OPERATIONS)}; docs/benchmarks.md explains them.",
+    help=f"Some of {', '.join(OPERATIONS)}.",
 )
 @click.option(
     "--outstanding",

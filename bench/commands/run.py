@@ -1,11 +1,14 @@
-"""`python -m bench run`."""
+"""`flo bench run`."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import cast
 
 import click
 import uvloop
+from click.core import ParameterSource
 
+from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
     VALUE_BYTES_MAX,
@@ -15,20 +18,29 @@ from bench.commands.options import (
     keep,
     numbers,
     picture_option,
+    told_in_a_sentence,
     window_of,
     window_options,
 )
 from bench.plot_rows import draw_rows
 from bench.rows import Clients, Row
 from bench.runner import RunPlan, run_plan
-from bench.workloads import WORKLOADS
+from bench.users_cluster import UsersCluster
+from bench.workloads import ON_KEYS, WORKLOADS, Measurable
+from flo.cli.settings import Settings, global_options, pass_settings
 
+_OF_OWN_NODES = {
+    "nodes": "--nodes",
+    "partitions": "--partitions",
+    "directory": "--dir",
+    "setting": "--setting",
+}
 _EPILOG = "\b\nOperations:\n" + "\n".join(
     f"  {name:<10} {text}" for name, text in WORKLOADS.items()
 )
 
 
-@click.command("run", epilog=_EPILOG)
+@measurement("run", "--operations all --json new.json", epilog=_EPILOG, takes_host=True)
 @click.option(
     "--operations",
     default="put,get",
@@ -69,6 +81,7 @@ _EPILOG = "\b\nOperations:\n" + "\n".join(
 @picture_option(
     "--plot", "Draw throughput, latency and cost over --outstanding, and throughput over time."
 )
+@global_options
 def run(
     *,
     operations: tuple[str, ...],
@@ -94,6 +107,11 @@ def run(
     shares the machine with them. `units` is that of the nodes by a loop that is timed around each
     repetition, so that machines and hours compare; `unit s` is what the loop took. `others` is how
     many cores something else used meanwhile: figures of a busy machine compare with nothing.
+
+    With the option --host it puts that cluster under full load instead of starting one; FLO_HOST
+    and --config never choose a cluster. It writes under a random prefix in the namespace flo-bench,
+    or that of --namespace, and deletes this data afterwards. Queues and streams need a key with the
+    right admin.
     """
     plan = RunPlan(
         operations,
@@ -104,15 +122,48 @@ def run(
         repetitions,
         window_of(seconds, count, warmup),
     )
+    settings = click.get_current_context().ensure_object(Settings)
+    if "client.host" in settings.flags:
+        rows = _on_users_cluster(plan, json)
+    else:
+        if settings.key_flags or settings.config_file or settings.flags.keys() - {"client.format"}:
+            raise click.UsageError(
+                "options of a client, such as a key, TLS or --config, are for a running cluster:"
+                " name it with --host, or leave them out"
+            )
+        with cluster_of(nodes, partitions, directory, setting) as cluster:
+            rows = _measure(cluster, plan, json)
+            memory = ", ".join(f"{mib:.0f}" for mib in cluster.private_mib())
+            print(f"private memory of the nodes afterwards: {memory} MiB")
+    if plot:
+        draw_rows([("", rows)], plot)
+
+
+def _measure(cluster: Measurable, plan: RunPlan, json: Path | None, **found: object) -> list[Row]:
     rows: list[Row] = []
 
     def complete(row: Row) -> None:
         rows.append(row)
-        keep(json, rows)
+        keep(json, rows, **found)
 
-    with cluster_of(nodes, partitions, directory, setting) as cluster:
-        uvloop.run(run_plan(cluster, plan, complete))
-        memory = ", ".join(f"{mib:.0f}" for mib in cluster.private_mib())
-        print(f"private memory of the nodes afterwards: {memory} MiB")
-    if plot:
-        draw_rows([("", rows)], plot)
+    uvloop.run(run_plan(cluster, plan, complete))
+    return rows
+
+
+@pass_settings
+def _on_users_cluster(settings: Settings, plan: RunPlan, json: Path | None) -> list[Row]:
+    ctx = click.get_current_context()
+    for name, option in _OF_OWN_NODES.items():
+        if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT:
+            raise click.UsageError(
+                f"{option} is for nodes that the bench starts: leave it out, or --host"
+            )
+    with (
+        told_in_a_sentence(),
+        UsersCluster(settings, needs_admin=not ON_KEYS.issuperset(plan.operations)) as cluster,
+    ):
+        if not cluster.reaches_all:
+            plan = replace(plan, clients=("spread",))
+        print(cluster.description(), flush=True)
+        shape = {"nodes": cluster.nodes, "partitions": cluster.partitions}
+        return _measure(cluster, plan, json, host=settings.host, **shape)

@@ -1,4 +1,4 @@
-"""`python -m bench runs` and `sleepers`."""
+"""`flo bench runs` and `sleepers`."""
 
 from pathlib import Path
 from typing import Unpack
@@ -6,14 +6,15 @@ from typing import Unpack
 import click
 
 from bench.commands.contests import Given, contest_options, hold_contest
-from bench.commands.options import cluster_of, cluster_options, keep
+from bench.commands.measurement import measurement
+from bench.commands.options import Seconds, cluster_of, cluster_options, keep, seconds_option
 from bench.runs.contest import WORKLOADS
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS
 from bench.window import Window
 
 
-@click.command("runs")
+@measurement("runs", "--systems flo,celery --workloads job")
 @contest_options(SYSTEMS, WORKLOADS, Window(3.0, 1.5))
 def runs(**given: Unpack[Given]) -> None:
     """Measure jobs and functions beside Celery and DBOS.
@@ -25,7 +26,7 @@ def runs(**given: Unpack[Given]) -> None:
     hold_contest(SYSTEMS, given, {})
 
 
-@click.command("sleepers")
+@measurement("sleepers", "--count 10000")
 @click.option(
     "--count",
     type=click.IntRange(1, 10_000_000),
@@ -33,18 +34,17 @@ def runs(**given: Unpack[Given]) -> None:
     metavar="N",
     help="Sleeping runs.",
 )
-@click.option(
+@seconds_option(
     "--idle",
-    type=click.FloatRange(0, 3600),
-    default=20.0,
-    metavar="S",
-    help="Seconds in which log entries are counted, with a worker and again without.",
+    Seconds(0, 3600),
+    20.0,
+    "Seconds in which log entries are counted, with a worker and again without.",
 )
-@click.option(
+@seconds_option(
     "--due-in",
-    type=click.FloatRange(0.1, 86_400),
-    metavar="S",
-    help="Seconds from the last start to the due time; estimated if not given.",
+    Seconds(0.1, 86_400),
+    None,
+    "Seconds from the last start to the due time; estimated if not given.",
 )
 @cluster_options
 def sleepers(

@@ -1,4 +1,4 @@
-"""`python -m bench scaling`."""
+"""`flo bench scaling`."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -7,7 +7,9 @@ from typing import TypeVar
 import click
 import uvloop
 
+from bench.commands.measurement import measurement
 from bench.commands.options import (
+    Seconds,
     check_page,
     count_option,
     keep,
@@ -15,6 +17,7 @@ from bench.commands.options import (
     page_option,
     picture_option,
     place_options,
+    seconds_option,
     told_in_a_sentence,
     window_of,
 )
@@ -42,7 +45,7 @@ def _points_options(command: _C) -> _C:
     return command
 
 
-@click.command("scaling")
+@measurement("scaling", "partitions --partitions 1,8,64")
 @click.argument(
     "dimensions", nargs=-1, type=click.Choice(list(DIMENSIONS)), metavar="[DIMENSION]..."
 )
@@ -62,27 +65,11 @@ def _points_options(command: _C) -> _C:
     help=f"Of each cluster; but {NODES_PARTITIONS} where nodes grow, 1 with long queues and"
     " streams.",
 )
-@click.option(
-    "--seconds",
-    type=click.FloatRange(0, min_open=True),
-    default=Window.seconds,
-    metavar="S",
-    help="Of a measured window.",
-)
+@seconds_option("--seconds", Seconds(0, min_open=True), Window.seconds, "Of a measured window.")
 @count_option
-@click.option(
-    "--warmup",
-    type=click.FloatRange(0),
-    default=Window.warmup_s,
-    metavar="S",
-    help="Seconds of load before it.",
-)
-@click.option(
-    "--idle",
-    type=click.FloatRange(0, min_open=True),
-    default=3.0,
-    metavar="S",
-    help="Seconds without load, to see what idle nodes use.",
+@seconds_option("--warmup", Seconds(0), Window.warmup_s, "Seconds of load before it.")
+@seconds_option(
+    "--idle", Seconds(0, min_open=True), 3.0, "Seconds without load, to see what idle nodes use."
 )
 @click.option(
     "--repetitions",

@@ -1,4 +1,4 @@
-"""`python -m bench workflows` and `workflow-costs`."""
+"""`flo bench workflows` and `workflow-costs`."""
 
 from pathlib import Path
 from typing import Unpack
@@ -7,7 +7,15 @@ import click
 import uvloop
 
 from bench.commands.contests import Given, contest_options, hold_contest
-from bench.commands.options import chosen, cluster_of, cluster_options, keep
+from bench.commands.measurement import measurement
+from bench.commands.options import (
+    Seconds,
+    chosen,
+    cluster_of,
+    cluster_options,
+    keep,
+    seconds_option,
+)
 from bench.progress import Progress
 from bench.window import Window
 from bench.workflows import deploys, waiting
@@ -17,7 +25,7 @@ from bench.workflows.workloads import STEPS_BY_WORKLOAD, WORKLOADS
 _PARTS = ("waiting", "deploys")
 
 
-@click.command("workflows")
+@measurement("workflows", "--systems flo --workloads steps")
 @contest_options(SYSTEMS, WORKLOADS, Window(2.0, 1.0))
 def workflows(**given: Unpack[Given]) -> None:
     """Measure workflow steps and events beside DBOS, Temporal and Restate.
@@ -41,7 +49,7 @@ def workflows(**given: Unpack[Given]) -> None:
     hold_contest(SYSTEMS, given, STEPS_BY_WORKLOAD)
 
 
-@click.command("workflow-costs")
+@measurement("workflow-costs", "--parts waiting --count 10000")
 @click.option(
     "--parts",
     default="all",
@@ -56,12 +64,11 @@ def workflows(**given: Unpack[Given]) -> None:
     metavar="N",
     help="Waiting workflows.",
 )
-@click.option(
+@seconds_option(
     "--idle",
-    type=click.FloatRange(0.1, 3600),
-    default=15.0,
-    metavar="S",
-    help="Seconds of an idle window, without these workflows and with them.",
+    Seconds(0.1, 3600),
+    15.0,
+    "Seconds of an idle window, without these workflows and with them.",
 )
 @click.option(
     "--kib",
@@ -73,13 +80,7 @@ def workflows(**given: Unpack[Given]) -> None:
 @click.option(
     "--rate", type=click.IntRange(200, 100_000), default=1000, metavar="N", help="Puts a second."
 )
-@click.option(
-    "--seconds",
-    type=click.FloatRange(0.1, 600),
-    default=3.0,
-    metavar="S",
-    help="Of a window of puts.",
-)
+@seconds_option("--seconds", Seconds(0.1, 600), 3.0, "Of a window of puts.")
 @click.option(
     "--rounds",
     type=click.IntRange(1, 100),

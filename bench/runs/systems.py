@@ -14,6 +14,7 @@ import uvloop
 
 from bench.apart import installed
 from bench.cluster_view import leader_of_database, wait_until_settled
+from bench.installation import ROOT
 from bench.local_cluster import free_ports
 from bench.measured_cluster import MeasuredCluster
 from bench.peers.peer import version_of
@@ -22,8 +23,6 @@ from bench.peers.servers import Servers
 from bench.runs import celery_program, dbos_program, flo_program
 from bench.runs.program import READY, Assignment
 from flo import __version__
-
-_ROOT = Path(__file__).parents[2]
 
 
 class Place(NamedTuple):
@@ -66,7 +65,8 @@ class System(NamedTuple):
 
     def launch(self, processes: Servers, given: Assignment) -> None:
         """Starts a worker or caller, and waits until it is ready. Installs packages if needed."""
-        paths = ":".join(map(str, (_ROOT, *map(installed, self.requirements))))
+        # Last, since an installed Flo has other versions of these packages beside it.
+        paths = ":".join(map(str, (*map(installed, self.requirements), ROOT)))
         # -S leaves out the packages beside this interpreter.
         python = [sys.executable, "-S"] if self.requirements else [sys.executable]
         command = ("env", f"PYTHONPATH={paths}", *python, "-m", self.module, json.dumps(given))

@@ -61,6 +61,12 @@ def _backup() -> click.Command:
     return backup_group
 
 
+def _bench() -> click.Command:
+    from flo.cli.bench import bench_group
+
+    return bench_group
+
+
 def _cluster() -> click.Command:
     from flo.cli.cluster import cluster_group
 
@@ -186,6 +192,7 @@ main.loaders = {
     "action": _action,
     "audit": _audit,
     "backup": _backup,
+    "bench": _bench,
     "cluster": _cluster,
     "completion": _completion,
     "doctor": _doctor,

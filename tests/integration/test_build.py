@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import zipfile
 from pathlib import Path
 
@@ -19,8 +20,8 @@ def sources(tmp_path):
     copy.mkdir()
     for name in ("pyproject.toml", "setup.py", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, copy)
-    for name in ("flo", "cluster"):
-        built = shutil.ignore_patterns("__pycache__", "*.so", "COMMIT")
+    for name in ("flo", "cluster", "bench"):
+        built = shutil.ignore_patterns("__pycache__", "*.so", "COMMIT", "results")
         shutil.copytree(ROOT / name, copy / name, ignore=built)
     return copy
 
@@ -85,6 +86,52 @@ def test_a_build_that_may_compile_does_without(sources):
     assert "flo: not compiled, since this is missing: a C compiler" in ended.stdout
     (wheel,) = (sources.parent / "wheels").iterdir()
     assert wheel.name.endswith("-py3-none-any.whl")
+    check_benches(wheel, sources)
+
+
+def check_benches(wheel, sources):
+    """They work without a checkout, in a directory with a user's modules of the same names."""
+    site, home = sources.parent / "site", sources.parent / "home"
+    with zipfile.ZipFile(wheel) as package:
+        package.extractall(site)
+    needed = {
+        each.relative_to(sources)
+        for each in sources.glob("bench/**/*")
+        if each.is_file() and each.suffix != ".md" and each.name != "counters.json"
+    }
+    assert Path("bench/chaos/power_shim.c") in needed
+    assert not [each for each in needed if not (site / each).exists()]
+    home.mkdir()
+    own = [home / f"{name}.py" for name in ("bench", "cluster", "flo", "tests")]
+    for module in own:
+        module.write_text("raise SystemExit('a module of the user was imported')")
+    # -S keeps the editable installation away. Nodes have it, but PYTHONPATH comes first.
+    path = os.pathsep.join((str(site), sysconfig.get_path("platlib")))
+    environment = {**os.environ, "PYTHONPATH": path, "HOME": str(home), "FLO_ACCESS": "required"}
+
+    def python(*words):
+        command = (sys.executable, "-S", "-P", *words)
+        return subprocess.run(
+            command, cwd=home, env=environment, capture_output=True, text=True, check=False
+        )
+
+    briefly = ("--count", "20", "--warmup", "0", "--repetitions", "1", "--keys", "100")
+    small = ("--nodes", "1", "--partitions", "1", "--clients", "leaders", "--outstanding", "1")
+    ran = python("-m", "flo", "bench", "run", "--operations", "put", *briefly, *small)
+    assert ran.returncode == 0, ran.stderr
+    assert "\nflo        put " in ran.stdout
+    refused = python("-m", "bench", "rolling", "--from", "HEAD")
+    assert refused.returncode == 2
+    assert "commits need a clone of the repository" in refused.stderr
+    program = (
+        "import sys, bench.chaos.run, bench.__main__, bench.installation as here\n"
+        "print(here.ROOT, here.cache_directory().parents[1])\n"
+        "print({'tests', 'pytest', 'matplotlib', 'ironflow'} & sys.modules.keys())"
+    )
+    environment.pop("XDG_CACHE_HOME", None)
+    loaded = python("-c", program)
+    assert loaded.stdout == f"{site} {home / '.cache' / 'flo'}\nset()\n", loaded.stderr
+    assert sorted(home.iterdir()) == own
 
 
 def test_an_unknown_way_to_build_is_refused(sources):

@@ -1,0 +1,30 @@
+"""The benches that need no clone of the repository."""
+
+from bench.commands.access import access
+from bench.commands.backup import backup
+from bench.commands.costs import client_cost, idle, queue_length
+from bench.commands.faults import endurance, failover, recovery
+from bench.commands.files import compare, plot
+from bench.commands.http import http
+from bench.commands.ironflow import ironflow
+from bench.commands.members import members, rolling
+from bench.commands.peers import peers
+from bench.commands.projections import projections
+from bench.commands.redis import redis
+from bench.commands.run import run
+from bench.commands.runs import runs, sleepers
+from bench.commands.scaling import scaling
+from bench.commands.workflows import workflow_costs, workflows
+
+COMMANDS = {
+    str(command.name): command
+    for command in (
+        *(run, compare, plot, peers, redis, http, access, runs, sleepers, workflows),
+        *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
+        *(backup, idle, client_cost, queue_length, scaling),
+    )
+}
+COUNTERS_ELSEWHERE = (
+    "`counters` runs the simulator of the tests, which is not installed: call"
+    " `python -m bench counters` in a clone of the repository"
+)

@@ -1,0 +1,82 @@
+"""`flo bench`: the commands of the package `bench`, which is imported on use."""
+
+from collections.abc import Mapping
+from importlib.util import find_spec
+from pathlib import Path
+
+import click
+
+from flo.cli.groups import Group
+from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED, need_server
+
+
+def need_benches() -> None:
+    """Exits if `import bench` or `import cluster` would find another module than that of Flo."""
+    need_server()
+    spec = find_spec("bench")
+    if spec is None:
+        problem = "the package `bench` is missing: install Flo again"
+    elif any(
+        Path(place, "local_cluster.py").exists() for place in spec.submodule_search_locations or ()
+    ):
+        return
+    else:
+        problem = (
+            f"`import bench` finds {spec.origin or 'a directory'}, not the benches of Flo. Rename"
+            " that module, or run Python where it is not found: `flo` and `python -P` leave out the"
+            " current directory"
+        )
+    click.echo(f"flo: {problem}", err=True)
+    raise SystemExit(EXIT_FAILED)
+
+
+class _Benches(Group):
+    """The list of commands in `flo --help` needs none of them."""
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        return sorted(_commands())
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        found = _commands().get(cmd_name)
+        if cmd_name == "counters" and not ctx.resilient_parsing:
+            from bench.commands.catalog import COUNTERS_ELSEWHERE
+
+            ctx.fail(COUNTERS_ELSEWHERE)
+        return found
+
+    def invoke(self, ctx: click.Context) -> object:
+        try:
+            return super().invoke(ctx)
+        except KeyboardInterrupt:
+            raise SystemExit(EXIT_INTERRUPTED) from None
+
+
+def _commands() -> Mapping[str, click.Command]:
+    need_benches()
+    from bench.commands.catalog import COMMANDS
+
+    return COMMANDS
+
+
+@click.group(
+    "bench", cls=_Benches, context_settings={"show_default": True, "max_content_width": 100}
+)
+def bench_group() -> None:
+    """Measure this machine, your cluster, or other systems.
+
+    Each bench starts its own nodes in a temporary directory, and stops them again. Only `run` takes
+    a running cluster, and only from the option --host.
+
+    \b
+    This machine, in half a minute:
+      flo bench run --clients leaders --outstanding 1,64 --repetitions 1
+    Your cluster, under full load; the data of the bench is deleted afterwards:
+      flo bench run --host db1:9000 --key-file ops.key
+    Beside etcd, NATS, RabbitMQ and Redis, as far as they are installed:
+      flo bench peers --operations put,get --outstanding 64
+    Before and after a change:
+      flo bench compare old.json new.json
+
+    \b
+    Example: flo bench run --operations all --json new.json
+    """
