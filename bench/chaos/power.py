@@ -1,13 +1,17 @@
-"""Power cuts: what a killed process had not synced is undone, all of it or parts.
+"""A disk that loses power, fills up or is lost. A power cut undoes what a killed process had not
+synced, all of it or parts.
 
 `power_shim.c` keeps the journal that this reads; its header says what is modelled.
 """
 
+import mmap
 import os
 import shutil
 import subprocess
+import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
@@ -21,22 +25,36 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _SOURCE = Path(__file__).with_name("power_shim.c")
-_HEADER = Struct("<c3xIQQQQ")
+_MARK = bytes.fromhex("f10c9d27b65ee348")
+_HEADER = Struct("<8xc3xIQQQQ")
 _SECTOR = 512
 _LOST = (1.0, 1.0, 0.5, 0.1)
 """How much of what was not synced a cut may take: mostly everything."""
 
 
+class NoShim(OSError):
+    """The library for faults of disks cannot be had on this machine."""
+
+
 def find_compiler() -> str | None:
     """A C compiler, if this machine has one."""
-    return shutil.which("gcc") or shutil.which("cc")
+    return shutil.which("gcc") or shutil.which("cc") or shutil.which("clang")
 
 
-def build_shim(compiler: str, directory: Path) -> Path:
-    """Compiles the library for LD_PRELOAD."""
-    library = directory / "power_shim.so"
-    flags = ("-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread")
-    subprocess.run([compiler, *flags, "-o", str(library), str(_SOURCE)], check=True)
+def build_shim(compiler: str, directory: Path, *more_flags: str) -> Path:
+    """Compiles the library for LD_PRELOAD. Raises NoShim."""
+    library = directory.absolute() / "power_shim.so"
+    if set(str(library)) & set(" :"):
+        raise NoShim(f"LD_PRELOAD cannot name {library}: use a folder without spaces and colons")
+    # Fortified headers define some of the functions that the library replaces.
+    flags = ("-shared", "-fPIC", "-O2", "-pthread", "-U_FORTIFY_SOURCE", *more_flags)
+    command = [compiler, *flags, "-o", str(library), str(_SOURCE), "-ldl"]
+    done = subprocess.run(command, check=False, capture_output=True, text=True, errors="replace")
+    if done.returncode:
+        raise NoShim(
+            f"{compiler} cannot build {_SOURCE.name}, which needs Linux and the headers of glibc"
+            f" (libc6-dev or glibc-devel):\n{done.stderr.strip()[:1000]}"
+        )
     return library
 
 
@@ -59,6 +77,18 @@ class Record:
     text: list[str]
     data: bytes
 
+    @property
+    def synced_with(self) -> set[int]:
+        """The inodes whose syncs make this change durable."""
+        if self.kind in "WT":
+            return {self.inode}
+        return {self.a, self.b} if self.kind == "R" else {self.a}
+
+    @property
+    def grave(self) -> str:
+        """The name in the graveyard of what this change has removed or replaced, if anything."""
+        return self.text[-1] if self.kind in "UR" else ""
+
 
 @dataclass
 class Loss:
@@ -73,20 +103,26 @@ class Loss:
 
 
 class PowerDisk:
-    """The data directory of one node, with a power switch."""
+    """The data directory of one node, with switches for power and space."""
 
     def __init__(self, library: Path, root: Path) -> None:
         self._library = library
-        self._root = root.absolute()
-        side = root.with_name(f"{root.name}.power")
+        self._root = root.resolve()
+        side = self._root.with_name(f"{root.name}.power")
         self._journal = side / "journal"
         self._graveyard = side / "graveyard"
         self._boot_id = side / "boot_id"
+        self._lies = side / "lies"
+        self._full = side / "full"
         # The name of the data directory itself is nothing that the node syncs.
         for folder in (self._root, self._graveyard):
             folder.mkdir(parents=True)
         self._boot_id.write_text("first boot\n")
-        self._lies = side / "lies"
+        self._lock = threading.Lock()
+        self._read_to = 0
+        self._unsynced: defaultdict[int, list[Record]] = defaultdict(list)
+        """Of the journal up to `_read_to`, by the inode whose sync they wait for."""
+        self._graves: set[str] = set()
 
     def environment(self) -> dict[str, str]:
         """What the node's process needs."""
@@ -98,43 +134,106 @@ class PowerDisk:
             "POWER_GRAVEYARD": str(self._graveyard),
             "POWER_BOOT_ID": str(self._boot_id),
             "POWER_LIES": str(self._lies),
+            "POWER_FULL": str(self._full),
         }
 
     def lie(self) -> None:
         """From now on the disk says that it has synced what it has not, and a cut takes all."""
         self._lies.touch()
 
+    def fill(self, *, copies_on_write: bool) -> None:
+        """Until `free`, nothing can be created or grow. A file system that copies on write, as
+        Btrfs and ZFS do, cannot overwrite what was synced either."""
+        new = self._full.with_suffix(".new")
+        new.write_text("c" if copies_on_write else "g")
+        new.replace(self._full)
+
+    @property
+    def refused(self) -> int:
+        """How many changes have failed since `fill`, while the disk is full."""
+        return self._full.stat().st_size - 1
+
+    def free(self) -> None:
+        """The disk has space again."""
+        self._full.unlink(missing_ok=True)
+
+    def wipe(self) -> None:
+        """With the process dead, an empty disk takes the place of this one."""
+        with self._lock:
+            self.free()
+            _empty(self._root)
+            self._forget()
+
     def before_start(self) -> None:
-        """Drops a record that a killed process had begun: its change was not made."""
-        if self._journal.exists():
-            whole = 0
-            for record, end in read_journal(self._journal, with_data=False):
-                assert record.offset == whole
-                whole = end
-            os.truncate(self._journal, whole)
+        """What a former process has not synced stays at risk."""
+        self.tidy()
+
+    def tidy(self) -> None:
+        """Frees the space of the journal, and of removed files that no cut can bring back. The
+        node may run meanwhile. Blocks for about a millisecond per second since the last call."""
+        with self._lock:
+            self._read_on()
+            while gone := self._graves - {each.grave for each in self._records()}:
+                self._graves -= gone
+                for name in gone:
+                    self._clear_grave(self._graveyard / name)
+            if self._read_to >= mmap.PAGESIZE:
+                _punch_hole(self._journal, self._read_to - self._read_to % mmap.PAGESIZE)
 
     def cut(self, rng: Random) -> Loss:
         """The power fails, and comes back: with the process dead, undoes what was not synced."""
         loss = Loss()
         if self._lies.exists():
             rng = LosesAll(rng.random())
-        if self._journal.exists():
-            records = [record for record, _ in read_journal(self._journal)]
-            _undo_writes(self._unsynced_writes(records), self._paths(), rng, loss)
-            self._undo_names(_unsynced_names(records), rng, loss)
-            self._journal.unlink()
-        shutil.rmtree(self._graveyard)
-        self._graveyard.mkdir()
+        with self._lock:
+            self._read_on()
+            writes = {
+                inode: records
+                for inode, records in self._unsynced.items()
+                if records[0].kind in "WT"
+            }
+            _undo_writes(writes, self._paths(), rng, loss)
+            self._undo_names([each for each in self._records() if each.kind in "CRU"], rng, loss)
+            self._forget()
         self._boot_id.write_text(f"{UUID(int=rng.getrandbits(128))}\n")
         return loss
 
-    def _unsynced_writes(self, records: list[Record]) -> dict[int, list[Record]]:
-        synced = _synced(records)
-        found: defaultdict[int, list[Record]] = defaultdict(list)
-        for each in records:
-            if each.kind in "WT" and each.offset >= synced[each.inode]:
-                found[each.inode].append(each)
-        return found
+    def _read_on(self) -> None:
+        if not self._journal.exists():
+            return
+        unsynced = self._unsynced
+        for record, end in read_journal(self._journal, self._read_to):
+            self._read_to = end
+            if record.kind == "S":
+                waiting = unsynced.pop(record.inode, [])
+                if later := [each for each in waiting if each.offset >= record.a]:
+                    unsynced[record.inode] = later
+                continue
+            if record.kind == "C":  # The inode may have been another file's.
+                unsynced.pop(record.inode, None)
+            if record.grave:
+                self._graves.add(record.grave)
+            for inode in record.synced_with:
+                unsynced[inode].append(record)
+
+    def _records(self) -> list[Record]:
+        """The changes that no sync covers, in their order."""
+        found = {each.offset: each for records in self._unsynced.values() for each in records}
+        return [found[offset] for offset in sorted(found)]
+
+    def _clear_grave(self, path: Path) -> None:
+        with suppress(FileNotFoundError):  # The process was killed before the change.
+            found, is_folder = path.lstat(), path.is_dir()
+            if is_folder or found.st_nlink == 1:
+                self._unsynced.pop(found.st_ino, None)
+            (path.rmdir if is_folder else path.unlink)()
+
+    def _forget(self) -> None:
+        self._journal.unlink(missing_ok=True)
+        _empty(self._graveyard)
+        self._read_to = 0
+        self._unsynced.clear()
+        self._graves.clear()
 
     def _undo_names(self, records: list[Record], rng: Random, loss: Loss) -> None:
         """The file system's journal keeps the order of such changes: some last ones are lost."""
@@ -155,17 +254,20 @@ class PowerDisk:
                 return False
             name.rename(self._graveyard / f"created-{record.offset}")
             return True
+        grave = self._graveyard / record.grave
         if record.kind == "U":
-            if name.exists():
+            if name.exists() or not grave.exists():
                 return False
-            name.hardlink_to(self._graveyard / record.text[1])
+            grave.rename(name)
             return True
+        if record.b not in paths:
+            return False
         target = paths[record.b] / record.text[1]
         if _inode(target) != record.inode or name.exists():
             return False
         target.rename(name)
-        if record.text[2]:
-            target.hardlink_to(self._graveyard / record.text[2])
+        if record.grave:
+            grave.rename(target)
         return True
 
     def _paths(self) -> dict[int, Path]:
@@ -179,40 +281,35 @@ class PowerDisk:
         return found
 
 
-def read_journal(journal: Path, *, with_data: bool = True) -> Iterator[tuple[Record, int]]:
-    """Every whole record, and where it ends."""
-    size = journal.stat().st_size
-    with journal.open("rb") as file:
-        offset = 0
-        while offset + _HEADER.size <= size:
-            kind, text_bytes, data_bytes, inode, a, b = _HEADER.unpack(file.read(_HEADER.size))
-            end = offset + _HEADER.size + text_bytes + data_bytes
-            if end > size:
-                return
-            text = file.read(text_bytes).decode().split("/")
-            data = file.read(data_bytes) if with_data else b""
-            file.seek(end)
-            yield Record(kind.decode(), offset, inode, a, b, text, data), end
-            offset = end
+def read_journal(journal: Path, start: int = 0) -> Iterator[tuple[Record, int]]:
+    """Every whole record from `start` on, and where it ends. One that a killed process had begun
+    is left out: its change was not made."""
+    if journal.stat().st_size <= start:
+        return
+    with journal.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as view:
+        following = view.find(_MARK, start)
+        while (offset := following) >= 0:
+            following = view.find(_MARK, offset + 1)
+            limit = len(view) if following < 0 else following
+            text_at = offset + _HEADER.size
+            if text_at > limit:
+                continue
+            kind, text_bytes, data_bytes, inode, a, b = _HEADER.unpack(view[offset:text_at])
+            data_at = text_at + text_bytes
+            if (end := data_at + data_bytes) <= limit:
+                text = os.fsdecode(view[text_at:data_at]).split("/")
+                yield Record(kind.decode(), offset, inode, a, b, text, view[data_at:end]), end
 
 
-def _synced(records: list[Record]) -> defaultdict[int, int]:
-    """Up to which offset of the journal the changes of each file, or directory, are durable."""
-    synced: defaultdict[int, int] = defaultdict(int)
-    for each in records:
-        if each.kind == "S":
-            synced[each.inode] = max(synced[each.inode], each.a)
-    return synced
+def _punch_hole(path: Path, length: int) -> None:
+    """Frees the first bytes of a file, if its file system can. All offsets stay as they are."""
+    with path.open("r+b") as file, suppress(OSError), mmap.mmap(file.fileno(), length) as view:
+        view.madvise(mmap.MADV_REMOVE)
 
 
-def _unsynced_names(records: list[Record]) -> list[Record]:
-    synced = _synced(records)
-    found: list[Record] = []
-    for each in records:
-        folders = {"C": [each.a], "U": [each.a], "R": [each.a, each.b]}.get(each.kind, [])
-        if any(each.offset >= synced[folder] for folder in folders):
-            found.append(each)
-    return found
+def _empty(folder: Path) -> None:
+    shutil.rmtree(folder)
+    folder.mkdir()
 
 
 def _inode(path: Path) -> int | None:

@@ -1,16 +1,21 @@
 /* What a power cut would leave of the files that a process writes: loaded with LD_PRELOAD.
  *
  * Before each change below POWER_ROOT this library appends to POWER_JOURNAL what is needed to undo
- * it, and after each sync which changes that sync made durable. Nothing is changed in what the
- * process itself sees. When it was killed, power.py undoes what no sync covers: all of it, or parts.
+ * it, and after each sync which changes that sync made durable. When the process was killed,
+ * power.py undoes what no sync covers: all of it, or parts.
  *
  * Modelled: write, pwrite, writev, ftruncate, O_TRUNC and sendfile on regular files, by blocks; new
- * files and directories, rename and unlink, durable only once their directory is synced; fsync and
- * fdatasync, which make durable what was written before they began. The boot id that the process
+ * files and directories, rename, unlink and rmdir, durable only once their directory is synced; fsync
+ * and fdatasync, which make durable what was written before they began. The boot id that the process
  * reads is the text of POWER_BOOT_ID. While there is a file POWER_LIES no sync makes anything durable.
  *
+ * While there is a file POWER_FULL the disk is full: statvfs tells of no free block, and new files,
+ * new directories and growth (but by ftruncate, which takes no block) fail with ENOSPC. If that file
+ * begins with "c" the file system copies on write, so a block that was not written since the last sync
+ * cannot be overwritten either. Each refusal appends a byte to that file.
+ *
  * Not modelled, and aborted on when met below POWER_ROOT: O_SYNC and O_DSYNC, pwritev, shared
- * writable mappings (but LMDB's lock file and SQLite's -shm, which are no data), rmdir, truncate,
+ * writable mappings (but LMDB's lock file and SQLite's -shm, which are no data), truncate,
  * link, fallocate, copy_file_range. Not seen at all: descriptors duplicated with dup, stdio, io_uring.
  *
  * A block (4 KiB) is kept once between two syncs of its file: of several writes to it only what was
@@ -18,6 +23,8 @@
  * that the files can be put back as they were before any operation. Sectors (512 bytes) are never torn.
  */
 #define _GNU_SOURCE
+#include <dirent.h>
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -29,6 +36,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -37,8 +45,11 @@
 #define FDS 65536
 #define FILES 4096
 
+/* Begins each record, as a process may be killed within one while another process goes on. */
+static const char MARK[8] = "\xf1\x0c\x9d\x27\xb6\x5e\xe3\x48";
+
 struct record { /* read by power.py: little endian, then `text` and `data` bytes */
-    char kind;  /* W write, T truncate, S sync, C create, R rename, U unlink */
+    char kind;  /* W write, T truncate, S sync, C create, R rename, U unlink or rmdir */
     char padding[3];
     uint32_t text;
     uint64_t data, inode, a, b;
@@ -51,7 +62,8 @@ struct file { /* the blocks of a file that were kept since its last sync */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static const char *root, *graveyard, *boot_id, *lies;
+static const char *root, *graveyard, *boot_id, *lies, *full_switch;
+static pid_t owner; /* of this memory, which a child of vfork shares */
 static size_t root_length;
 static int journal = -1;
 static int keeps_every;
@@ -65,14 +77,20 @@ static void die(const char *what) {
     abort();
 }
 
+static void own(void) { owner = getpid(); }
+
 __attribute__((constructor)) static void start(void) {
     const char *path = getenv("POWER_JOURNAL");
     root = getenv("POWER_ROOT");
     graveyard = getenv("POWER_GRAVEYARD");
     boot_id = getenv("POWER_BOOT_ID");
     lies = getenv("POWER_LIES");
+    full_switch = getenv("POWER_FULL");
     keeps_every = getenv("POWER_EVERY") != NULL;
-    if (!path || !root || !graveyard || !boot_id || !lies) die("POWER_... is not set");
+    if (!path || !root || !graveyard || !boot_id || !lies || !full_switch)
+        die("POWER_... is not set");
+    own();
+    pthread_atfork(NULL, NULL, own);
     root_length = strlen(root);
     journal = syscall(SYS_openat, AT_FDCWD, path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (journal < 0) die(path);
@@ -94,14 +112,19 @@ static int path_of(int fd, char *out) {
     return 1;
 }
 
+/* Symbolic links are resolved, but for the last name. Empty if its directory does not exist. */
 static void absolute(int directory, const char *path, char *out) {
-    if (path[0] == '/') {
-        snprintf(out, PATH_MAX, "%s", path);
-        return;
-    }
-    if (directory == AT_FDCWD ? !getcwd(out, PATH_MAX) : !path_of(directory, out)) die(path);
-    size_t length = strlen(out);
-    snprintf(out + length, PATH_MAX - length, "/%s", path);
+    char given[PATH_MAX + 32];
+    if (path[0] == '/') snprintf(given, sizeof given, "/%s", path);
+    else if (directory == AT_FDCWD) snprintf(given, sizeof given, "./%s", path);
+    else snprintf(given, sizeof given, "/proc/self/fd/%d/%s", directory, path);
+    for (size_t end = strlen(given); end > 2 && given[end - 1] == '/';) given[--end] = 0;
+    char *name = strrchr(given, '/');
+    *name++ = 0;
+    if (realpath(given, out) && strlen(out) + strlen(name) + 1 < PATH_MAX)
+        strcat(strcat(out, "/"), name);
+    else
+        out[0] = 0;
 }
 
 static uint64_t inode_at(const char *path) {
@@ -129,26 +152,27 @@ static uint64_t inode_of(int fd) { return fd >= 0 && fd < FDS ? inodes[fd] : 0; 
 /* --- the journal --- */
 
 static void append(struct record record, const char *text, const void *data) {
-    struct iovec parts[3] = {
-        {&record, sizeof record}, {(void *)text, record.text}, {(void *)data, record.data}};
-    ssize_t whole = sizeof record + record.text + record.data;
-    if (syscall(SYS_writev, journal, parts, 3) != whole) die("journal");
+    struct iovec parts[4] = {{(void *)MARK, sizeof MARK},
+                             {&record, sizeof record},
+                             {(void *)text, record.text},
+                             {(void *)data, record.data}};
+    ssize_t whole = sizeof MARK + sizeof record + record.text + record.data;
+    if (syscall(SYS_writev, journal, parts, 4) != whole) die("journal");
 }
 
 static uint64_t journal_end(void) { return syscall(SYS_lseek, journal, 0, SEEK_END); }
 
-static struct file *file_with(uint64_t inode) {
-    for (int i = 0; i < FILES; i++) {
-        if (!files[i].inode) files[i].inode = inode;
-        if (files[i].inode == inode) return &files[i];
-    }
-    die("too many files");
-    return NULL;
+static void forget_blocks(uint64_t inode) {
+    struct file *file = &files[inode % FILES];
+    if (file->inode == inode && file->kept) memset(file->kept, 0, file->blocks);
 }
 
-static void forget_blocks(uint64_t inode) {
-    struct file *file = file_with(inode);
-    if (file->kept) memset(file->kept, 0, file->blocks);
+/* A file may take the place of another, whose blocks are then merely kept once more. */
+static struct file *file_with(uint64_t inode) {
+    struct file *file = &files[inode % FILES];
+    if (file->inode != inode) forget_blocks(file->inode);
+    file->inode = inode;
+    return file;
 }
 
 /* Blocks first to last of a file of that size, as they are now. */
@@ -186,6 +210,53 @@ static void before_write(int fd, uint64_t offset, uint64_t length) {
     }
 }
 
+/* --- a full disk --- */
+
+/* Whether a change is refused; errno is set then. One that only `copies` takes no new block unless
+ * the file system copies on write. */
+static int lacks_space(int grows, int copies) {
+    char kind = 0;
+    if (!grows && !copies) return 0;
+    int fd = syscall(SYS_openat, AT_FDCWD, full_switch, O_RDWR | O_APPEND | O_CLOEXEC);
+    if (fd < 0) return 0;
+    int refused = grows || (syscall(SYS_pread64, fd, &kind, 1L, 0L) == 1 && kind == 'c');
+    if (refused) syscall(SYS_write, fd, "!", 1L);
+    syscall(SYS_close, fd);
+    if (refused) errno = ENOSPC;
+    return refused;
+}
+
+static int lacks_space_to_write(int fd, uint64_t offset, uint64_t length) {
+    struct file *file = file_with(inodes[fd]);
+    uint64_t last = (offset + length - 1) / BLOCK;
+    int copies = 0;
+    for (uint64_t block = offset / BLOCK; block <= last && !copies; block++)
+        copies = block >= file->blocks || !file->kept[block];
+    return lacks_space(last * BLOCK >= size_of(fd), copies);
+}
+
+static int lacks_space_to_create(int directory, const char *path) {
+    char full[PATH_MAX];
+    absolute(directory, path, full);
+    return below_root(full) && !inode_at(full) && lacks_space(1, 0);
+}
+
+static int is_full_at(const char *path) {
+    char full[PATH_MAX];
+    return inode_at(full_switch) && realpath(path, full) && below_root(full);
+}
+
+#define STATVFS(name) \
+    int name(const char *path, struct name *told) { \
+        int (*real)(const char *, struct name *) = dlsym(RTLD_NEXT, #name); \
+        int result = real(path, told); \
+        if (!result && is_full_at(path)) told->f_bfree = told->f_bavail = 0; \
+        return result; \
+    }
+
+STATVFS(statvfs)
+STATVFS(statvfs64)
+
 /* --- writing --- */
 
 static ssize_t written(int fd, uint64_t offset, uint64_t length, long call, ...) {
@@ -196,8 +267,11 @@ static ssize_t written(int fd, uint64_t offset, uint64_t length, long call, ...)
     va_end(list);
     if (!inode_of(fd) || !length) return syscall(call, fd, x, y, z);
     pthread_mutex_lock(&lock);
-    before_write(fd, offset, length);
-    ssize_t result = syscall(call, fd, x, y, z);
+    ssize_t result = -1;
+    if (!lacks_space_to_write(fd, offset, length)) {
+        before_write(fd, offset, length);
+        result = syscall(call, fd, x, y, z);
+    }
     pthread_mutex_unlock(&lock);
     return result;
 }
@@ -229,8 +303,10 @@ ssize_t writev(int fd, const struct iovec *parts, int count) {
 ssize_t sendfile(int out, int in, off_t *offset, size_t count) {
     struct stat source;
     uint64_t length = count;
-    if (inode_of(out) && !fstat(in, &source) && length > (uint64_t)source.st_size)
-        length = source.st_size + 1;
+    if (inode_of(out) && !fstat(in, &source)) {
+        off_t left = source.st_size - (offset ? *offset : syscall(SYS_lseek, in, 0L, SEEK_CUR));
+        if (length > (uint64_t)left) length = left;
+    }
     return written(out, position(out), length, SYS_sendfile, (long)in, (long)offset, (long)count);
 }
 
@@ -282,6 +358,7 @@ static int opened(int directory, const char *path, int flags, mode_t mode) {
     char full[PATH_MAX];
     struct stat found;
     if (!strcmp(path, "/proc/sys/kernel/random/boot_id")) path = boot_id;
+    if (flags & O_CREAT && lacks_space_to_create(directory, path)) return -1;
     pthread_mutex_lock(&lock);
     int was_there = !(flags & O_CREAT) || !fstatat(directory, path, &found, 0);
     int fd = syscall(SYS_openat, directory, path, flags & ~O_TRUNC, mode);
@@ -310,7 +387,7 @@ static int opened(int directory, const char *path, int flags, mode_t mode) {
 
 #define MODE(flags) \
     mode_t mode = 0; \
-    if (flags & O_CREAT) { \
+    if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) { \
         va_list list; \
         va_start(list, flags); \
         mode = va_arg(list, mode_t); \
@@ -323,18 +400,36 @@ int openat(int at, const char *path, int flags, ...) { MODE(flags) return opened
 int openat64(int at, const char *path, int flags, ...) { MODE(flags) return opened(at, path, flags, mode); }
 
 int close(int fd) {
-    if (fd >= 0 && fd < FDS) inodes[fd] = 0;
+    if (inode_of(fd) && getpid() == owner) inodes[fd] = 0;
     return syscall(SYS_close, fd);
 }
 
-/* A file that loses its name keeps another one, so that its inode is neither gone nor used again. */
-static void bury(const char *path, char *grave) {
-    char full[PATH_MAX];
+/* What loses its name gets another one, so that its inode is neither gone nor used again. */
+static void find_grave(char *grave, char *full) {
     do {
         snprintf(grave, 64, "%d-%lu", getpid(), (unsigned long)graves++);
-        snprintf(full, sizeof full, "%s/%s", graveyard, grave);
+        snprintf(full, PATH_MAX, "%s/%s", graveyard, grave);
     } while (inode_at(full));
+}
+
+static void bury(const char *path, char *grave) {
+    char full[PATH_MAX];
+    find_grave(grave, full);
     if (syscall(SYS_linkat, AT_FDCWD, path, AT_FDCWD, full, 0)) die(full);
+}
+
+static int is_directory(const char *path) {
+    struct stat found;
+    return !fstatat(AT_FDCWD, path, &found, AT_SYMLINK_NOFOLLOW) && S_ISDIR(found.st_mode);
+}
+
+static int is_empty_directory(const char *path) {
+    DIR *listing = is_directory(path) ? opendir(path) : NULL;
+    int count = 0;
+    if (!listing) return 0;
+    while (count <= 2 && readdir(listing)) count++;
+    closedir(listing);
+    return count <= 2; /* "." and ".." */
 }
 
 int renameat(int from_at, const char *from, int to_at, const char *to) {
@@ -358,16 +453,22 @@ int renameat(int from_at, const char *from, int to_at, const char *to) {
 int rename(const char *from, const char *to) { return renameat(AT_FDCWD, from, AT_FDCWD, to); }
 
 int unlinkat(int at, const char *path, int flags) {
-    char full[PATH_MAX], grave[64], text[PATH_MAX];
+    char full[PATH_MAX], grave[64], buried[PATH_MAX], text[PATH_MAX];
     absolute(at, path, full);
-    uint64_t inode = inode_at(full);
-    if (!below_root(full) || !inode) return syscall(SYS_unlinkat, at, path, flags);
-    if (flags & AT_REMOVEDIR) die("rmdir is not modelled");
+    if (!below_root(full)) return syscall(SYS_unlinkat, at, path, flags);
     pthread_mutex_lock(&lock);
-    bury(full, grave);
-    int length = snprintf(text, sizeof text, "%s/%s", name_of(full), grave);
-    append((struct record){'U', {0}, length, 0, inode, parent_of(full), 0}, text, NULL);
-    int result = syscall(SYS_unlinkat, at, path, flags);
+    uint64_t inode = inode_at(full);
+    int is_rmdir = flags & AT_REMOVEDIR;
+    int succeeds = inode && (is_rmdir ? is_empty_directory(full) : !is_directory(full));
+    if (succeeds) {
+        if (is_rmdir) find_grave(grave, buried);
+        else bury(full, grave);
+        int length = snprintf(text, sizeof text, "%s/%s", name_of(full), grave);
+        append((struct record){'U', {0}, length, 0, inode, parent_of(full), 0}, text, NULL);
+    }
+    /* A directory cannot have two names. */
+    int result = succeeds && is_rmdir ? syscall(SYS_renameat2, at, path, AT_FDCWD, buried, 0)
+                                      : syscall(SYS_unlinkat, at, path, flags);
     pthread_mutex_unlock(&lock);
     return result;
 }
@@ -377,6 +478,7 @@ int rmdir(const char *path) { return unlinkat(AT_FDCWD, path, AT_REMOVEDIR); }
 
 int mkdirat(int at, const char *path, mode_t mode) {
     char full[PATH_MAX];
+    if (lacks_space_to_create(at, path)) return -1;
     absolute(at, path, full);
     pthread_mutex_lock(&lock);
     int result = syscall(SYS_mkdirat, at, path, mode), error = errno;
@@ -423,7 +525,7 @@ int fallocate(int fd, int mode, off_t offset, off_t length) {
 /* Modelled as an ftruncate that makes the file longer. */
 int posix_fallocate(int fd, off_t offset, off_t length) {
     int grows = inode_of(fd) && size_of(fd) < (uint64_t)(offset + length);
-    if (grows && ftruncate(fd, offset + length)) return errno;
+    if (grows && (lacks_space(1, 0) || ftruncate(fd, offset + length))) return errno;
     return syscall(SYS_fallocate, fd, 0, offset, length) ? errno : 0;
 }
 

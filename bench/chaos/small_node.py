@@ -1,17 +1,19 @@
 """`python -m bench.chaos.small_node`: `flo node`, but with a small log.
 
 Its segments are switched, its snapshots taken and sent, every few seconds instead of every few
-hours: in every run. It logs what it does.
+hours: in every run. It logs what it does, and may have one of `defects`.
 """
 
 import argparse
 import logging
 import sys
 
+from bench.chaos import defects
 from cluster.config import Limits, NodeConfig
 from cluster.process import run
 from cluster.storage.wal_config import WalConfig
 
+_LOG = logging.getLogger("flo.node")
 _LIMITS = Limits(
     value_bytes_max=64 << 10, batch_bytes_max=64 << 10, log_bytes_max=384 << 10, takeover_wait_s=0.5
 )
@@ -30,8 +32,15 @@ def main() -> int:
         parser.add_argument(name)
     for name in ("--partitions", "--ironflow-port"):
         parser.add_argument(name, type=int)
+    parser.add_argument("--defect", choices=defects.DEFECTS)
     given = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    if given.defect:
+        try:
+            defects.plant(given.defect)
+        except ValueError as error:
+            parser.error(str(error))
+        _LOG.warning("this node has the planted defect %s", given.defect)
     founding = {"members": given.cluster, "partition_count": given.partitions}
     config = NodeConfig(
         given.data_dir,

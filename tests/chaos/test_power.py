@@ -1,15 +1,26 @@
 """What a power cut takes, and what it must leave, with small programs instead of nodes."""
 
 import subprocess
+import sys
 from pathlib import Path
 from random import Random
 
 import pytest
 
-from bench.chaos.power import LosesAll, PowerDisk
+from bench.chaos.power import LosesAll, NoShim, PowerDisk, build_shim, find_compiler
 from cluster.storage.wal_format import segment_name
 from tests.chaos.conftest import Execute
 from tests.old_release import ROOT
+
+FAILS = """
+import errno, shutil
+
+def fails(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return error.errno
+"""
 
 
 def names(tmp_path: Path) -> set[str]:
@@ -129,3 +140,104 @@ def test_a_cut_is_another_boot(execute: Execute, disk: PowerDisk) -> None:
 def test_what_is_not_modelled_ends_the_program(execute: Execute) -> None:
     with pytest.raises(subprocess.CalledProcessError):
         execute("write('a', 0, b'x'); os.link('a', 'b')")
+
+
+def test_a_removed_directory_comes_back_until_its_parent_is_synced(tmp_path, disk, execute):
+    execute("os.mkdir('d'); sync_directory(); os.chdir('d'); write('a', 0, b'a'); sync_directory()")
+    execute(
+        FAILS + "assert fails(os.rmdir, 'd') == errno.ENOTEMPTY\n"
+        "assert fails(os.rmdir, 'd/a') == errno.ENOTDIR\n"
+        "assert fails(os.remove, 'd') == errno.EISDIR\n"
+        "shutil.rmtree('d'); os.mkdir('d/'); write('d/a', 0, b'another')"
+    )
+    disk.tidy()
+    disk.cut(LosesAll(0))
+    assert (tmp_path / "data/d/a").read_bytes() == b"a"
+    execute("import shutil; shutil.rmtree('d'); sync_directory()")
+    disk.cut(LosesAll(0))
+    assert names(tmp_path) == set()
+
+
+def test_thousands_of_files_leave_nothing_behind(tmp_path, disk, execute):
+    """More than the shim's table has places. Later files get their inodes, and none of their
+    unsynced writes."""
+    execute("write('kept', 0, b'old'); sync_directory(); write('kept', 0, b'new', sync=False)")
+    execute(
+        "import shutil; os.mkdir('d')\n"
+        "for number in range(4200): write(f'd/{number}', 0, b'x', sync=False)\n"
+        "shutil.rmtree('d'); sync_directory()"
+    )
+    disk.tidy()
+    side = tmp_path / "data.power"
+    assert not list((side / "graveyard").iterdir())
+    journal = (side / "journal").stat()
+    assert journal.st_blocks * 512 < journal.st_size / 4
+    execute("for name in 'abc': write(name, 0, b'synced')\nsync_directory()")
+    assert disk.cut(LosesAll(0)).unsynced == 1
+    found = {path.name: path.read_bytes() for path in (tmp_path / "data").iterdir()}
+    assert found == {"kept": b"old", **dict.fromkeys("abc", b"synced")}
+
+
+def test_a_record_that_is_cut_short_hides_no_later_one(tmp_path, disk, execute):
+    """An engine is killed while its node goes on."""
+    execute("write('a', 0, b'o' * 4096); sync_directory(); write('a', 0, b'o', sync=False)")
+    journal = tmp_path / "data.power/journal"
+    journal.write_bytes(journal.read_bytes()[:-4000])
+    execute("write('a', 0, b'n'); write('a', 0, b'x', sync=False)")
+    disk.cut(LosesAll(0))
+    assert (tmp_path / "data/a").read_bytes() == b"n" + b"o" * 4095
+
+
+def test_a_directory_behind_a_symbolic_link_is_watched(tmp_path, shim):
+    (tmp_path / "link").symlink_to(tmp_path)
+    disk = PowerDisk(shim, tmp_path / "link/data")
+    (tmp_path / "data/a").touch()
+    program = "import os, sys; os.rename(sys.argv[1] + '/a', sys.argv[1] + '/b')"
+    command = [sys.executable, "-c", program, tmp_path / "link/data"]
+    subprocess.run(command, env=disk.environment(), check=True)
+    disk.cut(LosesAll(0))
+    assert names(tmp_path) == {"a"}
+
+
+@pytest.mark.parametrize("copies_on_write", [False, True])
+def test_a_full_disk_refuses_what_needs_space(tmp_path, disk, execute, copies_on_write):
+    execute("for name in 'ab': write(name, 0, b'old')")
+    disk.fill(copies_on_write=copies_on_write)
+    assert not disk.refused
+    execute(
+        FAILS + "assert fails(write, 'new', 0, b'x') == errno.ENOSPC\n"
+        "assert fails(os.mkdir, 'new') == errno.ENOSPC\n"
+        "assert fails(write, 'a', 4096, b'x') == errno.ENOSPC\n"
+        "assert fails(os.posix_fallocate, os.open('a', os.O_RDWR), 0, 9000) == errno.ENOSPC\n"
+        f"assert (fails(write, 'a', 0, b'new') == errno.ENOSPC) == {copies_on_write}\n"
+        "assert os.statvfs('.').f_bavail == 0 < os.statvfs('..').f_bavail\n"
+        "write('../outside', 0, b'x'); os.rename('b', 'c'); os.remove('c'); sync_directory()"
+    )
+    assert disk.refused == 4 + copies_on_write
+    assert names(tmp_path) == {"a"}
+    assert (tmp_path / "data/a").read_bytes() == (b"old" if copies_on_write else b"new")
+    disk.free()
+    execute("write('new', 0, b'x'); assert os.statvfs('.').f_bavail")
+
+
+def test_a_lost_disk_is_empty_and_stays_so_through_a_cut(tmp_path, disk, execute):
+    execute("for name in 'ab': write(name, 0, b'old')\nsync_directory(); os.remove('a')")
+    disk.tidy()
+    disk.fill(copies_on_write=True)
+    disk.wipe()
+    assert names(tmp_path) == set()
+    execute("write('b', 0, b'new', sync=False)")
+    disk.cut(LosesAll(0))
+    assert names(tmp_path) == set()
+
+
+@pytest.mark.usefixtures("shim")
+def test_the_shim_has_no_warnings(tmp_path):
+    build_shim(find_compiler(), tmp_path, "-Wall", "-Wextra", "-Werror", "-O0")
+
+
+def test_a_shim_that_cannot_be_had_says_why(tmp_path):
+    with pytest.raises(NoShim, match="needs Linux and the headers of glibc"):
+        build_shim("false", tmp_path)
+    with pytest.raises(NoShim, match="without spaces and colons"):
+        build_shim("false", tmp_path / "my runs")

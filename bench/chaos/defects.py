@@ -1,0 +1,179 @@
+"""Bugs that `small_node --defect NAME` plants in its own process, to show that a run finds them.
+
+The server has no switch for any of them. Each does no harm before a fault, and those in the state
+machine do the same on all replicas, so that only the judge of a history can tell.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partialmethod
+from typing import NamedTuple, cast
+
+from cluster.control.topology import CONTROL
+from cluster.describe import build
+from cluster.partition.replica import Replica
+from cluster.primitives.context import Context
+from cluster.primitives.kv.operations import KV_OPERATIONS
+from cluster.primitives.queue import layouts, moves, rows
+from cluster.primitives.queue.messages import LEASED
+from cluster.primitives.table import RULES
+from cluster.raft.group import RaftGroup
+from cluster.routing.calls import Call
+from cluster.routing.dispatch import Dispatcher
+from cluster.state.checksum import seal
+from cluster.state.commands import Result
+from cluster.state.machine import Rules, StateMachine
+from cluster.state.sessions import Sessions
+from cluster.state.store import Table
+from cluster.storage import wal_recovery
+from cluster.storage.files import File
+from cluster.storage.records import NOOP_KIND, Entry
+from cluster.storage.wal import Wal
+from cluster.storage.wal_buffer import Batch
+from cluster.storage.wal_writer import SegmentWriter
+from flo.wire.outcomes import Outcome
+
+_KEY_READS = frozenset(each.code for each in KV_OPERATIONS if not each.is_write)
+_REPEATS_ACK = b"repeats ack"
+
+
+class Patch(NamedTuple):
+    """`around` gets the object, the method that it replaces, and that method's arguments."""
+
+    owner: type
+    method: str
+    around: Callable[..., object]
+
+
+class _NotSynced:
+    def sync(self) -> None:
+        pass
+
+
+def _sync_segment(writer: SegmentWriter) -> None:
+    if (file := writer._file) is not None:
+        with suppress(OSError):  # Another thread has just synced and closed it.
+            file.sync()
+
+
+def _write_without_sync(
+    writer: SegmentWriter, write: Callable[..., tuple[File, int]], batch: Batch
+) -> tuple[object, int]:
+    if batch.opens_segment:
+        _sync_segment(writer)
+    file, crc = write(writer, batch)
+    return file if batch.opens_segment else _NotSynced(), crc
+
+
+def _sync_before_release(wal: Wal, plan_release: Callable[..., bool]) -> bool:
+    """Else the log would lose its beginning, and the node would refuse to start."""
+    if has_work := plan_release(wal):
+        _sync_segment(wal._writer)
+    return has_work
+
+
+def _do_nothing(*_: object) -> None:
+    pass
+
+
+def _read_where_once_led(dispatcher: Dispatcher, try_now: Callable[..., None], call: Call) -> None:
+    local = dispatcher._partitions.get(call.partition)
+    if (
+        local is not None
+        and call.code in _KEY_READS
+        and not call.waits
+        and call.partition != CONTROL
+    ):
+        group = cast("RaftGroup", local.group)
+        call.stale |= bool(group._core.noop_index) and not group.is_leader
+    try_now(dispatcher, call)
+
+
+def _with_each_new_leader(act: Callable[[Context], None]) -> Patch:
+    def around(replica: Replica, payload: Callable[..., bytes], entry: Entry) -> bytes:
+        context = cast("Context", replica._machine.context)
+        if entry.data[0] == NOOP_KIND and context.last_id:
+            context.begin_entry(replica._changes, entry.index, context.stamp_ms)
+            act(context)
+            context.end_entry([], RULES.rows_of)
+        return payload(replica, entry)
+
+    return Patch(Replica, "_payload", around)
+
+
+def _end_leases(context: Context) -> None:
+    for key, _ in list(context.txn.scan(Table.TIMERS, b"")):
+        kind, what = key[8], key[9:]  # They follow the time.
+        if kind == rows.MESSAGE_TIMER:
+            message = rows.get_pending(context.txn, *rows.split_message_key(what))
+            if message is not None and message.state == LEASED:
+                context.timers.remove(context.txn, message.at_ms, kind, what)
+                moves.message_due(context, what)
+
+
+def _repeat_next_ack(context: Context) -> None:
+    context.txn.put(Table.META, _REPEATS_ACK, seal(_REPEATS_ACK, b""))
+
+
+def _with_repeated_acks(
+    machine: StateMachine, init: Callable[..., None], rules: Rules, *args: object, **named: object
+) -> None:
+    acks = dict.fromkeys((layouts.ACK, layouts.SETTLE), _ack_twice)
+    init(machine, rules._replace(handlers=rules.handlers | acks), *args, **named)
+
+
+def _ack_twice(context: Context, command: layouts.SettleCommand) -> Result:
+    result = RULES.handlers[command[0]](context, command)
+    if command[0] == layouts.SETTLE and all(each[2] != Outcome.DONE for each in command[6]):
+        return result
+    full = rows.queue_key(command[4], command[5])
+    queue = context.queues.get(context.txn, full)
+    if queue is not None and queue.ready and context.txn.delete(Table.META, _REPEATS_ACK):
+        following = rows.first_ready(context.txn, queue, 1)[0]
+        moves.withdraw(context, queue, following)
+        moves.finish(context, queue, following)
+        context.queues.changed(full, queue)
+    return result
+
+
+DEFECTS = {
+    "answer-before-sync": "Writes are answered at once, and the log is synced once a segment.",
+    "stale-read": "A deposed leader goes on answering reads of keys from its own replica.",
+    "lost-lease": "A new leader forgets the leases of queues, and delivers their messages again.",
+    "double-ack": "After a change of leader, one acknowledgement also deletes the next message.",
+    "skipped-dedup": "A request that is sent again is applied again.",
+}
+
+PATCHES: dict[str, tuple[Patch, ...]] = {
+    "answer-before-sync": (
+        Patch(SegmentWriter, "write", _write_without_sync),
+        Patch(Wal, "plan_release", _sync_before_release),
+        # Such a log ends at its first hole, whatever follows.
+        Patch(wal_recovery._Scan, "_search", _do_nothing),
+    ),
+    "stale-read": (Patch(Dispatcher, "try_now", _read_where_once_led),),
+    "lost-lease": (_with_each_new_leader(_end_leases),),
+    "double-ack": (
+        _with_each_new_leader(_repeat_next_ack),
+        Patch(StateMachine, "__init__", _with_repeated_acks),
+    ),
+    "skipped-dedup": (Patch(Sessions, "keep", _do_nothing),),
+}
+
+
+def check_possible() -> None:
+    """Raises ValueError in a compiled build, whose code calls its own methods directly."""
+    if build() == "compiled":
+        raise ValueError(
+            "a defect cannot be planted in a compiled build of Flo: install Flo from its sources,"
+            " without FLO_COMPILE, in another virtual environment"
+        )
+
+
+def plant(name: str, replace: Callable[[type, str, object], None] = setattr) -> None:
+    """Changes the server in this process, before a node opens. Raises ValueError."""
+    if name not in PATCHES:
+        raise ValueError(f"there is no defect {name!r}: choose one of {', '.join(DEFECTS)}")
+    check_possible()
+    for owner, method, around in PATCHES[name]:
+        replace(owner, method, partialmethod(around, getattr(owner, method)))
