@@ -11,7 +11,6 @@ LETTER = 6.3
 """The mean width of a letter in a wide font. Nothing here can measure text."""
 LEFT = 62
 """Room for the labels of scales and lanes."""
-_TICK_SPACE = 64
 _DECADES_MAX = 7
 
 Step = tuple[float, float, float]
@@ -33,7 +32,7 @@ def linear(highest: float, parts: int) -> Scale:
     """From zero, with round ticks."""
     needed = max(1.0, highest / parts)
     power = 10 ** math.floor(math.log10(needed))
-    step = next(power * each for each in (1, 2, 3, 4, 5, 6, 8, 10) if power * each >= needed)
+    step = next(power * each for each in (1, 2, 5, 10) if power * each >= needed)
     count = max(1, math.ceil(highest / step))
     return Scale(lambda value: value / step / count, [step * each for each in range(count + 1)])
 
@@ -58,7 +57,9 @@ class Canvas:
         self.y = 0
         self.parts: list[str] = []
         self.right = width - 2
-        every_s = step_s(len(seconds), (self.right - LEFT) / _TICK_SPACE)
+        # The last label stands to the left of its tick, and the others are centred.
+        space = max(64, 1.5 * LETTER * len(clock(seconds.stop)) + 10)
+        every_s = step_s(len(seconds), (self.right - LEFT) / space)
         self._ticks_s = range(-(-seconds.start // every_s) * every_s, seconds.stop + 1, every_s)
 
     def x(self, at_s: float) -> float:
@@ -77,14 +78,14 @@ class Canvas:
         """The legend follows the title, in as many lines as it takes."""
         self.y += 14
         self.text(0, self.y, title, "head")
-        x = round(len(title) * LETTER * 1.2) + 16
+        x = round(len(title) * LETTER * 1.16) + 16
         for style, text in legend:
             indent = 13 if style else 0
             length = round(indent + len(text) * LETTER)
             if x + length > self.width:
                 x, self.y = 0, self.y + 16
-            for each in style.split():
-                self.path(f"key {each}", f"M{x} {self.y}v-9h9v9z")
+            if style:
+                self.path(f"key {style}", f"M{x} {self.y}v-9h9v9z")
             self.text(x + indent, self.y, text)
             x += length + 12
         self.y += 12

@@ -8,7 +8,11 @@ from bench.chaos.report.canvas import LEFT, LETTER, Canvas
 from bench.chaos.report.columns import step_s
 from bench.chaos.result import Round
 
-STATES = {"majority": "a majority was well", "minority": "no majority", "unhealed": "never healed"}
+STATES = {
+    "majority": "with a majority",
+    "minority": "without a majority",
+    "unhealed": "never healed",
+}
 """By the class of their marks."""
 _LANE = 16
 _LABEL_MAX = 9
@@ -113,7 +117,7 @@ def _title(one: Round, names: str) -> str:
 
 
 def _name(canvas: Canvas, marks: list[Mark], y: int) -> None:
-    """Writes each name to the right of its mark, or to the left, or cut short where it fits best."""
+    """Writes each name to the right of its mark, or to the left, or cut short where it fits."""
     spans = [span(canvas, one) for one, _ in marks]
     nexts = [*(x for x, _ in spans[1:]), canvas.right]
     taken = float(LEFT)

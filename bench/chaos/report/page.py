@@ -28,11 +28,15 @@ _GAP = (
     "Recovery is the time from the healing until every partition has acknowledged a write."
 )
 _SIDES = {
-    True: ("majority", "A majority was well", "writes can go on during the fault"),
+    True: (
+        "majority",
+        "With a majority",
+        "most nodes were well and in contact, so writes could go on",
+    ),
     False: (
         "minority",
-        "No majority",
-        "writes wait for the healing, so the gap includes the fault",
+        "Without a majority",
+        "writes had to wait, so the gap includes the fault",
     ),
 }
 
@@ -141,7 +145,7 @@ def _close_up(result: Result) -> str:
         return ""
     one = result.rounds[-1]
     if one.recovery_s is None:
-        title, what = "The last minute", "The last round"
+        title, what = "The minute of the last round", "The last round"
     else:
         one = max(result.rounds, key=lambda each: (each.has_majority, each.gap_s or 0))
         title = "The minute of the longest gap"
@@ -164,7 +168,7 @@ def _gaps(rounds: list[Round]) -> str:
     if not rounds:
         return ""
     scale_s = max(each.gap_s or 0 for each in rounds) or 1
-    header = ("Fault", "Rounds", "Median gap", "Longest gap", "Slowest recovery", "")
+    header = ("Fault", "Rounds", "Median gap", "Longest gap", "Slowest recovery", "Median, longest")
     rows: list[str] = []
     for has_majority, (side, title, meaning) in _SIDES.items():
         kinds = _by_kind([each for each in rounds if each.has_majority == has_majority])
@@ -191,7 +195,7 @@ def _kind(name: str, rounds: list[Round], side: str, scale_s: float) -> str:
     bar = ""
     if median_s is not None and longest_s:
         shares = f"width: {longest_s / scale_s:.1%}; --median: {median_s / longest_s:.0%}"
-        bar = f'<div class="bar {side}" style="{shares}" title="median and longest gap"></div>'
+        bar = f'<div class="bar {side}" style="{shares}"></div>'
     figures = (f"{len(rounds):,}", tenths(median_s), tenths(longest_s), _slowest_recovery(rounds))
     return _row(markup(name), *figures, bar)
 

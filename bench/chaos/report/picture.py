@@ -1,5 +1,6 @@
 """Faults, throughput, latency and gaps over time, as SVG."""
 
+import statistics
 from collections.abc import Callable
 
 from bench.chaos.report import style, words
@@ -9,6 +10,8 @@ from bench.chaos.report.lanes import STATES, draw_lanes, span, state_of
 from bench.chaos.result import Result
 
 _COLUMN_MIN = 2.6
+_MEAN_COLUMN_MIN = 7
+"""Means are in wider columns than extremes, as narrow ones would look like noise."""
 _ROUND_SPACE = 16
 """With less room than this for a round, names and bands would cover the picture."""
 _HOVERS_MAX = 130
@@ -62,8 +65,9 @@ class _Panels:
         shown, room = canvas.seconds, canvas.right - LEFT
         self._canvas = canvas
         self._column_s = step_s(len(shown), room / _COLUMN_MIN)
-        seconds = (each for each in result.timeline if each.at_s in shown)
-        self._columns = columns_of(seconds, self._column_s)
+        self._seconds = [each for each in result.timeline if each.at_s in shown]
+        self._columns = columns_of(self._seconds, self._column_s)
+        self._mean_s = 1 if self._column_s == 1 else step_s(len(shown), room / _MEAN_COLUMN_MIN)
         self._rounds = [
             each
             for each in result.rounds
@@ -79,6 +83,7 @@ class _Panels:
             draw_lanes(canvas, self._rounds, are_named=self._is_sparse)
         if self._columns:
             self._throughput()
+            self._dips()
             self._failures()
             self._latency()
         else:
@@ -86,36 +91,47 @@ class _Panels:
         self._gaps()
 
     def _throughput(self) -> None:
-        canvas, columns = self._canvas, self._columns
+        canvas, columns = self._canvas, columns_of(self._seconds, self._mean_s)
         colours = [f"load{index % style.LOAD_COLOURS}" for index in range(len(self._loads))]
         names = (words.clipped(each, 20) for each in self._loads)
         legend = list(zip(colours, names, strict=True))
-        if self._column_s > 1:
-            legend.append(("load0 veil", f"pale: mean of {words.duration(self._column_s)}"))
-            legend.append(("load0", "solid: its worst second"))
+        if self._mean_s > 1:
+            legend.append(("", f"mean of {words.duration(self._mean_s)}"))
         canvas.heading("Calls that succeeded, per second", legend)
         top = canvas.y
         heights = [sum(each.succeeded.values()) for each in columns]
-        y_of = self._panel(150, linear(max(heights), 5), _count, has_bands=False)
+        y_of = self._panel(140, linear(max(heights), 7), _count)
         # Each area reaches the bottom, and the next one covers it up to its own height.
         for load, colour in reversed(list(zip(self._loads, colours, strict=True))):
             pairs = list(zip(columns, heights, strict=True))
             canvas.area(colour, [(c.from_s, c.until_s, y_of(h)) for c, h in pairs], canvas.y)
             heights = [height - each.succeeded.get(load, 0) for each, height in pairs]
-        if self._column_s > 1:
-            canvas.area("veil", [(c.from_s, c.until_s, y_of(c.least)) for c in columns], top)
-        self._bands(top)
         self._hovers(top)
         canvas.times()
+
+    def _dips(self) -> None:
+        """They hang from the top, so that a standstill in every column is no empty panel."""
+        canvas = self._canvas
+        mean = statistics.fmean(sum(each.succeeded.values()) for each in self._seconds)
+        if self._column_s == 1 or not mean:
+            return
+        each_s = words.duration(self._column_s)
+        canvas.heading("Dips below the mean of the run", [("", f"worst second of each {each_s}")])
+        top = canvas.y
+        scale = Scale(lambda share: min(1.0, share), (0, 0.5, 1))
+        y_of = self._panel(42, scale, lambda share: f"{share - 1:.0%}".replace("%", " %"))
+        steps = [(each.from_s, each.until_s, y_of(each.least / mean)) for each in self._columns]
+        canvas.area("dips", steps, top)
+        canvas.y += 14
 
     def _failures(self) -> None:
         canvas, most = self._canvas, max(each.failed for each in self._columns)
         if not most:
             return
-        legend = [("", f"worst second of {words.duration(self._column_s)}")] * (self._column_s > 1)
-        canvas.heading("Calls that failed, per second", legend)
+        legend = [("", f"worst second of each {words.duration(self._column_s)}")]
+        canvas.heading("Calls that failed, per second", legend if self._column_s > 1 else ())
         top = canvas.y
-        y_of = self._panel(36, linear(most, 1), _count)
+        y_of = self._panel(42, linear(most, 3), _count)
         # A single failure stays visible beside a thousand.
         steps = [
             (each.from_s, each.until_s, min(y_of(each.failed), canvas.y - bool(each.failed)))
@@ -136,9 +152,9 @@ class _Panels:
             return
         legend = [("p50", "p50"), ("p99", "p99")]
         if self._column_s > 1:
-            of = f"second of {words.duration(self._column_s)}"
+            of = f"second of each {words.duration(self._column_s)}"
             legend = [("p50", f"p50, median {of}"), ("p99", f"p99, worst {of}")]
-        canvas.heading("Latency", [*legend, ("", "log scale")])
+        canvas.heading("Latency, log scale", legend)
         top = canvas.y
         y_of = self._panel(110, logarithmic(values, _LATENCY_MIN_MS), words.latency)
         for name, steps in curves.items():
@@ -157,7 +173,7 @@ class _Panels:
             return
         states = [each for each in STATES if any(state == each for state, _, _ in gaps)]
         legend = [(each, STATES[each]) for each in states]
-        canvas.heading("Gap in writes after each fault", [*legend, ("", "log scale")])
+        canvas.heading("Gap in writes after a fault, log scale", legend)
         scale = logarithmic([_GAP_MIN_S, *(gap_s for _, _, gap_s in gaps)], _GAP_MIN_S)
         y_of = self._panel(80, scale, lambda seconds: f"{seconds:g} s")
         dots = [(state, x + length / 2, y_of(gap_s)) for state, (x, length), gap_s in gaps]
@@ -170,20 +186,14 @@ class _Panels:
         canvas.times()
 
     def _panel(
-        self, height: int, scale: Scale, label: Callable[[float], str], *, has_bands: bool = True
+        self, height: int, scale: Scale, label: Callable[[float], str]
     ) -> Callable[[float], int]:
-        top = self._canvas.y
-        y_of = self._canvas.panel(height, scale, label)
-        if has_bands:
-            self._bands(top)
-        return y_of
-
-    def _bands(self, top: int) -> None:
-        """Shades the time of each fault in the last panel."""
+        """Shades the time of each fault, if there is room."""
         canvas = self._canvas
         for each in self._rounds if self._is_sparse else ():
             x, length = span(canvas, each)
-            canvas.path(f"band {state_of(each)}", f"M{x:g} {top}h{length:g}V{canvas.y}H{x:g}z")
+            canvas.path(f"band {state_of(each)}", f"M{x:g} {canvas.y}h{length:g}v{height}H{x:g}z")
+        return canvas.panel(height, scale, label)
 
     def _hovers(self, top: int) -> None:
         """Gives each second of the last panel a title with its figures."""

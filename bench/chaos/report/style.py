@@ -1,4 +1,4 @@
-"""The look of the console (flo/web/console/style.css), for a page and a picture that stand alone."""
+"""The look of the console (flo/web/console/style.css), for files that stand alone."""
 
 _COLOURS = {
     "ground": ("#f6f7f9", "#0f1317"),
@@ -39,8 +39,7 @@ _PICTURE_SHAPES = f"""
 .tl .mark {{ stroke-width: 10; }}
 .tl .dots {{ stroke-linecap: round; }}
 .tl .curve {{ fill: none; stroke-width: 1.3; stroke-linejoin: round; }}
-.tl .band {{ stroke: none; opacity: 0.13; }}
-.tl .veil {{ opacity: 0.6; }}
+.tl .band {{ stroke: none; opacity: 0.15; }}
 .tl .hover {{ fill-opacity: 0; }}
 .tl .hover rect:hover {{ fill-opacity: 0.1; }}
 """
@@ -48,7 +47,7 @@ _PICTURE_COLOURS = """
 .tl text {{ fill: {muted}; }}
 .tl .head, .tl .name, .tl .hover {{ fill: {text}; }}
 .tl .paper {{ fill: {surface}; stroke: {line}; }}
-.tl .veil {{ fill: {surface}; }}
+.tl .dips {{ fill: {accent}; }}
 .tl .grid {{ stroke: {line}; }}
 .tl .axis {{ stroke: {edge}; }}
 .tl .majority {{ fill: {muted}; stroke: {muted}; }}
@@ -98,9 +97,9 @@ h1 { color: var(--tone); font-size: 30px; font-weight: 700; letter-spacing: -0.0
 h2 { font-size: 15px; font-weight: 600; }
 h3 { font-size: 14px; font-weight: 600; }
 pre { padding: 10px 12px; border: 1px solid var(--line); border-radius: 7px; overflow: auto;
-  max-height: 32em; background: var(--sunken); overflow-wrap: normal;
+  max-height: 32em; background: var(--sunken); white-space: pre-wrap;
   font: 12.5px/1.55 ui-monospace, "SF Mono", Menlo, Consolas, "DejaVu Sans Mono", monospace; }
-pre.command { white-space: pre-wrap; overflow-wrap: anywhere; user-select: all; }
+pre.command { user-select: all; }
 :focus-visible { outline: 2px solid var(--accent); outline-offset: -2px; }
 .muted, dt { color: var(--muted); }
 .all-good { --tone: var(--good); }
@@ -114,7 +113,7 @@ header { padding: 16px; border-color: color-mix(in srgb, var(--tone) 32%, var(--
   background: color-mix(in srgb, var(--tone) 8%, var(--surface)); }
 .card > h2 { padding: 12px 16px; }
 .card > h2 + p { margin-top: -8px; }
-.card > p { max-width: 110ch; padding: 0 16px 12px; color: var(--muted); font-size: 13px; }
+.card > p { padding: 0 16px 12px; color: var(--muted); font-size: 13px; }
 .inside { display: grid; grid-template-columns: minmax(0, 1fr); gap: 8px; padding: 0 16px 16px; }
 .figures { display: flex; flex-wrap: wrap; }
 .figures > * { flex: 1 1 auto; min-width: 140px; padding: 12px 16px;
@@ -142,7 +141,7 @@ tbody tr:hover { background: color-mix(in srgb, var(--text) 2.5%, transparent); 
 .kinds td, .rounds td { padding-block: 4px; white-space: nowrap; }
 .kinds td:first-child { white-space: normal; }
 .kinds :is(th, td):nth-child(n + 2), .rounds :is(th, td):nth-child(n + 4) { text-align: right; }
-.kinds td:nth-child(6) { width: 28%; }
+.kinds :is(th, td):nth-child(6) { width: 28%; padding-left: 24px; text-align: left; }
 .bar { height: 8px; border-radius: 2px; min-width: 2px; background: linear-gradient(to right,
   var(--tone) var(--median), color-mix(in srgb, var(--tone) 35%, transparent) 0); }
 .bar.majority { --tone: var(--muted); }
@@ -155,7 +154,7 @@ summary { padding: 10px 16px; border-top: 1px solid var(--line); color: var(--ac
 @media (max-width: 579.99px) {
   .tl.narrow { display: block; max-width: 440px; }
   main { gap: 12px; padding: 14px 10px 40px; }
-  .figures > * { flex-basis: 50%; }
+  .figures > * { display: grid; flex-basis: 50%; align-content: space-between; }
   .checks thead, .kinds :is(th, td):nth-child(6) { display: none; }
   .checks tr { display: flex; flex-wrap: wrap; gap: 2px 8px; padding: 10px 16px;
     border-top: 1px solid var(--line); }
