@@ -1,31 +1,43 @@
-"""Three node processes whose connections, among each other and from clients, pass links."""
+"""Three to five node processes, whose links, disks, clocks and members can all be hurt."""
 
 import asyncio
 import math
 import os
+import select
+import shutil
 import signal
 import socket
+import subprocess
+import sys
+import threading
 import time
-from collections import defaultdict
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
+from bench.chaos import inspection, launch
 from bench.chaos.clocks import Clocks
+from bench.chaos.network import Network, host_for
 from bench.chaos.power import PowerDisk
-from bench.chaos.proxy import Direction, Link
+from bench.chaos.proxy import HOST
 from bench.chaos.reach import Reach
 from bench.chaos.result import Check
-from bench.chaos.waiting import eventually
-from bench.cluster_view import Replica, digests_of, replicas_of, wait_until_led
+from bench.chaos.waiting import PATIENCE_S
+from bench.cluster_view import Replica, ask, replicas_of
 from bench.local_cluster import LocalCluster
+from cluster.held_ports import HeldPorts
+from cluster.http_config import IRONFLOW_PORT_DISTANCE
+from flo.wire.member_messages import REMOVE, MembersChange
 
 NODES = 3
+"""At first, and at least. It is also the number of replicas."""
 PARTITIONS = 4
+FOLDER = "cluster"
 _ROOT = Path(__file__).parents[2]
-_STOP_S = 20
-_PAUSED_S = 5
-"""Who does not answer in this time may be stopped."""
-_LOG_LINES = 20
+_EXIT_REMOVED = 5
+_SETTLE_S = 2 * PATIENCE_S
+_POLL_S = 0.1
 
 
 @dataclass
@@ -46,46 +58,66 @@ class ChaosCluster(LocalCluster):
         directory: Path,
         shim: Path | None = None,
         *,
-        has_clocks: bool = False,
-        serves_ironflow: bool = False,
+        has_clocks: bool = True,
+        defect: str | None = None,
     ) -> None:
-        """With `shim`, as `power.build_shim` makes it, the power of nodes can be cut. With
-        `has_clocks`, each node has a wall clock of its own. With `serves_ironflow`, the engines
-        listen at `ironflow_urls`."""
-        super().__init__(NODES, PARTITIONS, directory, keep=True)
-        self._serves_ironflow = serves_ironflow
-        self.clocks = Clocks(self.directory, self.nodes) if has_clocks else None
+        """All files go into `directory / FOLDER`, which must not exist. With `shim`, as
+        `power.build_shim` makes it, disks can fail. With `has_clocks`, each node has a wall clock
+        of its own. `defect` is planted in every node."""
+        own = directory.resolve() / FOLDER
+        own.mkdir(parents=True)
+        super().__init__(NODES, PARTITIONS, own, keep=True)
+        self.directory.rmdir()
+        self.directory = own
+        self.network = Network()
+        self.clocks = Clocks(own, ()) if has_clocks else None
         self.disks: dict[int, PowerDisk] = {}
-        if shim is not None:
-            for node in self.client_ports:
-                self.disks[node] = PowerDisk(shim, self.directory / f"node-{node}")
-        self.peer_links = {
-            (dialer, acceptor): Link(self.peer_ports[acceptor])
-            for dialer in self.nodes
-            for acceptor in self.nodes
-            if dialer > acceptor  # as nodes do: one connection per pair
-        }
-        self.client_links = {node: Link(port) for node, port in self.client_ports.items()}
-        self.stops: dict[int, list[Stop]] = {node: [] for node in self.nodes}
+        self.stops: dict[int, list[Stop]] = {}
+        self._shim, self._defect = shim, defect
+        self._entrance_ports: dict[int, int] = {}
+        self._awake: set[int] = set()
+        """The nodes that have started, and that no fault has ended since."""
+        self._leaving: set[int] = set()
+        self._starting = threading.Lock()
+        self._is_closed = False
+        for node in self.nodes:
+            self._equip(node)
+        self._founders = self.nodes
+
+    async def __aenter__(self) -> Self:
+        try:
+            for node in self.nodes:
+                await self._link(node)
+            await asyncio.gather(*(asyncio.to_thread(self.start, node) for node in self.nodes))
+            await self.settle()
+        except BaseException:
+            await self.__aexit__()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.network.heal()
+        with self._starting:
+            self._is_closed = True
+        self._awake.clear()
+        for process in self.processes.values():
+            process.send_signal(signal.SIGCONT)
+        try:
+            await asyncio.to_thread(self.__exit__, None, None, None)
+        finally:
+            # Only after a cancellation does one still run.
+            for process in self.processes.values():
+                process.kill()
+                process.wait()
+            await self.network.close()
 
     @property
     def nodes(self) -> list[int]:
         return list(self.client_ports)
 
     @property
-    def links(self) -> list[Link]:
-        return [*self.peer_links.values(), *self.client_links.values()]
-
-    @property
     def endpoints(self) -> str:
-        return ",".join(f"127.0.0.1:{link.port}" for link in self.client_links.values())
-
-    async def __aenter__(self) -> "ChaosCluster":
-        for link in self.links:
-            await link.open()
-        await asyncio.to_thread(self.__enter__)
-        await wait_until_led(self)
-        return self
+        return ",".join(f"{HOST}:{self._entrance_ports[node]}" for node in self._founders)
 
     @property
     def reach(self) -> Reach:
@@ -95,153 +127,258 @@ class ChaosCluster(LocalCluster):
     def data_directories(self) -> list[Path]:
         return [self.directory / f"node-{node}" for node in self.nodes]
 
-    async def replicas(self, node: int) -> list[Replica]:
-        return await asyncio.to_thread(replicas_of, self.client_ports[node])
-
-    async def settle(self) -> None:
-        pass
-
-    async def check(self) -> list[Check]:
-        for partition in range(self.partitions):
-
-            async def agree(partition: int = partition) -> bool:
-                found = await asyncio.to_thread(digests_of, self, partition)
-                assert len(found) == NODES, f"partition {partition} has the replicas {found}"
-                if len({index for index, _ in found}) > 1:
-                    return False
-                assert len(set(found)) == 1, f"partition {partition} differs"
-                return True
-
-            await eventually(f"the replicas of partition {partition} are level", agree)
-        assert not self.count_in_logs("Traceback"), "a node has logged a traceback"
-        return [Check("cluster", "The replicas of each partition hold the same bytes.")]
-
-    async def __aexit__(self, *_: object) -> None:
-        self.heal_links()
-        for node in self.nodes:
-            if self.is_running(node):
-                self.signal(node, signal.SIGCONT)
-        await asyncio.to_thread(self.__exit__, None, None, None)
-        for link in self.links:
-            await link.close()
-
-    def start(self, node: int) -> None:
-        if node in self.disks:
-            self.disks[node].before_start()
-        super().start(node)
-
-    def way(self, sender: int, receiver: int) -> Direction:
-        """What one node sends to another passes here."""
-        if sender > receiver:
-            return self.peer_links[sender, receiver].forward
-        return self.peer_links[receiver, sender].backward
-
-    def heal_links(self) -> None:
-        for link in self.links:
-            link.accept()
-            link.forward.heal()
-            link.backward.heal()
-
-    def signal(self, node: int, number: signal.Signals) -> None:
-        os.kill(self.processes[node].pid, number)
-
-    def is_running(self, node: int) -> bool:
-        return node in self.processes and self.processes[node].poll() is None
-
-    def is_stopped(self, node: int) -> bool:
-        """By SIGSTOP, as the system says."""
-        text = Path(f"/proc/{self.processes[node].pid}/stat").read_text()
-        return text.rpartition(")")[2].split()[0] == "T"
-
-    def goes_on(self, node: int) -> bool:
-        """Neither ended nor stopped."""
-        return self.is_running(node) and not self.is_stopped(node)
+    def ironflow_port(self, node: int) -> int:
+        return self.client_ports[node] + IRONFLOW_PORT_DISTANCE
 
     def earliest(self, node: int, start: float) -> float:
         """The earliest moment at which the node may have read a request sent at `start`.
 
-        To be asked when the call has ended.
+        To be asked when the call has ended. A removed node has no further stops, so this also holds
+        for the node to which its entrance leads then.
         """
         for stop in self.stops[node]:
             if stop.since <= start < stop.to:
                 return min(stop.to, time.monotonic())
         return start
 
-    def listens(self, node: int) -> bool:
-        """Whether the node's own port takes connections."""
-        try:
-            socket.create_connection(("127.0.0.1", self.client_ports[node]), timeout=5).close()
-        except OSError:
-            return False
-        return True
-
-    def terminate(self, node: int) -> int:
-        """SIGTERM; returns the exit code."""
-        process = self.processes[node]
-        process.terminate()
-        code = process.wait(_STOP_S)
-        assert process.stdout is not None
-        process.stdout.close()
-        return code
+    async def replicas(self, node: int) -> list[Replica]:
+        return await asyncio.to_thread(replicas_of, self.client_ports[node], inspection.ANSWER_S)
 
     async def leaders(self, among: list[int]) -> dict[int, int]:
         """Partition to the node, of these, that says it leads; who does not answer is left out."""
         found: dict[int, int] = {}
         for node in among:
-            try:
-                replicas = await asyncio.to_thread(replicas_of, self.client_ports[node], _PAUSED_S)
-            except (OSError, RuntimeError):
-                continue
-            for replica in replicas:
-                if replica["role"] == "leader":
-                    found[replica["partition"]] = node
+            with suppress(OSError, RuntimeError):
+                rows = await self.replicas(node)
+                found |= {row["partition"]: node for row in rows if row["role"] == "leader"}
         return found
 
-    async def is_level(self) -> bool:
-        """Whether all replicas of each partition have applied the same entries."""
-        applied: defaultdict[int, set[int]] = defaultdict(set)
-        for port in self.client_ports.values():
-            for replica in await asyncio.to_thread(replicas_of, port):
-                applied[replica["partition"]].add(replica["applied_index"])
-        return all(len(indexes) == 1 for indexes in applied.values())
+    # Processes
+
+    def start(self, node: int) -> None:
+        """Returns when the node listens. Call it in a thread that lasts, as those of asyncio do:
+        the kernel kills the node when that thread ends."""
+        if node in self.disks:
+            self.disks[node].before_start()
+        with self._starting, self._log(node).open("ab") as log:
+            if self._is_closed:
+                return
+            # In a session of its own it does not get the Ctrl-C of the terminal.
+            process = self.processes[node] = subprocess.Popen(
+                self._command(node),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                env=self._environment(node),
+                start_new_session=True,
+            )
+            assert process.stdout is not None
+            output = os.dup(process.stdout.fileno())
+        with open(output, "rb") as lines:
+            waiting = select.poll()
+            waiting.register(lines, select.POLLIN)
+            is_ready = waiting.poll(PATIENCE_S * 1000) and b"flo node ready" in lines.readline()
+        if node not in self._leaving:
+            assert is_ready, self.with_log(node, "did not start")
+            self._awake.add(node)
+
+    def signal(self, node: int, number: signal.Signals) -> None:
+        self.check_alive()
+        if number in (signal.SIGKILL, signal.SIGTERM):
+            self._awake.discard(node)
+        self.processes[node].send_signal(number)
+
+    def kill(self, node: int) -> None:
+        self._awake.discard(node)
+        super().kill(node)
+
+    def terminate(self, node: int) -> int:
+        """SIGTERM; returns the exit code."""
+        self.signal(node, signal.SIGTERM)
+        with suppress(subprocess.TimeoutExpired):
+            self.processes[node].wait(PATIENCE_S)
+        assert not self.is_running(node), self.with_log(node, "does not end on SIGTERM")
+        self.kill(node)
+        return self.processes[node].returncode
+
+    def is_running(self, node: int) -> bool:
+        return node in self.processes and self.processes[node].poll() is None
+
+    def is_stopped(self, node: int) -> bool:
+        """By SIGSTOP, as the system says."""
+        try:
+            text = Path(f"/proc/{self.processes[node].pid}/stat").read_text()
+        except OSError:
+            return False
+        return text.rpartition(")")[2].split()[0] == "T"
+
+    def goes_on(self, node: int) -> bool:
+        """Neither ended nor stopped."""
+        return self.is_running(node) and not self.is_stopped(node)
+
+    def talks(self, node: int) -> bool:
+        """Whether it is sure to keep in touch with its peers."""
+        return self.goes_on(node) and node not in self._leaving
+
+    def listens(self, node: int) -> bool:
+        """Whether the node's own port takes connections."""
+        try:
+            socket.create_connection((HOST, self.client_ports[node]), timeout=5).close()
+        except OSError:
+            return False
+        return True
+
+    def check_alive(self) -> None:
+        """Raises AssertionError if a node has ended by itself."""
+        for node in sorted(self._awake):
+            code = self.processes[node].poll()
+            if code is not None and node in self._awake:
+                raise AssertionError(self.with_log(node, f"has ended by itself with code {code}"))
+
+    def with_log(self, node: int, trouble: str) -> str:
+        log = self._log(node)
+        return f"node {node} {trouble}. The end of {log.name}:\n{inspection.tail_of(log)}"
+
+    # Members
+
+    async def join(self) -> None:
+        node = self.add()
+        self._equip(node)
+        await self._link(node)
+        await asyncio.to_thread(self.start, node)
+
+    async def remove(self, node: int) -> None:
+        """Returns when the cluster has accepted it; it refuses while a majority is at stake."""
+        self._leaving.add(node)
+        self._awake.discard(node)
+        port = next(port for other, port in self.client_ports.items() if other != node)
+        deadline = time.monotonic() + PATIENCE_S
+        while True:
+            try:
+                await asyncio.to_thread(ask, port, MembersChange(REMOVE, node))
+            except RuntimeError as error:
+                refusal = str(error)
+            else:
+                return
+            # An attempt that was answered with a time-out may have had its effect.
+            if node not in [each["id"] for each in (await inspection.status_of(port))["nodes"]]:
+                return
+            assert time.monotonic() < deadline, f"node {node} is not removed: {refusal}"
+            await asyncio.sleep(_POLL_S)
+
+    async def settle(self) -> None:
+        """Returns when every planned replica votes and knows a leader, and removed nodes have
+        ended. Those that were dead are started once more."""
+        staying = [node for node in self.nodes if node not in self._leaving]
+        deadline = time.monotonic() + _SETTLE_S
+        while lack := await self._unsettled(staying):
+            assert time.monotonic() < deadline, f"after {_SETTLE_S:g} s, {lack}"
+            await asyncio.sleep(_POLL_S)
+        for founder in set(self._founders) - set(staying):
+            heir = staying[founder % len(staying)]
+            self.network.client_links[founder].lead_to(self.client_ports[heir])
+        for node in sorted(self._leaving):
+            await self._see_off(node)
+        if self.clocks is not None:
+            self.clocks.settle()
+
+    async def _unsettled(self, staying: list[int]) -> str:
+        self.check_alive()
+        statuses: dict[int, inspection.Document] = {}
+        for node in staying:
+            try:
+                statuses[node] = await inspection.status_of(self.client_ports[node])
+            except (OSError, RuntimeError) as error:
+                return f"node {node} does not answer: {error}"
+        return inspection.unsettled(statuses)
+
+    async def _see_off(self, node: int) -> None:
+        if self.processes[node].poll() == -signal.SIGKILL:
+            await asyncio.to_thread(self.start, node)  # Its directory does not know of the removal.
+        deadline = time.monotonic() + PATIENCE_S
+        while self.is_running(node):
+            assert time.monotonic() < deadline, self.with_log(node, "is removed, but does not end")
+            await asyncio.sleep(_POLL_S)
+        code = self.forget(node)
+        assert code == _EXIT_REMOVED, self.with_log(node, f"is removed, but ended with {code}")
+        self._leaving.remove(node)
+        await self.network.forget(node, keeps_entrance=node in self._founders)
+        self.disks.pop(node, None)
+        if self.clocks is not None:
+            self.clocks.forget(node)
+        for name in (f"node-{node}", f"node-{node}.power"):
+            await asyncio.to_thread(shutil.rmtree, self.directory / name, ignore_errors=True)
+
+    def _equip(self, node: int) -> None:
+        self.stops[node] = []
+        self._held.append(HeldPorts(1))
+        self._entrance_ports[node] = self._held[-1].numbers[0]
+        if self._shim is not None:
+            self.disks[node] = PowerDisk(self._shim, self.directory / f"node-{node}")
+        if self.clocks is not None:
+            self.clocks.add(node)
+
+    async def _link(self, node: int) -> None:
+        ports = self.client_ports[node], self.peer_ports[node], self._entrance_ports[node]
+        await self.network.add(node, *ports)
+
+    # The end
+
+    async def check(self) -> list[Check]:
+        await self.settle()
+        ports = list(self.client_ports.values())
+        entries = 0
+        for partition in range(self.partitions):
+            entries += await inspection.check_digests(ports, partition, NODES)
+        counts = await asyncio.to_thread(inspection.check_logs, self.directory)
+        self.check_alive()
+        equal = (
+            f"{self.partitions} partitions with {NODES} replicas, {entries:,} entries;"
+            f" {counts[inspection.TAKEN]:,} snapshots taken,"
+            f" {counts[inspection.INSTALLED]:,} installed"
+        )
+        nodes = f"{len(self.peer_ports)} nodes, {len(ports)} of them members at the end"
+        return [
+            Check("cluster", "The replicas of each partition hold the same bytes.", equal),
+            Check("cluster", "No node has ended by itself or logged a traceback.", nodes),
+        ]
 
     def count_in_logs(self, text: str) -> int:
         """How often the nodes have said something."""
-        logs = [self.directory / f"node-{node}.log" for node in self.nodes]
-        return sum(log.read_text().count(text) for log in logs)
+        logs = self.directory.glob("node-*.log")
+        return sum(log.read_text(errors="replace").count(text) for log in logs)
 
     async def describe(self) -> str:
         """How things stand: what each node says, and the links between them."""
         lines: list[str] = []
         for node, port in self.client_ports.items():
             try:
-                said = str(await asyncio.to_thread(replicas_of, port, _PAUSED_S))
+                status = await inspection.status_of(port)
             except (OSError, RuntimeError) as error:
-                said = repr(error)
-            lines.append(f"node {node}: {said}")
-        lines += [f"link {pair}: {link}" for pair, link in self.peer_links.items()]
+                lines.append(f"node {node} does not answer: {error!r}")
+            else:
+                lines += [f"node {node}: {row}" for row in (status["plan"], *status["partitions"])]
+        lines += [f"link {a} to {b}: {link}" for (a, b), link in self.network.peer_links.items()]
         for node in self.nodes:
-            log = (self.directory / f"node-{node}.log").read_text().splitlines()
-            lines += [f"log of node {node}:", *log[-_LOG_LINES:]]
+            lines += [f"log of node {node}:", inspection.tail_of(self._log(node))]
         return "\n".join(lines)
 
-    def _members(self, node: int) -> str:
-        # Nobody listens at these ports. A node tells the others its own entry, and also dials nodes
-        # with a higher id when they do not dial: no connection may go around the links.
-        ports = {each: each for each in self.nodes}
-        for (dialer, acceptor), link in self.peer_links.items():
-            if dialer == node:
-                ports[acceptor] = link.port
-        return ",".join(f"{n}=127.0.0.1:{port}" for n, port in ports.items())
+    def _log(self, node: int) -> Path:
+        return self.directory / f"node-{node}.log"
 
     def _command(self, node: int) -> list[str]:
-        python, _, _, _, *options = super()._command(node)
-        if self._serves_ironflow:
-            options += ["--ironflow-port", self.ironflow_urls[node].rpartition(":")[2]]
-        own = f"127.0.0.1:{self.client_links[node].port}"
-        return [python, "-m", "bench.chaos.small_node", *options, "--advertise", own]
+        usual = super()._command(node)
+        return [
+            *(sys.executable, "-P", "-m", launch.MODULE, str(os.getpid()), host_for(node)),
+            *usual[usual.index("--id") :],
+            *("--advertise", f"{HOST}:{self._entrance_ports[node]}"),
+            *("--ironflow-port", str(self.ironflow_port(node))),
+            *(("--defect", self._defect) if self._defect else ()),
+        ]
 
-    def _environment(self, node: int) -> dict[str, str] | None:
-        disk = self.disks[node].environment() if self.disks else dict(os.environ)
-        given = {**disk, "PYTHONPATH": str(_ROOT)}
+    def _environment(self, node: int) -> dict[str, str]:
+        inherited = self.disks[node].environment() if self.disks else os.environ
+        given = {name: value for name, value in inherited.items() if not name.startswith("FLO_")}
+        paths = (str(_ROOT), given.get("PYTHONPATH"))
+        given["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
         return given if self.clocks is None else self.clocks.environment(node, given)

@@ -3,16 +3,27 @@
 import asyncio
 import os
 import signal
-from collections.abc import Callable, Sequence
+import socket
+import time
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Draw, Fault, Terminate, until
+from bench.chaos.faults import Draw, Kinds, Terminate
+from bench.chaos.proofs import PATIENCE_S, Ineffective, until
+from bench.chaos.proxy import HOST
 
+LEAP = "all clocks ahead for good"
+AHEAD = ("a clock an hour ahead", "a clock minutes ahead", "all clocks an hour ahead")
+"""After these, the time of partitions goes at half speed until a `LEAP`."""
 _HOUR_S = 3600
+_ENGINE = b"cluster.engine.main"
+_START_S = 1.0
+"""A node that needs an engine has started one in this time."""
+_POLL_S = 0.1
 _WRONG_S = 1.0
 """The least time for which a clock is wrong: the interval of a schedule."""
 
@@ -27,19 +38,28 @@ def _stat(pid: int) -> tuple[str, int]:
 
 
 def engine_of(cluster: ChaosCluster, node: int) -> int | None:
-    """The pid of the node's living child, once that runs Python."""
-    assert cluster.clocks is not None
+    """The pid of the node's living engine. It reads the list of all processes: use a thread."""
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-        if _stat(pid)[1] == cluster.processes[node].pid and cluster.clocks.is_read_by(node, pid):
-            return pid
+        with suppress(OSError):
+            is_child = _stat(pid)[1] == cluster.processes[node].pid
+            if is_child and _ENGINE in Path(f"/proc/{pid}/cmdline").read_bytes():
+                return pid
     return None
 
 
 async def _engine(cluster: ChaosCluster, node: int) -> int:
-    while True:
-        await until(f"node {node} has an engine", lambda: engine_of(cluster, node) is not None)
-        if pid := engine_of(cluster, node):
-            return pid
+    """A node without work for an engine starts one for the first client of Ironflow's API."""
+    began, has_called = time.monotonic(), False
+    while (pid := await asyncio.to_thread(engine_of, cluster, node)) is None:
+        waited_s = time.monotonic() - began
+        if waited_s > PATIENCE_S:
+            raise Ineffective(f"node {node} has started no engine in {PATIENCE_S:g} s")
+        if waited_s > _START_S and not has_called:
+            with suppress(OSError):
+                socket.create_connection((HOST, cluster.ironflow_port(node)), _START_S).close()
+                has_called = True
+        await asyncio.sleep(_POLL_S)
+    return pid
 
 
 def _is_in(state: str, pid: int) -> bool:
@@ -55,7 +75,7 @@ class KillEngines:
     majority: bool = True
 
     async def inject(self, cluster: ChaosCluster) -> None:
-        pids = [await _engine(cluster, node) for node in self.busy]
+        pids = await asyncio.gather(*(_engine(cluster, node) for node in self.busy))
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
         for pid in pids:
@@ -82,7 +102,7 @@ class PauseEngine:
 
     async def heal(self, cluster: ChaosCluster) -> None:
         # After a long pause the node has replaced it.
-        if engine_of(cluster, self.busy[0]) == self._pid:
+        if await asyncio.to_thread(engine_of, cluster, self.busy[0]) == self._pid:
             with suppress(ProcessLookupError):
                 os.kill(self._pid, signal.SIGCONT)
 
@@ -93,7 +113,7 @@ class RollingRestart:
 
     busy: Sequence[int]
     silenced: Sequence[int] = ()
-    majority: bool = False
+    majority: bool = True
 
     async def inject(self, cluster: ChaosCluster) -> None:
         for node in self.busy:
@@ -113,15 +133,13 @@ class Jump:
     by_s: int
     busy: Sequence[int] = ()
     silenced: Sequence[int] = ()
-    majority: bool = False
-    """No progress is asked for meanwhile: a schedule rests while its clock is behind."""
+    majority: bool = True
 
     async def inject(self, cluster: ChaosCluster) -> None:
         assert cluster.clocks is not None
         for node in self.nodes:
             has_clock = partial(cluster.clocks.is_read_by, node, cluster.processes[node].pid)
             await until(f"node {node} reads its clock from the file", has_clock)
-            await _engine(cluster, node)
         self._set(cluster, self.by_s)
         await asyncio.sleep(_WRONG_S)
 
@@ -152,7 +170,7 @@ def _minutes(draw: Draw) -> int:
     return draw.another_rng().randint(60, 300)
 
 
-ENGINE_FAULTS: dict[str, Callable[[Draw], Fault]] = {
+ENGINE_FAULTS: Kinds = {
     "kill an engine": lambda draw: KillEngines([draw.one()]),
     "kill all engines": lambda draw: KillEngines(draw.nodes),
     "pause an engine": lambda draw: PauseEngine([draw.one()]),
@@ -163,5 +181,5 @@ ENGINE_FAULTS: dict[str, Callable[[Draw], Fault]] = {
     "a clock minutes behind": lambda draw: Jump([draw.one()], -_minutes(draw)),
     "all clocks an hour ahead": lambda draw: Jump(draw.nodes, _HOUR_S),
     "all clocks seconds behind": lambda draw: Jump(draw.nodes, -5),
-    "all clocks ahead for good": lambda draw: Leap(draw.nodes, _minutes(draw)),
+    LEAP: lambda draw: Leap(draw.nodes, _minutes(draw)),
 }

@@ -1,11 +1,27 @@
-"""A TCP link that can be cut, in one direction or both, silently or with a refusal."""
+"""A TCP link that can be slowed, or cut: in one direction or both, silently or with a refusal."""
 
 import asyncio
+from collections import deque
 from contextlib import suppress
+from dataclasses import dataclass, field
+from random import Random
 
 from cluster.listening import stop_listening
 
+HOST = "127.0.0.1"
 _CHUNK_BYTES = 1 << 16
+_UNDER_WAY_BYTES_MAX = 1 << 18
+"""Of one slow connection. Beyond it the sender has to wait, as for a full window of TCP."""
+
+
+@dataclass(frozen=True)
+class Slowness:
+    """Bytes take `delay_s`, and up to `jitter_s` more. They keep their order."""
+
+    delay_s: float
+    jitter_s: float = 0.0
+    bytes_per_s: float = float("inf")
+    rng: Random = field(default_factory=Random, repr=False)
 
 
 class Direction:
@@ -15,6 +31,10 @@ class Direction:
         self.passed = 0
         self.held = 0
         """Bytes that were sent into a cut, once for each connection."""
+        self.slowness: Slowness | None = None
+        self.delayed = 0
+        """Bytes that `slowness` has kept waiting."""
+        self._free_at = 0.0
         self._open = asyncio.Event()
         self._open.set()
 
@@ -31,10 +51,19 @@ class Direction:
     def has_held_more_than(self, count: int) -> bool:
         return self.held > count
 
+    def due(self, count: int, now: float) -> float:
+        """When so many bytes arrive that are sent now. All connections share the bandwidth."""
+        slow = self.slowness
+        if slow is None:
+            return now
+        self._free_at = max(now, self._free_at) + count / slow.bytes_per_s
+        return self._free_at + slow.delay_s + slow.rng.uniform(0, slow.jitter_s)
+
     async def admit(self, count: int) -> None:
         """Returns when so many bytes may go on."""
         if not self._open.is_set():
             self.held += count
+        while not self._open.is_set():
             await self._open.wait()
         self.passed += count
 
@@ -42,11 +71,14 @@ class Direction:
 class Link:
     """Listens on a port of its own for connections to another one on this machine."""
 
-    def __init__(self, target_port: int) -> None:
+    def __init__(
+        self, target_port: int, forward: Direction | None = None, backward: Direction | None = None
+    ) -> None:
+        """Links may share their directions."""
         self.port = 0
-        self.forward = Direction()
+        self.forward = forward or Direction()
         """From those who connect."""
-        self.backward = Direction()
+        self.backward = backward or Direction()
         self.refused = 0
         """Connections ended or turned away by `refuse`."""
         self._target_port = target_port
@@ -60,14 +92,15 @@ class Link:
             f" {self.backward}, {self.refused} refused"
         )
 
-    async def open(self) -> None:
+    async def open(self, host: str = HOST, port: int = 0) -> None:
         """Begins to listen; `port` says where."""
-        self._server = await asyncio.start_server(self._accepted, "127.0.0.1", 0)
+        self._server = await asyncio.start_server(self._accepted, host, port)
         self.port = int(self._server.sockets[0].getsockname()[1])
 
     async def close(self) -> None:
         """Ends everything."""
-        assert self._server is not None
+        if self._server is None:
+            return
         self._refusing = True
         await stop_listening(self._server)
         self._end_connections()
@@ -108,7 +141,7 @@ class Link:
             if self._refusing:
                 self.refused += 1
                 return
-            answers, target = await asyncio.open_connection("127.0.0.1", self._target_port)
+            answers, target = await asyncio.open_connection(HOST, self._target_port)
             pumps = {
                 asyncio.ensure_future(_pump(reader, target, self.forward)),
                 asyncio.ensure_future(_pump(answers, writer, self.backward)),
@@ -143,8 +176,39 @@ async def _pump(
     """Until one side ends; what is held by a cut then is lost."""
     with suppress(OSError):
         while data := await reader.read(_CHUNK_BYTES):
-            await direction.admit(len(data))
-            writer.write(data)
-            await writer.drain()
+            if direction.slowness is None:
+                await _pass(data, writer, direction)
+            else:
+                await _pass_late(data, reader, writer, direction)
         # An end is news too: it does not pass a cut.
         await direction.admit(0)
+
+
+async def _pass(data: bytes, writer: asyncio.StreamWriter, direction: Direction) -> None:
+    await direction.admit(len(data))
+    writer.write(data)
+    await writer.drain()
+
+
+async def _pass_late(
+    data: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Direction
+) -> None:
+    """Until nothing is under way. It reads on meanwhile, so that delays do not add up."""
+    now = asyncio.get_running_loop().time
+    under_way = deque([(direction.due(len(data), now()), data)])
+    count = len(data)
+    while under_way:
+        due, first = under_way[0]
+        if now() >= due or direction.slowness is None:
+            under_way.popleft()
+            count -= len(first)
+            direction.delayed += len(first)
+            await _pass(first, writer, direction)
+        elif reader.at_eof() or count >= _UNDER_WAY_BYTES_MAX:
+            await asyncio.sleep(due - now())
+        else:
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(due):
+                    data = await reader.read(_CHUNK_BYTES)
+                under_way.append((direction.due(len(data), now()), data))
+                count += len(data)

@@ -3,26 +3,30 @@
 import asyncio
 import math
 import time
-from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import count, islice
 from pathlib import Path
 from random import Random
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
-from bench.chaos.cluster import PARTITIONS, ChaosCluster
-from bench.chaos.engine_faults import ENGINE_FAULTS
-from bench.chaos.faults import FAULTS, POWER_FAULTS, Draw, Fault, PowerCut
-from bench.chaos.member_faults import MEMBER_FAULTS
+from bench.chaos.catalog import GROUPS, SECONDS
+from bench.chaos.engine_faults import AHEAD, LEAP, Jump
+from bench.chaos.faults import FAULTS, Draw, Fault, Kinds, PowerCut
+from bench.chaos.link_faults import Cut
 from bench.chaos.power import Loss
 from bench.chaos.result import Check, Round
+from bench.chaos.subject import Subject
+from bench.chaos.waiting import PATIENCE_S
 
-PATIENCE_S = 60.0
 _POLL_S = 0.05
-_SECOND = ("kill a node", "pause a node")
+_WATCH_S = 0.2
+_WARNING_S = 0.05
 _MOVES_FROM_S = 0.5
 """Faults meant to last so long last at least until others lead."""
+_POWER_CUTS_MIN = 20
+"""Of so many nodes, one has had unsynced writes when its power failed."""
 
 Say = Callable[[str], None]
 
@@ -45,6 +49,21 @@ class Settings:
     """What makes faults of `POWER_FAULTS` possible: see `power.build_shim`."""
     disks_lie: bool = False
     """Disks say that they have synced what they have not: no run may pass."""
+    groups: Mapping[str, Kinds] = field(default_factory=lambda: GROUPS, repr=False)
+    """Where the names are found."""
+
+    def __post_init__(self) -> None:
+        if not self.names:
+            raise ValueError("no kind of fault is chosen: name at least one")
+        for name in self.names:
+            self.group_of(name)
+
+    def group_of(self, name: str) -> str:
+        for group, kinds in self.groups.items():
+            if name in kinds:
+                return group
+        known = ", ".join(each for kinds in self.groups.values() for each in kinds)
+        raise ValueError(f"there is no fault {name!r}: choose from {known}")
 
 
 class TooLittle(AssertionError):
@@ -64,6 +83,26 @@ class Load(Protocol):
         ...
 
 
+@runtime_checkable
+class Watched(Protocol):
+    """A `Subject` that sees the processes of its nodes."""
+
+    def check_alive(self) -> None:
+        """Raises AssertionError if a node has ended by itself."""
+
+
+@dataclass(frozen=True)
+class Turn:
+    """One round, as far as the seed fixes it."""
+
+    names: list[str]
+    lasts_s: float
+    seed: int
+    """For the choice of victims."""
+    is_harsh: bool = False
+    """The victim is the node that leads most."""
+
+
 @dataclass
 class Rounds:
     """What was done to the cluster."""
@@ -81,11 +120,22 @@ class Rounds:
     """From when the times of `done` count."""
     is_over: bool = False
     """Whoever sets it makes the present round the last."""
+    before_fault: list[Callable[[], None]] = field(default_factory=list)
+    """Called a moment before each round, by which loads have calls under way when it strikes."""
 
     def checks(self) -> list[Check]:
         """Raises TooLittle."""
-        self.check_enough(needs_new_leader=False)
-        evidence = f"{self.faults.total()} faults of {len(self.faults)} kinds"
+        if not self.faults:
+            raise TooLittle("there was no fault")
+        if len(self.lost) >= _POWER_CUTS_MIN:
+            self.check_enough(needs_new_leader=False)
+        evidence = (
+            f"{self.faults.total()} faults of {len(self.faults)} kinds;"
+            f" {self.replaced.total()} leaders replaced"
+        )
+        if self.lost:
+            sectors = sum(loss.undone_sectors for loss in self.lost)
+            evidence += f"; {sectors:,} unsynced sectors lost with the power"
         return [Check("cluster", "Every fault has happened.", evidence)]
 
     def lines(self) -> list[str]:
@@ -105,16 +155,36 @@ class Rounds:
             raise TooLittle("no write was lost with the power")
 
 
-def schedule(settings: Settings, rng: Random) -> Iterator[list[str]]:
-    """Every kind of fault once, in random order, then every kind again."""
-    while True:
-        for name in rng.sample(settings.names, len(settings.names)):
-            second = [rng.choice(_SECOND)] if rng.random() < settings.together else []
-            yield [name, *second]
+def schedule(settings: Settings) -> Iterator[Turn]:
+    """Cycles with every kind once, in random order. The first begins with the harshest kind of each
+    group, so that a short run meets all groups."""
+    rng, names = Random(settings.seed), settings.names
+    chosen = ([name for name in kinds if name in names] for kinds in settings.groups.values())
+    harshest = [kinds[0] for kinds in chosen if kinds]
+    rest = list((Counter(names) - Counter(harshest)).elements())
+
+    def turn(name: str, *, is_harsh: bool = False) -> Turn:
+        group = settings.group_of(name)
+        seconds = [each for each in SECONDS if each in names and settings.group_of(each) != group]
+        second = [rng.choice(seconds)] if rng.random() < settings.together and seconds else []
+        lasts_s = settings.fault_s[1] if is_harsh else rng.uniform(*settings.fault_s)
+        return Turn([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
+
+    for name in rng.sample(harshest, len(harshest)):
+        yield turn(name, is_harsh=True)
+    yield from map(turn, rng.sample(rest, len(rest)))
+    for _ in count():
+        is_ahead = False
+        for name in rng.sample(names, len(names)):
+            yield turn(name)
+            # One fault meets partitions at half speed. They would stay so for most of a long run.
+            if is_ahead and name != LEAP and LEAP in names:
+                yield turn(LEAP)
+            is_ahead = name in AHEAD and not is_ahead
 
 
 async def run_faults(
-    cluster: ChaosCluster,
+    cluster: Subject,
     load: Load,
     settings: Settings,
     rounds: Rounds,
@@ -122,87 +192,127 @@ async def run_faults(
     *,
     after: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
-    """Injects and heals, until there were enough. After each, calls must succeed again, and `after`
-    is awaited."""
-    rng = Random(settings.seed)
-    began = time.monotonic()
-    for names in islice(schedule(settings, rng), settings.rounds_max):
-        if rounds.is_over or time.monotonic() - began > settings.faults_s:
-            return
-        before = load.total
+    """Injects and heals, until there were enough. After each round the cluster must settle,
+    calls must succeed again, and `after` is awaited. A node that ends by itself ends it at once."""
+    hurting = asyncio.create_task(_Hurting(cluster, load, settings, rounds, say).go(after))
+    try:
+        while not hurting.done():
+            await asyncio.wait((hurting,), timeout=_WATCH_S)
+            if isinstance(cluster, Watched):
+                cluster.check_alive()
+        hurting.result()
+    finally:
+        hurting.cancel()
+        await asyncio.gather(hurting, return_exceptions=True)
+
+
+@dataclass
+class _Hurting:
+    cluster: Subject
+    load: Load
+    settings: Settings
+    rounds: Rounds
+    say: Say
+
+    async def go(self, after: Callable[[], Awaitable[None]] | None) -> None:
+        began = time.monotonic()
+        for turn in islice(schedule(self.settings), self.settings.rounds_max):
+            if self.rounds.is_over or time.monotonic() - began > self.settings.faults_s:
+                return
+            await self._round(turn)
+            if after is not None:
+                await after()
+
+    async def _round(self, turn: Turn) -> None:
+        cluster, rounds = self.cluster, self.rounds
         leaders = await cluster.leaders(cluster.nodes)
-        chosen = _draw(names, cluster.nodes, leaders, rng)
-        lasts_s = rng.uniform(*settings.fault_s)
-        say(f"{time.monotonic() - began:7.1f} s, {lasts_s:.1f} s long, leaders {leaders}")
-        for name, fault in chosen.items():
-            say(f"           {name}: {fault}")
-        lost = [number for number, node in leaders.items() if node in _silenced(chosen.values())]
-        since = time.monotonic()
-        hit = sorted({node for fault in chosen.values() for node in fault.busy})
-        rounds.done.append(Round(list(chosen), list(chosen), hit, round(since - rounds.began, 2)))
-        if await _round(cluster, load, chosen, lasts_s):
-            rounds.replaced.update(lost)
-        rounds.done[-1].healed_s = round(time.monotonic() - rounds.began, 2)
+        for warn in rounds.before_fault:
+            warn()
+        await asyncio.sleep(_WARNING_S)
+        chosen = self._draw(turn, leaders)
+        faults, since = list(chosen.values()), time.monotonic()
+        groups = [self.settings.group_of(name) for name in chosen]
+        record = Round(list(chosen), groups, _hit(faults), self._now_s())
+        record.has_majority = _has_majority(faults)
+        rounds.done.append(record)
+        try:
+            for fault in faults:
+                await fault.inject(cluster)
+        finally:
+            record.nodes = _hit(faults)
+            said = " + ".join(f"{name} ({_named(_hit([each]))})" for name, each in chosen.items())
+            self.say(f"{record.began_s:6.1f} s  {said}")
+        ends = time.monotonic() + turn.lasts_s
+        if turn.lasts_s >= _MOVES_FROM_S and _must_go_on(faults):
+            silenced = faults[0].silenced
+            await wait_for_leaders(cluster, [n for n in cluster.nodes if n not in silenced])
+            rounds.replaced.update(number for number, n in leaders.items() if n in silenced)
+            await self.load.more()
+        await asyncio.sleep(max(0.0, ends - time.monotonic()))
+        # The last one first: a node on an empty disk needs the others to start.
+        for fault in reversed(faults):
+            await fault.heal(cluster)
+        record.healed_s = self._now_s()
         rounds.faults.update(chosen.keys())
-        await load.more()
+        rounds.lost += (x for each in faults if isinstance(each, PowerCut) for x in each.losses)
+        await cluster.settle()
+        await self.load.more()
         rounds.spans.append((list(chosen), since, time.monotonic()))
-        for fault in chosen.values():
-            if isinstance(fault, PowerCut):
-                rounds.lost += fault.losses
-                say(f"           lost: {fault.losses}")
-        say(f"{time.monotonic() - began:7.1f} s, healed, {load.total - before} calls meanwhile")
-        if after is not None:
-            await after()
+
+    def _draw(self, turn: Turn, leaders: dict[int, int]) -> dict[str, Fault]:
+        """A second fault hits another node than the first, and is left out if there is none."""
+        leads, rng = Counter(leaders.values()), Random(turn.seed)
+        nodes = sorted(self.cluster.nodes, key=lambda node: (-leads[node], node))
+        chosen: dict[str, Fault] = {}
+        busy: set[int] = set()
+        for name in turn.names:
+            if not busy.issuperset(nodes):
+                make = self.settings.groups[self.settings.group_of(name)][name]
+                chosen[name] = make(Draw(rng, nodes, busy, is_harsh=turn.is_harsh))
+                busy.update(chosen[name].busy)
+        return chosen
+
+    def _now_s(self) -> float:
+        return round(time.monotonic() - self.rounds.began, 2)
 
 
-def _draw(
-    names: list[str], nodes: list[int], leaders: dict[int, int], rng: Random
-) -> dict[str, Fault]:
-    """Faults with these names that can come together."""
-    leads = Counter(leaders.values())
-    draw = Draw(rng, sorted(nodes, key=lambda node: (-leads[node], node)))
-    chosen: dict[str, Fault] = {}
-    for name in names:
-        fault = (FAULTS | POWER_FAULTS | ENGINE_FAULTS | MEMBER_FAULTS)[name](draw)
-        if not {node for other in chosen.values() for node in other.busy} & set(fault.busy):
-            chosen[name] = fault
-    return chosen
+def _hit(faults: Sequence[Fault]) -> list[int]:
+    hit = (each.nodes if isinstance(each, Jump) else each.busy for each in faults)
+    return sorted({node for nodes in hit for node in nodes})
 
 
-def _silenced(faults: Iterable[Fault]) -> set[int]:
-    return {node for fault in faults for node in fault.silenced}
+def _named(nodes: Sequence[int]) -> str:
+    return f"{'node' if len(nodes) == 1 else 'nodes'} {', '.join(map(str, nodes))}"
 
 
-async def _round(
-    cluster: ChaosCluster, load: Load, chosen: dict[str, Fault], lasts_s: float
-) -> bool:
-    """Injects and heals. True if it was seen meanwhile that the others lead and do the work."""
-    faults = list(chosen.values())
-    ends = time.monotonic() + lasts_s
-    for fault in faults:
-        await fault.inject(cluster)
-    others_lead = len(faults) == 1 and faults[0].majority and lasts_s >= _MOVES_FROM_S
-    if others_lead:
-        well = set(cluster.nodes) - _silenced(faults)
-        await wait_for_leaders(cluster, sorted(well))
-        await load.more()
-    await asyncio.sleep(max(0.0, ends - time.monotonic()))
-    for fault in faults:
-        await fault.heal(cluster)
-    return others_lead
+def _has_majority(faults: Sequence[Fault]) -> bool:
+    """In every partition. Any two nodes may hold two of the three replicas of one."""
+    grave = [each for each in faults if each.silenced or isinstance(each, Cut)]
+    return len(grave) <= 1 and all(each.majority for each in faults)
 
 
-async def wait_for_leaders(cluster: ChaosCluster, among: list[int]) -> None:
+def _must_go_on(faults: Sequence[Fault]) -> bool:
+    """Whether calls must succeed before the healing. Schedules rest while a clock is behind."""
+    return len(faults) == 1 and faults[0].majority and not isinstance(faults[0], Jump)
+
+
+async def wait_for_leaders(cluster: Subject, among: list[int]) -> None:
     """Returns when every partition is led by one of these nodes."""
     deadline = time.monotonic() + PATIENCE_S
-    while len(await cluster.leaders(among)) < PARTITIONS:
+    while len(await cluster.leaders(among)) < cluster.partitions:
         assert time.monotonic() < deadline, f"nodes {among} do not lead every partition"
         await asyncio.sleep(_POLL_S)
 
 
-async def wait_until_level(cluster: ChaosCluster) -> None:
+async def wait_until_level(cluster: Subject) -> None:
     """Returns when every replica has all that its partition has; snapshots may bring it."""
     deadline = time.monotonic() + PATIENCE_S
-    while not await cluster.is_level():
+    while True:
+        applied: defaultdict[int, set[int]] = defaultdict(set)
+        for node in cluster.nodes:
+            for replica in await cluster.replicas(node):
+                applied[replica["partition"]].add(replica["applied_index"])
+        if all(len(indexes) == 1 for indexes in applied.values()):
+            return
         assert time.monotonic() < deadline, "the replicas do not become level"
         await asyncio.sleep(_POLL_S)
