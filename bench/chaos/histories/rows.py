@@ -1,11 +1,14 @@
 """Calls as JSON objects, for the files in which histories are stored."""
 
 import math
-from typing import Any
+
+from bench.chaos.histories.redis_keys import Call
+from bench.chaos.histories.redis_pops import Pop
+from bench.chaos.histories.transfers import Read, Transfer
 
 
-def row_of(call: Any) -> dict[str, object]:
-    """The fields of a dataclass with slots; an end that never came is null.
+def row_of(call: Call | Pop | Read | Transfer) -> dict[str, object]:
+    """Its fields; an end that never came is null.
 
     `asdict` would take ten times as long, as it copies each value.
     """

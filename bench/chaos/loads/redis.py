@@ -9,14 +9,13 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 from sys import intern
-from typing import Any
 
 from bench.chaos.histories.operations import Outcome
 from bench.chaos.histories.redis_keys import KEYS, Call, Tokens, check_keys
 from bench.chaos.histories.redis_pops import Pop, check_pops
 from bench.chaos.histories.rows import row_of
 from bench.chaos.load import Load, Scene
-from bench.chaos.loads.redis_link import Command, RedisLink
+from bench.chaos.loads.redis_link import Command, RedisLink, Reply
 from bench.chaos.loads.tags import tags_of
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
@@ -120,7 +119,7 @@ class Redis(Load):
         # Readers never wait behind a write, so a deposed leader is still asked.
         roles = ((writes, _PATIENT_S), (writes, _HASTY_S), ([self._read], _HASTY_S))
         workers = [(RedisLink(reach, node, s), steps) for node in nodes for steps, s in roles]
-        closers = [RedisLink(reach, node, _PATIENT_S) for node in nodes]
+        closers = [RedisLink(reach, node, _PATIENT_S) for node in nodes for _ in range(3)]
         pause_s = len(workers) / (_CALLS_PER_S * self.scene.pace)
         try:
             async with asyncio.TaskGroup() as group:
@@ -245,7 +244,7 @@ class Redis(Load):
             call.keys, call.found = tuple(found), tuple(map(_tokens_in, found, found.values()))
             generation.calls.append(call)
 
-    async def _send(self, link: RedisLink, call: Call | Pop, commands: Sequence[Command]) -> Any:
+    async def _send(self, link: RedisLink, call: Call | Pop, commands: Sequence[Command]) -> Reply:
         call.outcome, reply = await link.call(commands)
         if call.outcome is not Outcome.UNKNOWN:
             call.end = time.monotonic()
@@ -281,14 +280,14 @@ class Redis(Load):
         return outcome is Outcome.OK
 
 
-def _count_in(kind: str, reply: Any) -> int:
+def _count_in(kind: str, reply: Reply) -> int:
     """What `Call.counts` has of the reply to `Generation.add`."""
     if kind == "stream":
         return 1
     return int(reply) // _TOKEN_BYTES if kind == "string" else int(reply)
 
 
-def _tokens_in(kind: str, reply: Any) -> Tokens:
+def _tokens_in(kind: str, reply: Reply) -> Tokens:
     """What was counted up more than once is there twice."""
     if kind == "string":
         reply = reply.removesuffix(",").split(",") if reply else ()

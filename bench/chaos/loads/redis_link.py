@@ -1,8 +1,9 @@
 """One connection of redis-py, and what its errors say about the outcome of a command."""
 
 import asyncio
+import re
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 from redis import exceptions
 from redis.asyncio import Connection, SSLConnection
@@ -11,8 +12,11 @@ from bench.chaos.histories.operations import Outcome
 from bench.chaos.reach import Reach
 
 Command = tuple[str, ...]
+Reply: TypeAlias = Any
+"""As RESP2 has it, with text in place of bytes."""
 
-_NOT_RUN = ("not run:", "script ran too long")
+_NOT_RUN = re.compile(r"([A-Z]+ )?not run:|script ran too long")
+"""redis-py removes the first word if it knows it. A node may be frozen during a script."""
 _BROKEN = (exceptions.ConnectionError, exceptions.TimeoutError, OSError)
 
 
@@ -35,13 +39,16 @@ class RedisLink:
             "socket_timeout": None,
             "socket_connect_timeout": None,
         }
-        self._connection = (
-            SSLConnection(ssl_ca_certs=reach.authority_file, ssl_check_hostname=True, **options)
-            if reach.has_tls
-            else Connection(**options)
-        )
+        if reach.has_tls:
+            options |= {
+                "ssl_ca_certs": reach.authority_file,
+                "ssl_check_hostname": True,
+                "ssl_certfile": reach.certificate_file,
+                "ssl_keyfile": reach.certificate_key_file,
+            }
+        self._connection = (SSLConnection if reach.has_tls else Connection)(**options)
 
-    async def call(self, commands: Sequence[Command]) -> tuple[Outcome, Any]:
+    async def call(self, commands: Sequence[Command]) -> tuple[Outcome, Reply]:
         """Sends the commands at once; the outcome and the reply are those of the last one.
 
         Raises AssertionError for an error that no fault explains.
@@ -76,7 +83,7 @@ def outcome_of(error: Exception) -> Outcome | None:
     """For the command that met the error; None if no fault explains it."""
     if isinstance(error, exceptions.AuthenticationError):
         return None
-    if str(error).removeprefix("MISCONF ").startswith(_NOT_RUN):
+    if _NOT_RUN.match(str(error)):
         return Outcome.FAILED
     if isinstance(error, _BROKEN) or str(error).startswith("outcome unknown:"):
         return Outcome.UNKNOWN

@@ -145,10 +145,17 @@ class Transactions(Load):
         self, caller: Caller, bank: Bank, accounts: Sequence[int], commits: bool
     ) -> bool:
         """Whether it was acknowledged."""
+        try:
+            txn = await self._noted(caller, caller.client.kv.begin(bank.tag))
+        except _ERRORS:
+            return False
         with suppress(*_ERRORS):
-            async with await self._noted(caller, caller.client.kv.begin(bank.tag)) as txn:
-                transfer = await self._prepare(caller, bank, txn, accounts)
-                return commits and await self._commit(caller, txn, transfer)
+            transfer = await self._prepare(caller, bank, txn, accounts)
+            if commits and await self._commit(caller, txn, transfer):
+                return True
+        # A commit that a full disk refuses leaves it open, and a node has room for only so many.
+        with suppress(*_ERRORS):
+            await txn.rollback()
         return False
 
     async def _prepare(
