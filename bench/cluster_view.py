@@ -33,6 +33,8 @@ class Replica(TypedDict):
     commands: int
     """Applied since its node started."""
     level: int
+    posts: NotRequired[int | None]
+    """Those that are not delivered yet."""
     digest: NotRequired[str | None]
 
 

@@ -13,6 +13,7 @@ from ironflow.serve import register
 
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.loads.queue_verdict import check_logs
+from bench.chaos.loads.run_remains import has_no_posts
 from bench.chaos.rounds import (
     Rounds,
     Say,
@@ -27,7 +28,6 @@ from tests.chaos.ironflow_front import Front
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import Calls, Customers, counts_in, until
 from tests.chaos.ironflow_workers import Processes
-from tests.chaos.run_accounts import has_no_posts
 from tests.histories import ironflow as judge
 from tests.integration.kit import check_replicas_agree
 
@@ -46,10 +46,13 @@ class _Scene(NamedTuple):
 
 
 async def run_ironflow(directory: Path, settings: Settings, say: Say, *, is_long: bool) -> str:
-    """Runs, judges, and returns a report. Raises what `run_accounts.run_functions` raises."""
+    """Runs, judges, and returns a report.
+
+    Raises Violation for what was seen, AssertionError for runs, replicas or workers that do not
+    come back, Ineffective and TooLittle when it proves nothing; during the load, in a group.
+    """
     rounds = Rounds()
-    # The faults find an engine by its clock.
-    cluster = ChaosCluster(directory, settings.shim, has_clocks=True, serves_ironflow=True)
+    cluster = ChaosCluster(directory, settings.shim)
     async with cluster:
         try:
             await wait_for_leaders(cluster, cluster.nodes)

@@ -15,6 +15,7 @@ from ironflow.rpc import v1
 
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.loads.queue_verdict import check_logs
+from bench.chaos.loads.run_remains import has_no_posts
 from bench.chaos.rounds import (
     Rounds,
     Say,
@@ -30,7 +31,6 @@ from flo.wire.engine_terms import EVENTS
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import PATIENCE_S, Calls, until
 from tests.chaos.ironflow_workers import Processes
-from tests.chaos.run_accounts import has_no_posts
 from tests.chaos.sourcing_app import EXTERNAL, OF_APP, PARTITIONED, PROJECTIONS, WHOLE
 from tests.chaos.sourcing_followers import STATES, TABLE, Group, Readers, Subscriber
 from tests.chaos.sourcing_front import Balancer, LateSaves
@@ -59,9 +59,12 @@ class _Workers(Processes):
 
 
 async def run_sourcing(directory: Path, settings: Settings, say: Say, *, is_long: bool) -> str:
-    """Runs, judges, and returns a report. Raises what `run_accounts.run_functions` raises."""
-    # The faults find an engine by its clock.
-    cluster = ChaosCluster(directory, settings.shim, has_clocks=True, serves_ironflow=True)
+    """Runs, judges, and returns a report.
+
+    Raises Violation for what was seen, AssertionError for runs, replicas or workers that do not
+    come back, Ineffective and TooLittle when it proves nothing; during the load, in a group.
+    """
+    cluster = ChaosCluster(directory, settings.shim)
     async with cluster:
         try:
             await wait_for_leaders(cluster, cluster.nodes)

@@ -19,8 +19,8 @@ from pathlib import Path
 from ironflow.projection import create_projection
 from ironflow.worker import StreamingWorker, function
 
-from bench.chaos.loads import run_app
-from flo import App, Event
+from bench.chaos.loads.run_worker import serve
+from flo import App, Event, FloClient
 from tests.chaos.ironflow_app import Execution
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import until
@@ -103,7 +103,7 @@ async def main(directory, name, url, endpoints):
     )
     async with asyncio.TaskGroup() as group:
         group.create_task(worker.start())
-        group.create_task(run_app.main(endpoints, flo_app(ledger)))
+        group.create_task(serve(FloClient(endpoints), flo_app(ledger)))
         await until("the worker connects", lambda: worker.state == "connected")
         ledger.write(Line("ready", ""))
 

@@ -8,20 +8,25 @@ import pytest
 from bench.chaos.engine_faults import ENGINE_FAULTS
 from bench.chaos.histories.events import BEGIN, END, judge_book, judge_lanes, judge_stored
 from bench.chaos.histories.explain import Violation
+from bench.chaos.loads.events import Events
 from bench.chaos.rounds import Settings
-from tests.chaos.event_accounts import run_events
-from tests.chaos.test_chaos import say
+from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 1
 NAMES = ("terminate a node", "all clocks an hour ahead", "all clocks seconds behind")
+
+
+class Unhurt(Events):
+    """A killed worker holds up its runs for a lease, which a short test has no time for."""
+
+    workers_fail = False
 
 
 @pytest.mark.early
 @pytest.mark.timeout(300)
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.0), names=NAMES)
-    # A killed worker or engine holds up its runs for a lease, which this test has no time for.
-    say(await run_events(tmp_path, settings, say, workers_fail=False))
+    await good_run_of(tmp_path, settings, Unhurt, has_clocks=True)
 
 
 @pytest.mark.long
@@ -32,7 +37,7 @@ async def test_for_minutes(
     settings = replace(for_minutes, names=(*for_minutes.names, *ENGINE_FAULTS))
     with capsys.disabled():
         say(f"\nseed {settings.seed}, everything is kept in {tmp_path}")
-        say(await run_events(tmp_path, settings, say))
+        await good_run_of(tmp_path, settings, Events, has_clocks=True)
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,9 @@ import pytest
 
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.runs import STEPS, Result, RunAccount, judge_runs
+from bench.chaos.loads.runs import Runs
 from bench.chaos.rounds import Settings
-from tests.chaos.run_accounts import run_functions
-from tests.chaos.test_chaos import say
+from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 1
 NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")
@@ -18,7 +18,7 @@ NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")
 @pytest.mark.early
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.5), names=NAMES)
-    say(await run_functions(tmp_path, settings, say))
+    await good_run_of(tmp_path, settings, Runs)
 
 
 @pytest.mark.long
@@ -28,7 +28,7 @@ async def test_for_minutes(
 ) -> None:
     with capsys.disabled():
         say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
-        say(await run_functions(tmp_path, for_minutes, say))
+        await good_run_of(tmp_path, for_minutes, Runs)
 
 
 DRAWN = [f"7 {step} aa" for step in STEPS]

@@ -46,3 +46,11 @@ def judge_lanes(ledger: Sequence[Line]) -> int:
             if not 0 <= inside[lane] <= LANE_PLACES:
                 raise Violation(f"lane {lane} has {inside[lane]} runs at the {book} of {entry}")
     return filled
+
+
+def judge_ends(where: str, runs: Iterable[tuple[str, str]], may_be_cancelled: str) -> None:
+    """Each run, given by function and state, has completed; those of one may be cancelled."""
+    wrong = Counter(run for run in runs if run[1] != "completed")
+    del wrong[may_be_cancelled, "cancelled"]
+    if wrong:
+        raise Violation(f"{where}: runs have not completed: {dict(wrong)}")

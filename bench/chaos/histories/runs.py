@@ -3,7 +3,8 @@
 Every text begins with the key of its run. That of a step goes on with its name, and random digits.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from bench.chaos.histories.explain import Violation
@@ -33,6 +34,8 @@ class RunAccount:
     """Acknowledged messages, one after the other."""
     maybe_sent: list[str] = field(default_factory=list[str])
     results: list[Result] = field(default_factory=list[Result])
+    began_s: float = 0.0
+    """By a clock that is right."""
 
 
 def judge_runs(accounts: list[RunAccount], executed: set[str], effects: list[str]) -> None:
@@ -48,7 +51,53 @@ def judge_runs(accounts: list[RunAccount], executed: set[str], effects: list[str
         raise Violation(f"effects without a run: {dict(posted)}")
 
 
-def _mistake(account: RunAccount, executed: set[str], effects: list[str]) -> str | None:
+def judge_results(accounts: Iterable[RunAccount], executed: set[str]) -> None:
+    """What can be said without the effects. Raises Violation."""
+    for account in accounts:
+        if mistake := _mistake(account, executed, None):
+            raise Violation(f"{mistake}\n  {account}")
+
+
+def judge_counters(counters: Mapping[str, int], effects: Mapping[str, list[str]]) -> None:
+    """Each record came with an increment of the counter of the same name. Raises Violation."""
+    for name, records in effects.items():
+        if counters[name] != len(records):
+            raise Violation(f"{name}: {counters[name]} increments, {len(records)} records")
+
+
+def judge_kept(
+    replicas: Iterable[tuple[int, Sequence[tuple[str, str, str]]]],
+    functions: Collection[str],
+    keys: Collection[str],
+    due: Collection[str],
+) -> None:
+    """Each key has at most one run of each function, completed, and those of `due` have one in
+    every replica of its partition; the time of the others may be over. Raises Violation.
+
+    A replica is its partition, and function, key and state of each run.
+    """
+    anywhere: defaultdict[int, Counter[tuple[str, str]]] = defaultdict(Counter)
+    everywhere: dict[int, set[tuple[str, str]]] = {}
+    for partition, runs in replicas:
+        if wrong := [run for run in runs if run[1] not in keys or run[2] != "completed"]:
+            raise Violation(f"partition {partition}: not completed, or never started: {wrong[:5]}")
+        found = Counter(run[:2] for run in runs)
+        anywhere[partition] |= found
+        everywhere[partition] = everywhere.get(partition, set(found)) & found.keys()
+    total = sum(anywhere.values(), Counter[tuple[str, str]]())
+    if twice := [run for run, times in total.items() if times > 1]:
+        raise Violation(f"{len(twice)} runs are stored twice, such as {twice[:5]}")
+    wanted = {(function, key) for function in functions for key in due}
+    if missing := sorted(wanted.difference(*everywhere.values())):
+        raise Violation(f"{len(missing)} runs are missing in some replica, such as {missing[:5]}")
+
+
+def repeated(executed: set[str]) -> int:
+    """Executions of steps beyond the first of each."""
+    return len(executed) - len({each.rpartition(" ")[0] for each in executed})
+
+
+def _mistake(account: RunAccount, executed: set[str], effects: list[str] | None) -> str | None:
     if not account.results:
         return "a run has not ended"
     result = account.results[0]
@@ -61,6 +110,7 @@ def _mistake(account: RunAccount, executed: set[str], effects: list[str]) -> str
         "a step has a result that no execution gave": not executed.issuperset(result.drawn),
         "a message has ended two waits": len(set(result.received)) < len(result.received),
         "messages are lost, invented or out of order": certain != account.sent,
-        "the effects are not those of the result": effects != result.drawn + result.received,
+        "the effects are not those of the result": effects
+        not in (None, result.drawn + result.received),
     }
     return next((text for text, is_made in mistakes.items() if is_made), None)

@@ -1,86 +1,91 @@
-"""`python -m bench.chaos.loads.event_app ENDPOINTS`: a worker of what events, schedules and workflows
-start. Each run posts a line to the ledger through its outbox, so a line is there once for a run."""
+"""The functions and workflows of the load `Events`; as a program, their worker.
 
-import asyncio
+Each run posts a line to the ledger through its outbox, so a line is there once for a run.
+"""
+
 import sys
 from itertools import count
 from typing import Any
 
-from bench.chaos.cluster import PARTITIONS
 from bench.chaos.histories.events import BEGIN, END, LANE_PLACES
-from bench.chaos.loads.run_app import LEASE_S, main
+from bench.chaos.loads.run_worker import STURDY, main, tell_busy
+from bench.chaos.reach import Reach
 from flo import App, Context
 from flo.wire.routing import partition_of
 
 LEDGER = "ledger"
 ARRIVALS = "arrivals"
-INTERVAL_MS = 1000
-_STURDY: dict[str, Any] = {"attempts": 1000, "lease": LEASE_S}
-_BRIEF: dict[str, Any] = {**_STURDY, "keep": 1}
+_PARTITIONS_MAX = 8
+"""Each event starts a run in so many partitions at most."""
+_BRIEF: dict[str, Any] = {**STURDY, "keep": 1}
 """A start that is repeated has the same id, and makes a second run only if the first is gone."""
-
-app = App()
-
-
-def _in_each_partition(prefix: str) -> list[str]:
-    def home(name: str) -> int:
-        return partition_of(b"default", name.encode(), PARTITIONS)
-
-    return [
-        next(name for number in count() if home(name := f"{prefix}-{number}") == partition)
-        for partition in range(PARTITIONS)
-    ]
-
-
-REACTORS = _in_each_partition("react")
-TICKERS = _in_each_partition("tick")[::2]
-SCHEDULED = [*TICKERS, "@workflow/beat"]
 
 
 def _write(ctx: Context, book: str, entry: object) -> None:
+    tell_busy()
     ctx.outbox.stream.append(LEDGER, f"{book} {entry}")
 
 
-def _add_reactor(name: str) -> None:
-    @app.function(name=name, on="order.placed", **_BRIEF)
-    async def react(ctx: Context, order: dict[str, str]) -> None:
-        _write(ctx, name, order["id"])
-
-
-def _add_ticker(name: str) -> None:
-    @app.function(name=name, every=INTERVAL_MS / 1000, **_BRIEF)
-    async def tick(ctx: Context) -> None:
-        _write(ctx, name, ctx.run_id)
-
-
-for _name in REACTORS:
-    _add_reactor(_name)
-for _name in TICKERS:
-    _add_ticker(_name)
-
-
-@app.function(on="order.*", key="lane", concurrency=LANE_PLACES, **_BRIEF)
 async def pack(ctx: Context, order: dict[str, str]) -> None:
     _write(ctx, BEGIN, order["id"])
     await ctx.sleep("100ms")
     _write(ctx, END, order["id"])
 
 
-@app.function(spread=True, **_STURDY)
 async def collect(ctx: Context, order: str) -> str:
     return (await ctx.wait_for("paid", dict[str, str], match={"order": order}))["payment"]
 
 
-@app.function(cancel_on={"withdrawn": "id"}, **_STURDY)
 async def hold(ctx: Context, order: dict[str, str]) -> str:
     return await ctx.receive("release", str)
 
 
-@app.function(**_STURDY)
 async def enter(ctx: Context, line: dict[str, str]) -> str:
     """The action of all workflows."""
     _write(ctx, line["book"], line["entry"])
     return f"{line['book']} {line['entry']}"
+
+
+class Shop:
+    """The app for one cluster: the name of a function decides its partition."""
+
+    def __init__(self, namespace: str, partitions: int, interval_s: int) -> None:
+        self.interval_ms = 1000 * interval_s
+        self.reactors = _in_each_partition("react", namespace, partitions)
+        tickers = _in_each_partition("tick", namespace, partitions)[::2]
+        self.scheduled = [*tickers, "@workflow/beat"]
+        self.workflows = _workflows(self.interval_ms)
+        self.app = app = App("chaos-events")
+        for name in self.reactors:
+            self._add_reactor(name)
+        for name in tickers:
+            self._add_ticker(name)
+        app.function(on="order.*", key="lane", concurrency=LANE_PLACES, **_BRIEF)(pack)
+        app.function(**STURDY)(enter)
+        self.collect = app.function(spread=True, **STURDY)(collect)
+        self.hold = app.function(cancel_on={"withdrawn": "id"}, **STURDY)(hold)
+        self.functions = {*app.functions, *(f"@workflow/{name}" for name in self.workflows)}
+        """Those whose runs end."""
+
+    def _add_reactor(self, name: str) -> None:
+        @self.app.function(name=name, on="order.placed", **_BRIEF)
+        async def react(ctx: Context, order: dict[str, str]) -> None:
+            _write(ctx, name, order["id"])
+
+    def _add_ticker(self, name: str) -> None:
+        @self.app.function(name=name, every=self.interval_ms / 1000, **_BRIEF)
+        async def tick(ctx: Context) -> None:
+            _write(ctx, name, ctx.run_id)
+
+
+def _in_each_partition(prefix: str, namespace: str, partitions: int) -> list[str]:
+    def home(name: str) -> int:
+        return partition_of(namespace.encode(), name.encode(), partitions)
+
+    return [
+        next(name for number in count() if home(name := f"{prefix}-{number}") == partition)
+        for partition in range(min(partitions, _PARTITIONS_MAX))
+    ]
 
 
 def _enter(book: str, entry: str, then: str = "flo.Completed") -> str:
@@ -88,23 +93,26 @@ def _enter(book: str, entry: str, then: str = "flo.Completed") -> str:
     return f"{{run: '@actions/enter', input: {line}, transitions: {{success: {then}}}}}"
 
 
-WORKFLOWS = {
-    "order": f"""
+def _workflows(interval_ms: int) -> dict[str, str]:
+    bodies = {
+        "order": f"""
 start: {_enter("charged", "$.input.id", "approval")}
 steps:
   approval: {{wait_for_signal: {{type: approval}}, transitions: {{success: ship}}}}
   ship: {_enter("shipped", "$.steps.approval.output.id")}
 output: [$.steps.start.output, $.steps.ship.output]
 """,
-    "arrival": f"""
+        "arrival": f"""
 trigger: {{stream: {ARRIVALS}}}
 start: {_enter("arrived", "$.input.id")}
 """,
-    "beat": f"""
-schedule: {{interval: {INTERVAL_MS}, max_concurrent: 0}}
+        "beat": f"""
+schedule: {{interval: {interval_ms}, max_concurrent: 0}}
 start: {_enter("@workflow/beat", "$.flo.run_id")}
 """,
-}
+    }
+    return {name: f"kind: Workflow\nname: {name}\nversion: 1{it}" for name, it in bodies.items()}
+
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1], app))
+    main(Shop(Reach.inherited().namespace, *map(int, sys.argv[1:])).app)

@@ -1,5 +1,7 @@
-"""`python -m bench.chaos.loads.run_app ENDPOINTS`: a worker of functions whose steps never give the same
-result twice. So results and effects show which execution of a step has counted."""
+"""The functions of the load `Runs`; as a program, their worker.
+
+Steps never give the same result twice. So results and effects show which execution has counted.
+"""
 
 import asyncio
 import os
@@ -7,16 +9,17 @@ import sys
 from secrets import token_hex
 
 from bench.chaos.histories.runs import CLOSING, Result
-from flo import App, Context, FloClient, FloError
+from bench.chaos.loads.run_worker import STURDY, main, tell_busy
+from flo import App, Context
 
-LEASE_S = 5
 TARGETS = tuple(f"effects-{number}" for number in range(6))
 """Names of streams, and of counters of their records; they lie in several partitions."""
-_ATTEMPTS = 1000
+KEEP_S = 86_400
+"""Far more than clocks can leap while a customer still uses the key of a run."""
 _STEP_S = 0.05
 _TIME_OUTS_MAX = 3
 
-app = App()
+app = App("chaos-runs")
 
 
 def target_of(key: str) -> str:
@@ -27,16 +30,17 @@ async def draw(key: str, step: str) -> str:
     """Prints a line for each execution."""
     drawn = f"{key} {step} {token_hex(4)}"
     os.write(sys.stdout.fileno(), f"{drawn}\n".encode())
+    tell_busy()
     await asyncio.sleep(_STEP_S)
     return drawn
 
 
-@app.function(attempts=_ATTEMPTS, lease=LEASE_S, spread=True)
+@app.function(spread=True, keep=KEEP_S, **STURDY)
 async def job(key: str) -> str:
     return await draw(key, "job")
 
 
-@app.function(attempts=_ATTEMPTS, lease=LEASE_S)
+@app.function(keep=KEEP_S, **STURDY)
 async def flow(ctx: Context, key: str) -> Result:
     """Returns everything that it has learned, and has posted each piece when it learned it."""
     result = Result([], [], 0)
@@ -62,17 +66,10 @@ async def flow(ctx: Context, key: str) -> Result:
             note(result.received, message)
 
 
-async def main(endpoints: str, app: App) -> None:
-    client = FloClient(endpoints)
-    while True:
-        try:
-            await client.connect()
-            break
-        except FloError:  # It may begin while all nodes are down.
-            await asyncio.sleep(_STEP_S)
-    async with client.new_worker(app, concurrency=8) as worker:
-        await worker.start()
+@app.function(**STURDY, keep="1m")
+async def ping() -> None:
+    """Shows that runs end."""
 
 
 if __name__ == "__main__":
-    asyncio.run(main(sys.argv[1], app))
+    main(app)

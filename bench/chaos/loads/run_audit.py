@@ -1,6 +1,7 @@
 """Checks that everything that a partition stores about runs agrees."""
 
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Callable
 
 from cluster.primitives.objects import scan_objects
 from cluster.primitives.runs import lanes, rows, steps
@@ -20,24 +21,49 @@ from cluster.primitives.runs.record import (
     READY,
     RUN_TIMER,
     WAITING,
+    Run,
     read_run,
 )
-from cluster.state.store import Table
+from cluster.state.store import ReadTransaction, Table
 from flo.wire.run_edits import EDITED, bytes_of_edited
 from flo.wire.run_terms import HISTORY_MAX, TIMELINE_MAX
 
 
-def keys_of(txn, table):
+def keys_of(txn: ReadTransaction, table: Table) -> list[bytes]:
     return [key for key, _ in txn.scan(table, b"")]
 
 
-def audit(txn):
-    """Returns the runs."""
-    runs = [read_run(txn, key) for key in keys_of(txn, Table.RUNS)]
+def audit(txn: ReadTransaction, is_chosen: Callable[[Run], bool] = lambda _: True) -> list[Run]:
+    """Returns the chosen runs. The steps and messages of the others are not looked at."""
+    runs = [run for key in keys_of(txn, Table.RUNS) if (run := read_run(txn, key)) is not None]
+    chosen = list(filter(is_chosen, runs))
+    _audit_functions(txn, runs)
+    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == RUN_TIMER]
+    due = sorted((run.next_ms(), run.key) for run in runs if run.next_ms())
+    assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
+    garbage = {key[1:] for key in keys_of(txn, Table.GARBAGE) if key[0] == Table.RUN_ROWS}
+    owners = {key[:8] for key, _ in txn.scan(Table.RUN_ROWS, b"")}
+    assert owners - garbage == {run.number for run in runs}
+    for run in chosen:
+        _audit_run(txn, run)
+    _audit_lanes(txn, runs)
+    _audit_listens(txn, [run for run in runs if is_chosen(run) or not run.has_ended])
+    posts = Posts(0, 1)
+    posts.load(txn)
+    sizes = [len(row) for _, row in txn.scan(Table.POSTS, b"")]
+    assert (posts.rows, posts.nbytes) == (len(sizes), sum(sizes))
+    return chosen
+
+
+def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
+    by_function: defaultdict[bytes, list[Run]] = defaultdict(list)
+    for run in runs:
+        by_function[function_key(run.namespace, run.function)].append(run)
     functions = dict(scan_objects(txn, b"\x00f", b"", decode_function))
-    lines, listed = [], []
+    lines: list[bytes] = []
+    listed: list[bytes] = []
     for full, function in functions.items():
-        own = [run for run in runs if function_key(run.namespace, run.function) == full]
+        own = by_function[full]
         ready = [run for run in own if run.state == READY and not run.paused]
         assert all(run.by_engine == function.rules.engine for run in own)
         if function.rules.engine:
@@ -53,24 +79,9 @@ def audit(txn):
     assert len(listed) == len(runs)
     assert keys_of(txn, Table.LINES) == sorted(lines)
     assert keys_of(txn, Table.LISTED) == sorted(listed)
-    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == RUN_TIMER]
-    due = sorted((run.next_ms(), run.key) for run in runs if run.next_ms())
-    assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
-    garbage = {key[1:] for key in keys_of(txn, Table.GARBAGE) if key[0] == Table.RUN_ROWS}
-    owners = {key[:8] for key in keys_of(txn, Table.RUN_ROWS)}
-    assert owners - garbage == {run.number for run in runs}
-    for run in runs:
-        _audit_run(txn, run)
-    _audit_lanes(txn, runs)
-    _audit_listens(txn, runs)
-    posts = Posts(0, 1)
-    posts.load(txn)
-    sizes = [len(row) for _, row in txn.scan(Table.POSTS, b"")]
-    assert (posts.rows, posts.nbytes) == (len(sizes), sum(sizes))
-    return runs
 
 
-def _audit_lanes(txn, runs):
+def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
     keys = keys_of(txn, Table.LANES)
     stored = {key: lanes.read_lane(txn, key) for key in keys if len(key) == lanes.LANE_BYTES}
     queued = [run for run in runs if run.gate == QUEUED]
@@ -94,8 +105,8 @@ def _audit_lanes(txn, runs):
     assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
 
 
-def _audit_listens(txn, runs):
-    keys = set()
+def _audit_listens(txn: ReadTransaction, runs: list[Run]) -> None:
+    keys: set[bytes] = set()
     for run in runs:
         cancellers = rows.get(txn, run, rows.CANCELLERS) or ()
         assert len(cancellers) == run.listens
@@ -104,8 +115,8 @@ def _audit_listens(txn, runs):
     assert keys_of(txn, Table.LISTENS) == sorted(keys), "LISTENS and the runs differ"
 
 
-def _audit_run(txn, run):
-    def found(kind):
+def _audit_run(txn: ReadTransaction, run: Run) -> None:
+    def found(kind: bytes) -> dict[bytes, rows.Row]:
         return dict(rows.scan(txn, run, kind))
 
     stored, messages = found(rows.STEP), list(found(rows.MESSAGE).values())

@@ -1,0 +1,60 @@
+"""What `run_app` and `event_app` share as processes. `run_workers` starts them."""
+
+import asyncio
+import ctypes
+import os
+import signal
+import socket
+import sys
+import threading
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+from bench.chaos.reach import Reach
+from flo import App, FloClient, FloError
+
+LEASE_S = 5
+STURDY: dict[str, Any] = {"attempts": 1000, "lease": LEASE_S}
+"""The options of a function whose runs outlast any number of faults."""
+_HARNESS = 0
+"""Standard input is a socket, whose other end the harness holds."""
+_PR_SET_PDEATHSIG = 1
+_AGAIN_S = 0.05
+
+
+def main(app: App) -> None:
+    """Serves the app until the process is killed, or the harness has ended."""
+    if sys.platform == "linux":  # The kernel also ends a process that is stopped.
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    threading.Thread(target=_end_with_harness, daemon=True).start()
+    asyncio.run(serve(Reach.inherited().client(), app))
+
+
+def _end_with_harness() -> None:
+    with suppress(OSError):
+        os.read(_HARNESS, 1)
+    os._exit(0)
+
+
+def tell_busy() -> None:
+    """Tells the harness that a kill or pause would now hit a task."""
+    with suppress(OSError):  # Nobody reads what the worker says that is never hurt.
+        _line().send(b".", socket.MSG_DONTWAIT)
+
+
+@cache
+def _line() -> socket.socket:
+    return socket.socket(fileno=os.dup(_HARNESS))
+
+
+async def serve(client: FloClient, app: App) -> None:
+    """Connects the client, and works."""
+    while True:
+        try:
+            await client.connect()
+            break
+        except FloError:  # It may begin while all nodes are down.
+            await asyncio.sleep(_AGAIN_S)
+    async with client.new_worker(app, concurrency=8) as worker:
+        await worker.start()
