@@ -47,8 +47,6 @@ class Settings:
     """The kinds of faults."""
     shim: Path | None = None
     """What makes faults of `POWER_FAULTS` possible: see `power.build_shim`."""
-    disks_lie: bool = False
-    """Disks say that they have synced what they have not: no run may pass."""
     groups: Mapping[str, Kinds] = field(default_factory=lambda: GROUPS, repr=False)
     """Where the names are found."""
 

@@ -1,22 +1,26 @@
 """Queues, streams and groups under real faults: everything that their clients were told adds up."""
 
+import json
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from bench.chaos.cluster import ChaosCluster, Stop
 from bench.chaos.histories.deliveries import Evidence
-from bench.chaos.loads.queue_accounts import Account, Queue
+from bench.chaos.histories.timing import ONE_CLOCK
+from bench.chaos.loads.queue_accounts import KINDS, Account, Queue
+from bench.chaos.loads.queue_verdict import check_evidence
+from bench.chaos.loads.queues import HISTORY_FILE, Queues, check_enough
+from bench.chaos.result import Check
 from bench.chaos.rounds import Rounds, Settings, TooLittle
-from tests.chaos.accounts import Report, check_enough, run_accounts
-from tests.chaos.test_chaos import say
+from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 216
-"""It pauses the node that leads most for longer than a lease lasts."""
 NAMES = (
     "kill a node",
     "kill all",
@@ -27,12 +31,39 @@ NAMES = (
     "cut one way of a pair",
     "cut answers of a node",
 )
+_ALL_REPLACED_FROM = 40
+"""With so many faults each partition has lost its leader."""
+
+
+class Demanding(Queues):
+    """It asks for evidence of each target, in proportion to the faults."""
+
+    def judge(self, *, has_ended: bool) -> list[Check]:
+        checks = super().judge(has_ended=has_ended)
+        if has_ended:
+            rounds, accounts = self.scene.rounds, self.traffic.accounts
+            faults = rounds.faults.total()
+            assert rounds.replaced, "no fault made a leader lose its place"
+            if faults >= _ALL_REPLACED_FROM:
+                assert len(rounds.replaced) == self.scene.cluster.partitions, rounds.replaced
+            for account in accounts:
+                check_evidence(account, self.evidence[account.target.name], faults)
+            assert any(each.counts["unknown"] for each in accounts), "every call was answered"
+        return checks
+
+
+def stored_calls(directory: Path) -> list[dict[str, Any]]:
+    (path,) = directory.rglob(HISTORY_FILE)
+    return list(map(json.loads, path.read_text().splitlines()))[1:]
 
 
 @pytest.mark.early
 async def test_most_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 2.5), names=NAMES)
-    say(str(await run_accounts(tmp_path, settings, say)))
+    await good_run_of(tmp_path, settings, Demanding)
+    rows = stored_calls(tmp_path)
+    assert {row["call"] for row in rows} == {"added", "taken", "returned"}
+    assert any(row.get("lease_s", 0) > 10 for row in rows)
 
 
 @pytest.fixture
@@ -57,40 +88,46 @@ def test_it_has_not_reached_one_that_is_still_stopped(cluster: ChaosCluster) -> 
 
 
 GOOD = Evidence(delivered=100, again=20, certain=90, sure=100)
-COUNTS = {"single": 9, "batch": 9, "taken": 9, "acknowledged": 9, "given back": 9, "unknown": 9}
+COUNTS = {"single": 9, "batch": 9, "taken": 9, "acknowledged": 9, "given back": 9}
 
 
-def report(evidence: Evidence = GOOD, counts: Mapping[str, int] = COUNTS) -> Report:
-    """Of one target and nine faults."""
-    account = Account(Queue("queue"), counts=Counter(counts))
-    rounds = Rounds(Counter({"pause a node": 9}), Counter({1: 3}))
-    return Report(Settings(1, rounds_max=9), rounds, [account], {"queue": evidence})
+def check_nine_faults(evidence: Evidence = GOOD, counts: Mapping[str, int] = COUNTS) -> None:
+    check_evidence(Account(Queue("queue"), counts=Counter(counts)), evidence, faults=9)
 
 
 def test_enough_is_enough() -> None:
-    check_enough(report())
+    check_nine_faults()
+    check_enough(Counter(COUNTS), GOOD, ONE_CLOCK)
 
 
 @pytest.mark.parametrize("kind", COUNTS)
 def test_a_kind_of_call_that_is_too_rare_proves_nothing(kind: str) -> None:
     with pytest.raises(AssertionError):
-        check_enough(report(counts=COUNTS | {kind: 0}))
+        check_nine_faults(counts=COUNTS | {kind: 0})
 
 
 @pytest.mark.parametrize("field", ["again", "certain", "sure"])
 def test_too_little_evidence_proves_nothing(field: str) -> None:
     with pytest.raises(AssertionError):
-        check_enough(report(GOOD._replace(**{field: 8})))
+        check_nine_faults(GOOD._replace(**{field: 8}))
 
 
-@pytest.mark.parametrize(
-    "rounds", [Rounds(), Rounds(Counter(kill=9)), Rounds(Counter(kill=40), Counter({1: 9}))]
-)
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_run_without_some_kind_of_call_is_inconclusive(kind: str) -> None:
+    with pytest.raises(TooLittle, match=kind):
+        check_enough(Counter(COUNTS | {kind: 0}), GOOD, ONE_CLOCK)
+
+
+@pytest.mark.parametrize("field", ["certain", "sure"])
+def test_a_run_without_a_sure_lease_is_inconclusive(field: str) -> None:
+    with pytest.raises(TooLittle, match="no lease was sure"):
+        check_enough(Counter(COUNTS), GOOD._replace(**{field: 0}), ONE_CLOCK)
+
+
+@pytest.mark.parametrize("rounds", [Rounds(), Rounds(Counter(kill=9))])
 def test_faults_without_effect_prove_nothing(rounds: Rounds) -> None:
-    one = report()
-    one.rounds = rounds
     with pytest.raises(TooLittle):
-        check_enough(one)
+        rounds.check_enough()
 
 
 @pytest.mark.long
@@ -100,4 +137,4 @@ async def test_for_minutes(
 ) -> None:
     with capsys.disabled():
         say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
-        say(str(await run_accounts(tmp_path, for_minutes, say, pause_s=0.1)))
+        await good_run_of(tmp_path, for_minutes, Demanding)

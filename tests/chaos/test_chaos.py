@@ -1,34 +1,42 @@
 """Real nodes under real faults, and a verdict over everything that their clients saw."""
 
-import sys
+import re
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from bench.chaos.faults import FAULTS
-from bench.chaos.member_faults import MEMBER_FAULTS, WITHOUT_PEER_LINKS
+from bench.chaos.loads.keys import Keys
+from bench.chaos.member_faults import MEMBER_FAULTS
 from bench.chaos.rounds import Settings
-from tests.chaos.run import run_chaos
+from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 1
+_CALLS_PER_FAULT_MIN = 20
+_CALLS_WITHOUT_SNAPSHOT_MAX = 10_000
 
 
-def say(line: str) -> None:
-    sys.stdout.write(line + "\n")
+async def run_keys(directory: Path, settings: Settings) -> None:
+    """A good run that has had enough calls and, if it is long, snapshots."""
+    result = await good_run_of(directory, settings, Keys)
+    calls = sum(second.succeeded.get(Keys.name, 0) for second in result.timeline)
+    assert calls >= _CALLS_PER_FAULT_MIN * len(result.rounds)
+    if calls > _CALLS_WITHOUT_SNAPSHOT_MAX:
+        said = " ".join(each.evidence for each in result.checks)
+        assert re.search(r"[1-9][\d,]* snapshots taken, [1-9][\d,]* installed", said), said
 
 
 @pytest.mark.early
 async def test_each_fault_once(tmp_path: Path) -> None:
-    report = await run_chaos(tmp_path, Settings(FIXED_SEED, rounds_max=len(FAULTS)), say)
-    say(str(report))
+    await run_keys(tmp_path, Settings(FIXED_SEED, rounds_max=len(FAULTS)))
 
 
 @pytest.mark.early
 async def test_each_change_of_members_once(tmp_path: Path) -> None:
     names = tuple(MEMBER_FAULTS)
     settings = Settings(FIXED_SEED, rounds_max=len(names), fault_s=(0.5, 0.6), names=names)
-    say(str(await run_chaos(tmp_path, settings, say)))
+    await run_keys(tmp_path, settings)
 
 
 @pytest.mark.long
@@ -36,11 +44,11 @@ async def test_each_change_of_members_once(tmp_path: Path) -> None:
 async def test_members_change_for_long(
     tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    names = (*MEMBER_FAULTS, *WITHOUT_PEER_LINKS)
+    names = (*MEMBER_FAULTS, *FAULTS)
     settings = replace(for_minutes, names=names, fault_s=(0.1, 3.0), together=0.5, shim=None)
     with capsys.disabled():
         say(f"\nseed {settings.seed}, everything is kept in {tmp_path}")
-        say(str(await run_chaos(tmp_path, settings, say)))
+        await run_keys(tmp_path, settings)
 
 
 @pytest.mark.long
@@ -50,4 +58,4 @@ async def test_for_minutes(
 ) -> None:
     with capsys.disabled():
         say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
-        say(str(await run_chaos(tmp_path, for_minutes, say)))
+        await run_keys(tmp_path, for_minutes)

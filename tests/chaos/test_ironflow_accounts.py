@@ -7,7 +7,7 @@ import pytest
 
 from bench.chaos.rounds import Settings
 from tests.chaos.ironflow_accounts import run_ironflow
-from tests.chaos.test_chaos import say
+from tests.chaos.kit import say
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
 
 FIXED_SEED = 1

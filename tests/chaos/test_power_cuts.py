@@ -5,25 +5,40 @@ from pathlib import Path
 import pytest
 
 from bench.chaos.faults import POWER_FAULTS
-from bench.chaos.histories.explain import Violation
+from bench.chaos.load import Scene
+from bench.chaos.loads.keys import Keys
+from bench.chaos.result import Status
 from bench.chaos.rounds import Settings
-from tests.chaos.run import run_chaos
-from tests.chaos.test_chaos import say
+from tests.chaos.kit import good_run_of, run_of
 
 FIXED_SEED = 1
+
+
+class OnHonestDisks(Keys):
+    def judge(self, *, has_ended):
+        checks = super().judge(has_ended=has_ended)
+        if has_ended:
+            self.scene.rounds.check_enough()
+        return checks
+
+
+class OnLyingDisks(Keys):
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        for disk in scene.cluster.disks.values():
+            disk.lie()
 
 
 @pytest.mark.early
 async def test_nothing_acknowledged_is_lost_with_the_power(tmp_path: Path, shim: Path) -> None:
     names = tuple(POWER_FAULTS)
     settings = Settings(FIXED_SEED, rounds_max=4, fault_s=(0.5, 1.5), names=names, shim=shim)
-    say(str(await run_chaos(tmp_path, settings, say)))
+    await good_run_of(tmp_path, settings, OnHonestDisks)
 
 
 async def test_disks_that_do_not_sync_are_found_out(tmp_path: Path, shim: Path) -> None:
     """Else the test above might be green because a cut takes nothing that matters."""
-    settings = Settings(
-        FIXED_SEED, rounds_max=1, names=("cut the power of all",), shim=shim, disks_lie=True
-    )
-    with pytest.raises(Violation):
-        await run_chaos(tmp_path, settings, say)
+    settings = Settings(FIXED_SEED, rounds_max=1, names=("cut the power of all",), shim=shim)
+    result = await run_of(tmp_path, settings, OnLyingDisks)
+    failed = [each for each in result.checks if each.status is Status.FAILED]
+    assert (Keys.name, "What clients were told adds up.") in [(x.subject, x.claim) for x in failed]

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from bench.chaos.rounds import Settings
+from tests.chaos.kit import say
 from tests.chaos.sourcing_accounts import run_sourcing
-from tests.chaos.test_chaos import say
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
 
 FIXED_SEED = 1

@@ -6,9 +6,16 @@ import asyncio
 import signal
 from random import Random
 
-from bench.chaos.loads.queue_accounts import Account, Caller, Queue, Stream, Target
-from bench.chaos.loads.queue_load import Load
-from bench.chaos.loads.queue_verdict import check_evidence, check_logs, judge_load, reading
+from bench.chaos.loads.callers import Caller
+from bench.chaos.loads.queue_accounts import Account, Queue, Stream, Target
+from bench.chaos.loads.queue_load import Traffic
+from bench.chaos.loads.queue_verdict import (
+    check_evidence,
+    check_logs,
+    collect,
+    judge_traffic,
+    reading,
+)
 from bench.cluster_view import leaders_of
 from bench.local_cluster import LocalCluster
 from flo import FloClient
@@ -20,7 +27,7 @@ _PATIENT_MS, _HASTY_MS = 30_000, 50
 """Time-outs of clients. The hasty one is often left without an answer while nobody leads."""
 
 
-async def kill_leader(cluster: LocalCluster, account: Account, load: Load) -> None:
+async def kill_leader(cluster: LocalCluster, account: Account, load: Traffic) -> None:
     """kill -9 of the node that leads where the account is; it comes back after a while."""
     home = stream_home(account.target.name.encode())
     partition = partition_of(_DEFAULT_NAMESPACE, home, cluster.partitions)
@@ -42,7 +49,7 @@ async def run(cluster: LocalCluster, faults: int) -> None:
         Stream("stream-0"),
         Stream("stream-1"),
     ]
-    load = Load(targets, Random())
+    load = Traffic(targets, Random())
     async with (
         FloClient(cluster.endpoints, timeout_ms=_PATIENT_MS) as client,
         FloClient(cluster.endpoints, timeout_ms=_HASTY_MS) as hasty,
@@ -53,7 +60,8 @@ async def run(cluster: LocalCluster, faults: int) -> None:
             for number in range(faults):
                 await kill_leader(cluster, load.accounts[number % len(load.accounts)], load)
                 await load.more(5)
-        found = await judge_load(load, [Caller(client)])
+        logs = await collect(load, [Caller(client)])
+    found = judge_traffic(load, logs)
     for account in load.accounts:
         check_evidence(account, found[account.target.name], faults)
     unanswered = sum(each.counts["unknown"] + each.counts["refused"] for each in load.accounts)

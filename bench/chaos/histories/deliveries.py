@@ -2,25 +2,24 @@
 
 Times are of one monotonic clock, in seconds. A lease begins at some moment between the start and
 the end of the call that took it: when the leader stamped the entry. What is judged holds wherever
-that moment was: no verdict rests on a guess. It rests on one thing, that the clocks of all leaders
-go with this one; what they say of each message is held against it. So a leader that was paused may
-answer late, and the lease may be over by then, but it began within the call.
+that moment was: no verdict rests on a guess. It rests on one thing, that the clocks of leaders go
+as `Timing` says; what they say of each message is held against that. So a leader that was paused
+may answer late, and the lease may be over by then, but it began within the call.
 Every violation raises `Violation`, with the calls that show it.
 """
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations, pairwise
 from typing import NamedTuple, TypeAlias
 
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.timing import ONE_CLOCK, Span, Timing
 
 NEVER_ANSWERED = math.inf
-CLOCKS_S = 0.05
-"""How far the clock of a leader and this one may be apart."""
 
 Place: TypeAlias = tuple[int, ...]
 """The sequence of a message, or the id of a record."""
@@ -80,6 +79,14 @@ class Deliveries:
     taken: list[Taken] = field(default_factory=list[Taken])
     returned: list[Returned] = field(default_factory=list[Returned])
 
+    def clock_offsets(self) -> Iterator[Span]:
+        """For each stamp, the least and the most by which its clock was ahead of the judge's."""
+        origin = _by_payload(self.added)
+        for each in self.taken:
+            added = origin.get(each.payload)
+            if added is not None and each.added_at is not None:
+                yield each.added_at - min(added.end, each.end), each.added_at - added.start
+
 
 class Evidence(NamedTuple):
     """How much a verdict rests on."""
@@ -95,7 +102,9 @@ class Evidence(NamedTuple):
     those that a paused leader answers, say less: the message may be somebody else's by then."""
 
 
-def judge_deliveries(history: Deliveries, *, drained: bool = True) -> Evidence:
+def judge_deliveries(
+    history: Deliveries, timing: Timing = ONE_CLOCK, *, drained: bool = True
+) -> Evidence:
     """Judges a queue, or a group, that was drained: there is nothing left to take.
 
     Nothing is lost, invented or doubled; batches are whole; nothing that was acknowledged in time
@@ -111,7 +120,7 @@ def judge_deliveries(history: Deliveries, *, drained: bool = True) -> Evidence:
     for each in history.taken:
         added = origin[each.payload]
         _require(added.start < each.end, "invented: delivered before it was added", added, each)
-        _check_clock(added, each)
+        _check_clock(added, each, timing)
     if drained:
         _check_nothing_lost(history, found)
     returned: defaultdict[Place, list[Returned]] = defaultdict(list)
@@ -122,7 +131,7 @@ def judge_deliveries(history: Deliveries, *, drained: bool = True) -> Evidence:
     certain = sure = 0
     for place, deliveries in found.items():
         since = origin[deliveries[0].payload].start
-        leases = _Leases(since, deliveries, returned[place])
+        leases = _Leases(since, deliveries, returned[place], timing)
         certain += leases.check()
         sure += leases.count_sure()
     return Evidence(len(found), len(history.taken) - len(found), certain, sure)
@@ -205,10 +214,10 @@ def _check_origin(added: Sequence[Added], found: Iterable[Stored]) -> None:
         _require(other == each.payload, f"{other!r} is there too", each)
 
 
-def _check_clock(added: Added, taken: Taken) -> None:
+def _check_clock(added: Added, taken: Taken, timing: Timing) -> None:
     """The leader stamped the message within the call that added it."""
     if taken.added_at is not None:
-        within = added.start - CLOCKS_S <= taken.added_at <= added.end + CLOCKS_S
+        within = timing.may_stamp(added.start, min(added.end, taken.end), taken.added_at)
         _require(within, "the clock of the leader was wrong", added, taken)
 
 
@@ -232,7 +241,10 @@ def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) ->
 class _Leases:
     """The deliveries of one message, and the calls that may have ended its leases."""
 
-    def __init__(self, since: float, taken: list[Taken], returned: list[Returned]) -> None:
+    def __init__(
+        self, since: float, taken: list[Taken], returned: list[Returned], timing: Timing
+    ) -> None:
+        self._timing = timing
         self._taken = sorted(taken, key=lambda each: (each.delivery, each.end))
         self._returned = returned
         self._begun: dict[Taken, float] = {}
@@ -290,4 +302,4 @@ class _Leases:
             for call in self._returned
             if (acks or not call.done) and call.end >= begun
         ]
-        return min([begun + taken.lease_s - CLOCKS_S, *ends])
+        return min([self._timing.sure_until(begun, taken.lease_s), *ends])

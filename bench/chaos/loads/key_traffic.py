@@ -2,10 +2,10 @@
 
 import asyncio
 import itertools
+import math
 import time
 from collections import Counter
-from contextlib import AsyncExitStack
-from errno import ECONNREFUSED
+from collections.abc import Iterator, Sequence
 from random import Random
 
 from bench.chaos.histories.operations import (
@@ -16,208 +16,198 @@ from bench.chaos.histories.operations import (
     Recorder,
     counter_bytes,
 )
-from bench.chaos.waiting import EXPECTED
-from flo import (
-    Condition,
-    ConflictError,
-    FloClient,
-    FloError,
-    PutOptions,
-)
-from flo._connection import TcpConnector
-from flo._endpoints import Endpoint
-from flo._transport import Channel, Connector, LostCallback
+from bench.chaos.loads.callers import Caller
+from bench.chaos.loads.pacer import Pacer
+from bench.chaos.waiting import eventually
+from flo import Condition, ConflictError, FloClient, PutOptions
 
-WORKERS = 12
 GENERATION_S = 10.0
-"""How long keys are written before others take their place: short histories are judged fast."""
-_CALL_TIMEOUT_MS = 5_000
-_PAUSE_S = 0.02
+"""How long a key is written before another takes its place: short histories are judged fast."""
+UNKNOWN_MAX = 4
+"""So many writes without an answer retire a key early, as each multiplies the orders to try."""
+_CALLS_PER_S = 150
+"""At the full pace."""
+_PATIENT_WORKERS = 3
 _OLD_READS = 0.05
-_VALUE_BYTES_MAX = 3_000
-_MORE_CALLS = 20
-_PATIENCE_S = 60.0
-_POLL_S = 0.05
+_READ_MS = 500
+"""A reader that waits for long at one node would miss the moment at which that node is wrong."""
+_LARGE, _LARGE_BYTES_MAX = 0.1, 24_000
+"""A few large values fill the log, so that snapshots are taken and sent."""
+_READING_BACK = 16
+"""Calls at a time."""
 
 _G, _P, _C, _A, _D, _I = Kind.GET, Kind.PUT, Kind.CAS, Kind.PUT_IF_ABSENT, Kind.DELETE, Kind.INCR
 _MIX = {
-    "register": (*[_G] * 8, *[_P] * 5, *[_C] * 4, *[_A] * 2, _D),
-    "counter": (_I, _I, _I, _G),
-    "mixed": (*[_I] * 4, *[_G] * 3, _D),
+    "register": (*[_G] * 4, *[_P] * 5, *[_C] * 4, *[_A] * 2, _D),
+    "counter": (*[_I] * 5, _G),
+    "mixed": (*[_I] * 4, *[_G] * 2, _D),
 }
-_KEYS = {"register": 5, "counter": 3, "mixed": 1}
-
-
-class OneNode(TcpConnector):
-    """For a client that reaches one node alone: also one that others have deposed, or left."""
-
-    def __init__(self, port: int) -> None:
-        super().__init__()
-        self._port = port
-
-    async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
-        if endpoint.port != self._port:
-            raise ConnectionRefusedError(ECONNREFUSED, "this client reaches another node alone")
-        return await super().connect(endpoint, on_lost)
+_KEYS = (*["register"] * 5, *["counter"] * 4, "mixed")
+_IN_RUSH = 0.7
+"""The share of increments before a fault: of all writes, they best show a second execution."""
 
 
 class Traffic:
-    """One client for each node, which reaches that one alone, and one that reaches them all.
+    """Workers that make all kinds of calls, and at each single node one that only reads.
 
-    Runs from `async with` until `finish`.
+    A worker at a node that was cut off soon waits for a write; the reader goes on asking there.
     """
 
-    def __init__(self, endpoints: str, recorder: Recorder, rng: Random) -> None:
-        self._endpoints = endpoints
-        self._recorder = recorder
+    def __init__(self, rng: Random, pace: float) -> None:
+        self.pacer = Pacer(rng)
+        self.writes = 0
+        """That have succeeded."""
+        self.single_reads = 0
+        """That have succeeded at a client which reaches one node alone."""
         self._rng = rng
-        self._stack = AsyncExitStack()
-        self._clients: list[FloClient] = []
-        self._tasks: list[asyncio.Task[None]] = []
+        self._pace = pace
         self._names = itertools.count(1)
         self._values = itertools.count(1)
-        self._stopping = False
-        self._keys: list[str] = []
+        self._is_closing = False
         self._all_keys: list[str] = []
-        self._generation = 0
-        self.succeeded: Counter[Kind] = Counter()
-        self.findings: list[str] = []
-        """Errors that no fault explains."""
-        self.longest_gap_s = 0.0
-        """The longest time in which no call at all succeeded."""
-        self.slowest_s = 0.0
-        """The longest time that a call took which then succeeded."""
-        self._last_success = 0.0
+        self._keys = list(map(self._new_key, _KEYS))
+        self._renewed = time.monotonic()
+        self._unknown: Counter[str] = Counter()
+        self._untried = list(Kind)
+        """Also a short run has each kind of call."""
 
-    async def __aenter__(self) -> "Traffic":
-        ports = [int(node.rpartition(":")[2]) for node in self._endpoints.split(",")]
-        connectors: list[Connector | None] = [None, *map(OneNode, ports)]
-        try:
-            for connector in connectors:
-                client = FloClient(
-                    self._endpoints, timeout_ms=_CALL_TIMEOUT_MS, connector=connector
-                )
-                self._clients.append(await self._stack.enter_async_context(client))
-        except BaseException:
-            await self._stack.aclose()
-            raise
-        self._new_keys()
-        self._last_success = time.monotonic()
-        self._tasks = [
-            asyncio.create_task(self._work(self._clients[n % len(self._clients)]))
-            for n in range(WORKERS)
-        ]
-        self._tasks.append(asyncio.create_task(self._renew_keys()))
-        return self
+    async def run(self, callers: Sequence[Caller], recorder: Recorder) -> None:
+        """Until `close`; `callers` as `open_callers` gives them. Raises what no fault explains."""
+        patient, _, *singles = callers
+        workers = [*[patient] * _PATIENT_WORKERS, *singles, *singles]
+        pause_s = (len(workers) + len(singles)) / (_CALLS_PER_S * self._pace)
+        async with asyncio.TaskGroup() as group:
+            for caller in workers:
+                group.create_task(self._work(_Client(caller, recorder, self._names), pause_s))
+            for caller in singles:
+                reader = _Client(caller, recorder, self._names, _READ_MS)
+                group.create_task(self._read(reader, pause_s))
 
-    async def __aexit__(self, *_: object) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.wait(self._tasks)
-        await self._stack.aclose()
+    def close(self) -> None:
+        self._is_closing = True
+        self.pacer.rush(math.inf)
 
-    @property
-    def total(self) -> int:
-        return self.succeeded.total()
+    async def read_back(self, callers: Sequence[Caller], recorder: Recorder) -> None:
+        """After `run`: every client writes and reads, and every key is read once more."""
+        patient, _, *singles = callers
+        for caller in (patient, *singles):
+            client, key = _Client(caller, recorder, self._names), self._new_key("last")
+            await client.insist(_P, key, b"the end")
+            await client.insist(_G, key)
+        keys = iter(self._all_keys)
 
-    async def more(self) -> None:
-        """Returns when further calls have succeeded. Raises what a worker ended with, if one
-        did.
-        """
-        deadline = time.monotonic() + _PATIENCE_S
-        target = self.total + _MORE_CALLS
-        while self.total < target:
-            for task in self._tasks:
-                if task.done() and not task.cancelled():
-                    task.result()
-            assert time.monotonic() < deadline, "calls do not succeed although they should"
-            await asyncio.sleep(_POLL_S)
+        async def read(client: _Client) -> None:
+            for key in keys:
+                await client.insist(_G, key)
 
-    async def finish(self) -> None:
-        """Ends the load; then every client writes and reads, and every key is read once more."""
-        self._stopping = True
-        self._tasks[-1].cancel()
-        await asyncio.gather(*self._tasks[:-1])
-        for number, client in enumerate(self._clients):
-            name, key = next(self._names), f"last-of-{number}"
-            self._all_keys.append(key)
-            for kind in (Kind.PUT, Kind.GET):
-                ended = await self._call(client, name, kind, key, value=b"the end")
-                assert ended.outcome is Outcome.OK, f"client {number} cannot {kind}"
-        name = next(self._names)
-        for key in self._all_keys:
-            ended = await self._call(self._rng.choice(self._clients), name, Kind.GET, key)
-            assert ended.outcome is Outcome.OK, f"{key} cannot be read"
+        async with asyncio.TaskGroup() as group:
+            for caller in itertools.islice(itertools.cycle((patient, *singles)), _READING_BACK):
+                group.create_task(read(_Client(caller, recorder, self._names)))
 
-    async def _renew_keys(self) -> None:
-        while True:
-            await asyncio.sleep(GENERATION_S)
-            self._new_keys()
-
-    def _new_keys(self) -> None:
-        self._generation += 1
-        self._keys = [
-            f"{what}-{self._generation}-{number}"
-            for what, count in _KEYS.items()
-            for number in range(count)
-        ]
-        self._all_keys += self._keys
-
-    async def _work(self, client: FloClient) -> None:
-        name = next(self._names)
+    async def _work(self, client: "_Client", pause_s: float) -> None:
         versions: dict[str, int] = {}
-        while not self._stopping:
-            if self._rng.random() < _OLD_READS:
-                key, kind = self._rng.choice(self._all_keys), Kind.GET
-            else:
-                key = self._rng.choice(self._keys)
-                kind = self._rng.choice(_MIX[key.partition("-")[0]])
-            number = versions.get(key, 0) if kind is Kind.CAS else int(kind is Kind.INCR)
-            value = self._new_value() if kind not in (_G, _D, _I) else b""
-            ended = await self._call(client, name, kind, key, value=value, number=number)
+        while not self._is_closing:
+            kind, key = self._choose()
+            number = versions.get(key, 0) if kind is _C else int(kind is _I)
+            value = self._new_value() if kind in (_P, _C, _A) else b""
+            ended = await client.call(kind, key, value, number)
             if ended.answer is not None and ended.answer.version:
                 versions[key] = ended.answer.version
+            self.writes += ended.outcome is Outcome.OK and kind is not _G
             if ended.outcome is Outcome.UNKNOWN:
-                name = next(self._names)
-            await asyncio.sleep(self._rng.expovariate(1 / _PAUSE_S))
+                self._note_unknown(key)
+            await self.pacer.pause(pause_s)
+
+    async def _read(self, client: "_Client", pause_s: float) -> None:
+        while not self._is_closing:
+            ended = await client.call(_G, self._rng.choice(self._keys))
+            self.single_reads += ended.outcome is Outcome.OK
+            await self.pacer.pause(pause_s)
+
+    def _choose(self) -> tuple[Kind, str]:
+        rng = self._rng
+        if time.monotonic() > self._renewed + GENERATION_S:
+            self._keys, self._renewed = list(map(self._new_key, _KEYS)), time.monotonic()
+        if self._untried:
+            kind = self._untried.pop()
+            return kind, self._keys[-1 if kind is _I else 0]
+        if self.pacer.is_rushing and rng.random() < _IN_RUSH:
+            return _I, rng.choice([key for key in self._keys if key.startswith("counter")])
+        if rng.random() < _OLD_READS:
+            return _G, rng.choice(self._all_keys)
+        key = rng.choice(self._keys)
+        return rng.choice(_MIX[key.partition("-")[0]]), key
+
+    def _note_unknown(self, key: str) -> None:
+        self._unknown[key] += 1
+        if self._unknown[key] >= UNKNOWN_MAX and key in self._keys:
+            self._keys[self._keys.index(key)] = self._new_key(key.partition("-")[0])
+
+    def _new_key(self, what: str) -> str:
+        self._all_keys.append(f"{what}-{len(self._all_keys)}")
+        return self._all_keys[-1]
 
     def _new_value(self) -> bytes:
-        return b"%d " % next(self._values) + b"." * self._rng.randrange(10, _VALUE_BYTES_MAX)
+        padding = self._rng.randrange(_LARGE_BYTES_MAX) if self._rng.random() < _LARGE else 0
+        return b"value %d +%d" % (next(self._values), padding)
 
-    async def _call(
+
+class _Client:
+    """One sequence of calls. After one without an answer, it goes on under another number."""
+
+    def __init__(
         self,
-        client: FloClient,
-        name: int,
-        kind: Kind,
-        key: str,
-        *,
-        value: bytes = b"",
-        number: int = 0,
-    ) -> Operation:
-        began = time.monotonic()
-        begun = self._recorder.begin(name, kind, key, value=value, number=number)
-        try:
-            answer = await _ask(client, begun)
-        except FloError as error:
-            unknown = error.outcome == "unknown" and kind is not Kind.GET
-            if not isinstance(error, EXPECTED):
-                self.findings.append(f"{key} {kind}: {type(error).__name__}: {error}")
-            return self._recorder.end(begun, Outcome.UNKNOWN if unknown else Outcome.FAILED)
-        ended = self._recorder.end(begun, Outcome.OK, answer)
-        now = time.monotonic()
-        self.succeeded[kind] += 1
-        self.slowest_s = max(self.slowest_s, now - began)
-        self.longest_gap_s = max(self.longest_gap_s, now - self._last_success)
-        self._last_success = now
-        return ended
+        caller: Caller,
+        recorder: Recorder,
+        names: Iterator[int],
+        read_ms: int | None = None,
+    ) -> None:
+        self._caller = caller
+        self._recorder = recorder
+        self._names = names
+        self._name = next(names)
+        self._read_ms = read_ms
+
+    async def call(self, kind: Kind, key: str, value: bytes = b"", number: int = 0) -> Operation:
+        begun = self._recorder.begin(self._name, kind, key, value=value, number=number)
+        call = await self._caller.ended(_ask(self._caller.client, begun, self._read_ms))
+        outcome = call.outcome
+        if outcome is Outcome.UNKNOWN and kind is _G:
+            outcome = Outcome.FAILED
+        elif outcome is Outcome.UNKNOWN:
+            self._name = next(self._names)
+        return self._recorder.end(begun, outcome, call.answer)
+
+    async def insist(self, kind: Kind, key: str, value: bytes = b"") -> None:
+        async def is_answered() -> bool:
+            return (await self.call(kind, key, value)).outcome is Outcome.OK
+
+        await eventually(f"a {kind} of {key} is answered after the last fault", is_answered)
 
 
-async def _ask(client: FloClient, call: Operation) -> Answer:
+def padded(value: bytes) -> bytes:
+    """What is stored for a value of the history: `b"value 7 +3"` gets three more bytes."""
+    _, plus, padding = value.partition(b" +")
+    return value + b"." * int(padding) if plus else value
+
+
+def unpadded(stored: bytes) -> bytes:
+    """The reverse. A value with too much or too little padding matches no write."""
+    if not stored.startswith(b"value "):
+        return stored
+    value = stored.rstrip(b".")
+    is_whole = value.partition(b" +")[2] == b"%d" % (len(stored) - len(value))
+    return value if is_whole else b"damaged " + stored
+
+
+async def _ask(client: FloClient, call: Operation, read_ms: int | None) -> Answer:
     """The answer to one call. Raises FloError; a condition that does not hold is an answer."""
     key, kv = call.key, client.kv
     if call.kind is Kind.GET:
-        found = await kv.get(key)
-        return Answer() if found is None else Answer(version=found.version, value=found.value)
+        found = await kv.get(key, timeout_ms=read_ms)
+        if found is None:
+            return Answer()
+        return Answer(version=found.version, value=unpadded(found.value))
     if call.kind is Kind.DELETE:
         return Answer(happened=await kv.delete(key))
     if call.kind is Kind.INCR:
@@ -229,7 +219,7 @@ async def _ask(client: FloClient, call: Operation) -> Answer:
     elif call.kind is Kind.CAS:
         options = PutOptions(cas_version=call.number)
     try:
-        stored = await kv.put(key, call.value, options)
+        stored = await kv.put(key, padded(call.value), options)
     except ConflictError:
         return Answer(happened=False)
     return Answer(version=stored.version)

@@ -4,10 +4,11 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Protocol, TypeVar
 
 from bench.chaos.histories.deliveries import (
+    NEVER_ANSWERED,
     Added,
     Deliveries,
     Place,
@@ -32,12 +33,15 @@ from flo import (
 )
 
 LEASE_MS = 2_000
+LONG_LEASE_MS = 15_000
+"""Of the few messages that are held for a while: it outlasts a restart of all nodes."""
 BLOCK_MS = 500
 PARTITIONS = 3
 """Of each stream."""
 GROUP = "group"
 KINDS = ("single", "batch", "taken", "acknowledged")
 """Calls that everything depends on."""
+_DRAIN_MS = 100
 _AHEAD_MAX = 100
 """Producers do not go further ahead of the consumers."""
 
@@ -59,6 +63,9 @@ class Target(Protocol):
 
     @property
     def name(self) -> str: ...
+
+    @property
+    def lease_ms(self) -> int: ...
 
     async def create(self, client: FloClient) -> None: ...
 
@@ -103,9 +110,12 @@ class Account:
         self.counts[found[call.outcome]] += 1
 
     async def add(self, caller: Caller, payloads: Sequence[bytes], number: int) -> Outcome:
+        # It is noted first, as a call that is cancelled may take effect too.
+        added, index = self.history.added, len(self.history.added)
+        added.append(Added(time.monotonic(), NEVER_ANSWERED, Outcome.UNKNOWN, tuple(payloads)))
         call = await caller.ended(self.target.add(caller.client, payloads, number))
         places = tuple(call.answer or ())
-        self.history.added.append(Added(*call[:3], tuple(payloads), places))
+        added[index] = Added(call.start, call.end, call.outcome, tuple(payloads), places)
         self.count("single" if len(payloads) == 1 else "batch", call)
         self._moved("added", len(places))
         return call.outcome
@@ -113,7 +123,21 @@ class Account:
     async def take(
         self, caller: Caller, consumer: str, count: int, block_ms: int = 0
     ) -> list[Item]:
-        call = await caller.ended(self.target.take(caller.client, consumer, count, block_ms))
+        return await self._take(self.target, caller, consumer, count, block_ms)
+
+    async def take_for_long(self, caller: Caller) -> list[Item]:
+        """One message with a long lease; only a queue has leases of different lengths."""
+        assert isinstance(self.target, Queue)
+        target = replace(self.target, lease_ms=LONG_LEASE_MS)
+        items = await self._take(target, caller, "holder", 1, BLOCK_MS)
+        self.counts["held"] += len(items)
+        return items
+
+    async def _take(
+        self, target: Target, caller: Caller, consumer: str, count: int, block_ms: int
+    ) -> list[Item]:
+        taking = target.take(caller.client, consumer, count, block_ms)
+        call = await caller.ended(taking, waits=block_ms > 0)
         items = call.answer or []
         self.history.taken += [
             Taken(
@@ -121,7 +145,7 @@ class Account:
                 call.end,
                 item.place,
                 item.payload,
-                LEASE_MS / 1000,
+                target.lease_ms / 1000,
                 item.delivery,
                 item.added_ms / 1000 - self.clock_offset_s,
             )
@@ -135,8 +159,10 @@ class Account:
         places = tuple(item.place for item in items)
         if not places:
             return
+        returned, index = self.history.returned, len(self.history.returned)
+        returned.append(Returned(time.monotonic(), NEVER_ANSWERED, Outcome.UNKNOWN, places, done))
         call = await caller.ended(self.target.give(caller.client, places, done=done))
-        self.history.returned.append(Returned(*call[:3], places, done))
+        returned[index] = Returned(call.start, call.end, call.outcome, places, done)
         self.count("acknowledged" if done else "given back", call)
         self._moved("handled", len(places) if done else 0)
 
@@ -151,9 +177,9 @@ class Account:
         """Takes and acknowledges all that is left."""
 
         async def nothing_left() -> bool:
-            items = await self.take(caller, "last", 100, BLOCK_MS)
+            items = await self.take(caller, "last", 100, _DRAIN_MS)
             await self.give(caller, items, done=True)
-            return not items and await self.target.left(caller.client) == 0
+            return not items and await caller.insist(self.target.left) == 0
 
         await eventually(f"{self.target.name} is drained", nothing_left)
 
@@ -163,6 +189,7 @@ class Queue:
     """Messages that are delivered until they are acknowledged, never dead letters."""
 
     name: str
+    lease_ms: int = LEASE_MS
 
     async def create(self, client: FloClient) -> None:
         options = QueueConfigureOptions(visibility_ms=LEASE_MS, max_attempts=2**16 - 1)
@@ -175,6 +202,8 @@ class Queue:
 
     async def take(self, client: FloClient, consumer: str, count: int, block_ms: int) -> list[Item]:
         options = DequeueOptions(block_ms=block_ms)
+        if self.lease_ms != LEASE_MS:
+            options.visibility_ms = self.lease_ms
         found = (await client.queue.dequeue(self.name, count, options)).messages
         # Without its delivery: an ack then counts whoever has the message, and its answer says so.
         return [
@@ -196,10 +225,11 @@ class Stream:
     """A stream, a group that shares it, and readers of everything."""
 
     name: str
+    lease_ms: int = LEASE_MS
 
     async def create(self, client: FloClient) -> None:
         await client.stream.create(self.name, StreamCreateOptions(partitions=PARTITIONS))
-        options = StreamGroupCreateOptions(ack_timeout_ms=LEASE_MS, max_deliver=0)
+        options = StreamGroupCreateOptions(ack_timeout_ms=self.lease_ms, max_deliver=0)
         await client.stream.group_create(self.name, GROUP, options)
 
     async def add(self, client: FloClient, payloads: Sequence[bytes], number: int) -> list[Place]:
@@ -224,10 +254,10 @@ class Stream:
         info = await client.stream.group_info(self.name, GROUP)
         return info.pending + info.lag
 
-    async def read_all(self, client: FloClient) -> list[Stored]:
-        """All records, page by page."""
-        found: list[Stored] = []
-        start = StreamID()
+    async def read_all(self, client: FloClient, known: Sequence[Stored] = ()) -> list[Stored]:
+        """All records, page by page; the first of them may be `known`."""
+        found = list(known)
+        start = StreamID(*found[-1].place).next() if found else StreamID()
         while True:
             options = StreamReadOptions(start=start, count=1_000)
             page = (await client.stream.read(self.name, options)).records

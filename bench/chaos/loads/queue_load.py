@@ -1,17 +1,22 @@
 """Producers, consumers and readers of queues and streams, who write down what they saw."""
 
 import asyncio
+import math
+from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from random import Random
 
 from bench.chaos.histories.deliveries import Stored
+from bench.chaos.loads.callers import Caller
+from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.queue_accounts import (
     BLOCK_MS,
     KINDS,
     Account,
-    Caller,
+    Item,
+    Queue,
     Stream,
     Target,
     stored,
@@ -19,9 +24,12 @@ from bench.chaos.loads.queue_accounts import (
 from bench.chaos.waiting import eventually
 from flo import FloClient, FloError, StreamID, StreamReadOptions
 
-_BATCH_MAX = 8
+_BATCH_MAX = 5
 _GIVE_BACK, _FORGET = 0.1, 0.15
 """Of what is taken: below the first it is given back, then up to the second its lease runs out."""
+_HELD, _HOLD_S = 8, 0.5
+"""Of each queue so many messages are held, and one is exchanged after such a pause."""
+_AGAIN_S = 0.05
 _READ_MAX = 3
 """Less than a batch: readers go on within one, too."""
 
@@ -48,6 +56,7 @@ class Reader:
                 # Faults may last longer than the client has patience; it goes on where it was.
                 if not error.retryable:
                     raise
+            await asyncio.sleep(_AGAIN_S)
 
     def own(self, log: Sequence[Stored]) -> list[Stored]:
         """Those of the stream's records that it should read."""
@@ -55,96 +64,124 @@ class Reader:
 
     async def reach_end(self, log: Sequence[Stored]) -> None:
         """Waits until it has read the last of them."""
-        last = self.own(log)[-1].place
+        own = self.own(log)
 
         async def has_all() -> bool:
-            return bool(self.seen) and self.seen[-1].place >= last
+            return not own or (bool(self.seen) and self.seen[-1].place >= own[-1].place)
 
         await eventually(f"a reader of {self.stream} is at its end", has_all)
 
 
-class Load:
+class Traffic:
     """Producers and consumers on several targets, and readers of the streams among them."""
 
-    def __init__(self, targets: Sequence[Target], rng: Random, pause_s: float = 0.01) -> None:
-        """`pause_s`: of a producer between two calls, and of a consumer that got nothing."""
+    def __init__(self, targets: Sequence[Target], rng: Random) -> None:
         self.streams = [target for target in targets if isinstance(target, Stream)]
         self.accounts = [Account(target) for target in targets]
         self.readers = [
             Reader(stream.name, partition) for stream in self.streams for partition in (None, 1)
         ]
         self._rng = rng
-        self._pause_s = pause_s
+        self._pause_s = 0.0
         self._closing = False
+        self._steady = Pacer(rng)
+        self._eager = {target.name: Pacer(rng) for target in targets}
+        """For the first caller, whose calls are retried across every fault."""
 
     @asynccontextmanager
-    async def running(self, callers: Sequence[Caller]) -> AsyncGenerator[None]:
-        """All of them at work within the body. An error that no fault explains is raised."""
+    async def running(
+        self, callers: Sequence[Caller], pause_s: float = 0.01
+    ) -> AsyncGenerator[None]:
+        """All of them at work within the body. An error that no fault explains is raised.
+
+        `pause_s`: of a producer between two calls, and of a consumer that got nothing.
+        """
+        self._pause_s = pause_s
         for account in self.accounts:
             await account.target.create(callers[0].client)
         async with asyncio.TaskGroup() as group:
-            self._start(group, callers)
+            for account in self.accounts:
+                self._start(group, callers, account)
             try:
                 yield
             finally:
                 self._closing = True
+                for pacer in (self._steady, *self._eager.values()):
+                    pacer.rush(math.inf)
                 for account in self.accounts:
                     account.room.set()
 
-    def _start(self, group: asyncio.TaskGroup, callers: Sequence[Caller]) -> None:
-        for account in self.accounts:
-            for number, caller in enumerate(callers):
-                name = f"{account.target.name} client-{number}"
-                group.create_task(self._produce(caller, account, name))
-                for block_ms in (0, BLOCK_MS):
-                    consumer = f"{name} {block_ms}"
-                    group.create_task(self._consume(caller, account, consumer, block_ms))
+    def _start(self, group: asyncio.TaskGroup, callers: Sequence[Caller], account: Account) -> None:
+        for number, caller in enumerate(callers):
+            name = f"{account.target.name} client-{number}"
+            pacer = self._steady if number else self._eager[account.target.name]
+            group.create_task(self._produce(caller, account, name, pacer))
+            group.create_task(self._consume(caller, account, f"{name} 0", 0, self._steady))
+            group.create_task(self._consume(caller, account, f"{name} waits", BLOCK_MS, pacer))
+        if isinstance(account.target, Queue):
+            group.create_task(self._hold(callers[0], account))
 
     def account_of(self, name: str) -> Account:
         """The one of a queue or stream."""
         return next(account for account in self.accounts if account.target.name == name)
 
-    @property
-    def total(self) -> int:
-        """Calls of the kinds that everything depends on, which have succeeded."""
-        return sum(account.counts[kind] for account in self.accounts for kind in KINDS)
+    def rush(self) -> None:
+        """A fault is about to strike: on each target, calls shall be under way then."""
+        for pacer in self._eager.values():
+            pacer.rush()
 
-    async def more(self, calls: int = 3) -> None:
+    async def more(self, calls: int = 1) -> None:
         """Waits until on every target each kind of call was answered so many times more."""
-        targets = [(account, account.least() + calls) for account in self.accounts]
+        before = [(account, account.counts.copy()) for account in self.accounts]
 
         async def reached() -> bool:
-            return all(account.least() >= target for account, target in targets)
+            behind = [
+                account
+                for account, was in before
+                if any(account.counts[kind] < was[kind] + calls for kind in KINDS)
+            ]
+            for account in behind:
+                self._eager[account.target.name].wake()
+            return not behind
 
         try:
-            await eventually(f"{calls} more calls of each kind on each target", reached)
+            await eventually(f"{calls} more calls of each kind on each queue and stream", reached)
         except AssertionError as error:
-            counts = {each.target.name: dict(each.counts) for each, _ in targets}
+            counts = {each.target.name: dict(each.counts) for each in self.accounts}
             raise AssertionError(f"{error}: {counts}") from error
 
-    async def _produce(self, caller: Caller, account: Account, name: str) -> None:
-        rng, number = self._another_rng(), 0
+    async def _produce(self, caller: Caller, account: Account, name: str, pacer: Pacer) -> None:
+        number = 0
         while not self._closing:
-            size = rng.randint(2, _BATCH_MAX) if number % 2 else 1
+            size = self._rng.randint(2, _BATCH_MAX) if number % 2 else 1
             payloads = [f"{name} {number} {n}".encode() for n in range(size)]
             await account.add(caller, payloads, number)
             number += 1
-            await asyncio.sleep(rng.expovariate(1 / self._pause_s))
-            await account.room.wait()
+            await pacer.pause(self._pause_s)
+            if not self._closing:
+                await account.room.wait()
 
     async def _consume(
-        self, caller: Caller, account: Account, consumer: str, block_ms: int
+        self, caller: Caller, account: Account, consumer: str, block_ms: int, pacer: Pacer
     ) -> None:
-        rng = self._another_rng()
+        rng = self._rng
         while not self._closing:
             items = await account.take(caller, consumer, rng.randint(1, 10), block_ms)
-            fates = [(rng.random(), item) for item in items]
+            fates = [(1.0 if self._closing else rng.random(), item) for item in items]
             done = [item for fate, item in fates if fate >= _FORGET]
             await account.give(caller, done, done=True)
             back = [item for fate, item in fates if fate < _GIVE_BACK]
             await account.give(caller, back, done=False)
             if not items:
-                await asyncio.sleep(rng.expovariate(1 / self._pause_s))
+                await pacer.pause(self._pause_s)
 
-    def _another_rng(self) -> Random:
-        return Random(self._rng.getrandbits(64))
+    async def _hold(self, caller: Caller, account: Account) -> None:
+        """Other leases are too short to tell whether a new leader has kept them."""
+        held: deque[Item] = deque()
+        while not self._closing:
+            held += await account.take_for_long(caller)
+            if len(held) > _HELD:
+                await account.give(caller, [held.popleft()], done=True)
+            if len(held) >= _HELD // 2:
+                await self._steady.pause(_HOLD_S)
+        await account.give(caller, held, done=True)

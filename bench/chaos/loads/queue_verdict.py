@@ -1,20 +1,28 @@
 """The end of a load on queues and streams: everything is drained, read, and judged."""
 
 import asyncio
+import json
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from bench.chaos.clocks import Clocks
 from bench.chaos.histories.deliveries import (
-    CLOCKS_S,
+    NEVER_ANSWERED,
     Evidence,
+    Stored,
     judge_deliveries,
     judge_log,
     judge_reader,
 )
+from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import Outcome
-from bench.chaos.loads.queue_accounts import Account, Caller, Stream, clock_offset_s
-from bench.chaos.loads.queue_load import Load, Reader
+from bench.chaos.histories.timing import CLOCKS_S, ONE_CLOCK, Timing
+from bench.chaos.loads.callers import Caller
+from bench.chaos.loads.queue_accounts import Account, Stream, clock_offset_s
+from bench.chaos.loads.queue_load import Reader, Traffic
+from bench.chaos.waiting import eventually
 from flo import FloClient
 
 _SURE_MIN = 0.5
@@ -32,49 +40,105 @@ async def reading(client: FloClient, readers: Sequence[Reader]) -> AsyncGenerato
                 task.cancel()
 
 
-async def judge_load(load: Load, callers: Sequence[Caller]) -> dict[str, Evidence]:
-    """Lets every client add once more, drains everything with the first, and judges it.
+@dataclass
+class Log:
+    """A stream as it was read in the end, and what its readers had seen by then."""
 
-    The load has ended, its readers go on. Raises `Violation`, and AssertionError when something
-    does not come to its end.
+    stream: str
+    records: list[Stored]
+    read: list[tuple[Reader, list[Stored]]]
+
+
+async def collect(traffic: Traffic, callers: Sequence[Caller]) -> list[Log]:
+    """Lets every client add once more, drains everything with the first, and reads the streams.
+
+    The traffic has ended, its readers go on. Raises AssertionError when something does not come to
+    its end.
     """
+    async with asyncio.TaskGroup() as group:
+        for account in traffic.accounts:
+            group.create_task(_finish(account, callers))
+    return [await _read(traffic, stream, callers[0]) for stream in traffic.streams]
+
+
+async def _finish(account: Account, callers: Sequence[Caller]) -> None:
+    for number, caller in enumerate(callers):
+
+        async def has_added(number: int = number, caller: Caller = caller) -> bool:
+            payload = f"last {len(account.history.added)}".encode()
+            return await account.add(caller, [payload], number) is Outcome.OK
+
+        await eventually(f"client {number} adds to {account.target.name}", has_added)
+    await account.drain(callers[0])
+
+
+async def _read(traffic: Traffic, stream: Stream, caller: Caller) -> Log:
+    readers = [reader for reader in traffic.readers if reader.stream == stream.name]
+    first = await caller.insist(stream.read_all)
+    for reader in readers:
+        await reader.reach_end(first)
+    read = [(reader, list(reader.seen)) for reader in readers]
+    # What had no answer may have been appended only now: then readers have not all of it.
+    records = await caller.insist(lambda client: stream.read_all(client, first))
+    return Log(stream.name, records, read)
+
+
+def judge_traffic(
+    traffic: Traffic, logs: Sequence[Log] | None, timing: Timing = ONE_CLOCK
+) -> dict[str, Evidence]:
+    """By target. Without what `collect` gives, what is missing says nothing. Raises Violation."""
     found: dict[str, Evidence] = {}
-    for account in load.accounts:
-        for number, caller in enumerate(callers):
-            outcome = await account.add(caller, [f"last of {number}".encode()], number)
-            assert outcome is Outcome.OK, f"client {number} cannot add to {account.target.name}"
-        try:
-            await account.drain(callers[0])
-        except AssertionError:
-            # If the history is wrong too, then that tells more.
-            judge_deliveries(account.history, drained=False)
-            raise
-    check_clock(load.accounts)
-    for account in load.accounts:
-        found[account.target.name] = judge_deliveries(account.history)
-    for stream in load.streams:
-        await _judge_stream(load, stream, callers[0].client)
+    name = ""
+    try:
+        for account in traffic.accounts:
+            name = account.target.name
+            found[name] = judge_deliveries(account.history, timing, drained=logs is not None)
+        for log in logs or ():
+            name = log.stream
+            judge_log(traffic.account_of(name).history.added, log.records)
+            for reader, seen in log.read:
+                judge_reader(seen, reader.own(log.records)[: len(seen)])
+    except Violation as error:
+        raise Violation(f"{name}: {error}") from None
     return found
 
 
-async def _judge_stream(load: Load, stream: Stream, client: FloClient) -> None:
-    readers = [reader for reader in load.readers if reader.stream == stream.name]
-    log = await stream.read_all(client)
-    for reader in readers:
-        await reader.reach_end(log)
-    read = [(reader, list(reader.seen)) for reader in readers]
-    # What had no answer may have been appended only now: then readers have not all of it.
-    log = await stream.read_all(client)
-    judge_log(load.account_of(stream.name).history.added, log)
-    for reader, seen in read:
-        judge_reader(seen, reader.own(log)[: len(seen)])
+def timing_of(accounts: Sequence[Account], clocks: Clocks | None, *, is_local: bool) -> Timing:
+    """Leaders on this machine have the judge's clock, unless somebody has set that meanwhile."""
+    moved_s = max(abs(clock_offset_s() - each.clock_offset_s) for each in accounts)
+    if clocks is not None and clocks.unsteady:
+        timing = Timing.with_jumps(clocks.unsteady, clocks.furthest_s)
+    elif is_local:
+        timing = ONE_CLOCK
+    else:
+        return Timing.of_other_machines(
+            offset for each in accounts for offset in each.history.clock_offsets()
+        )
+    if moved_s < CLOCKS_S / 2:
+        return timing
+    return replace(timing, slack_s=timing.slack_s + moved_s, has_own_clock=False)
 
 
-def check_clock(accounts: Sequence[Account]) -> None:
-    """Fails when this machine's clock was set meanwhile: leaders go by it, and the judge does."""
-    for account in accounts:
-        moved_s = abs(clock_offset_s() - account.clock_offset_s)
-        assert moved_s < CLOCKS_S / 2, f"the clock of this machine was set by {moved_s:.3f} s"
+def store(path: Path, accounts: Sequence[Account], timing: Timing) -> None:
+    """As JSON lines: first what is assumed of clocks, then each call and each delivery."""
+    encode = json.JSONEncoder(separators=(",", ":"), default=_as_text).encode
+    with path.open("w") as file:
+        spans = [[since, _or_none(to)] for since, to in timing.unsteady]
+        file.write(encode({"timing": {**asdict(timing), "unsteady": spans}}) + "\n")
+        for account in accounts:
+            history = account.history
+            for each in (*history.added, *history.taken, *history.returned):
+                row = {"target": account.target.name, "call": type(each).__name__.lower()}
+                file.write(encode({**row, **each._asdict(), "end": _or_none(each.end)}) + "\n")
+
+
+def _as_text(payload: bytes) -> str:
+    return payload.decode("latin-1")
+
+
+def _or_none(moment: float) -> float | None:
+    """JSON has no infinity."""
+    return None if moment == NEVER_ANSWERED else moment
 
 
 def check_evidence(account: Account, evidence: Evidence, faults: int) -> None:

@@ -4,12 +4,17 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from bench.chaos.waiting import EXPECTED, eventually
-from flo import FloClient, QueueConfigureOptions, StreamGroupCreateOptions
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.operations import Outcome
+from bench.chaos.loads.callers import Caller
+from bench.chaos.loads.queue_accounts import GROUP, Queue, Stream
+from bench.chaos.waiting import eventually
+from flo import QueueConfigureOptions, StreamGroupCreateOptions
 
 if TYPE_CHECKING:
     from flo.worker import Worker
@@ -18,10 +23,9 @@ if TYPE_CHECKING:
 _FAILURES = 0.1
 """Of handlers, which raise an error."""
 _HANDLING_S = 0.02
-_PAUSE_S = 0.05
 _ATTEMPTS_MAX = 200
-_LOGGER = logging.getLogger("flo.worker")
 """So many that chance makes no dead letters."""
+_LOGGER = logging.getLogger("flo.worker")
 
 
 class Worked:
@@ -33,40 +37,55 @@ class Worked:
         self.unknown: set[str] = set()
         """What may have been put in: its call had no answer."""
         self.handled: Counter[str] = Counter()
+        self.dead = 0
+        """Dead letters in the end."""
         self._rng = rng
 
     async def handle(self, ctx: "DeliveryContext") -> None:
         await asyncio.sleep(_HANDLING_S)
         if self._rng.random() < _FAILURES:
-            raise ConnectionError("a part of the tests fails now and then")
+            raise ConnectionError("this handler fails on purpose now and then")
         self.handled[ctx.text()] += 1
 
-    async def produce(self, put: Callable[[bytes], Awaitable[object]]) -> None:
+    async def produce(
+        self, caller: Caller, put: Callable[[bytes], Awaitable[object]], pause_s: float
+    ) -> None:
         """Puts in one after the other until it is cancelled."""
         number = 0
         while True:
             number += 1
             name = f"{self.name} {number}"
             self.unknown.add(name)
-            try:
-                await put(name.encode())
-            except EXPECTED as error:
-                if error.outcome != "unknown":
-                    self.unknown.discard(name)
-            else:
+            outcome = (await caller.ended(put(name.encode()))).outcome
+            if outcome is not Outcome.UNKNOWN:
                 self.unknown.discard(name)
+            if outcome is Outcome.OK:
                 self.certain.add(name)
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(pause_s)
 
-    async def check(self) -> None:
-        """All is handled in the end."""
+    async def wait_until_done(self, left: Callable[[], Awaitable[int]]) -> None:
+        """Or until nothing is `left` to do: then the rest is lost. Raises AssertionError."""
 
         async def all_done() -> bool:
-            return self.certain <= self.handled.keys()
+            return self.certain <= self.handled.keys() or not await left()
 
-        await eventually(f"workers have done all of {self.name}", all_done)
-        assert self.handled.keys() <= self.certain | self.unknown
-        assert self.certain, f"nothing was put into {self.name}"
+        what = f"workers have done all of {self.name}"
+        # A worker's lease whose answer was lost lasts 30 s, and twice that after a jump ahead.
+        with suppress(AssertionError):
+            await eventually(what, all_done)
+        await eventually(what, all_done)
+
+    def judge(self, *, has_ended: bool) -> None:
+        """Raises Violation."""
+        wrong = {
+            "handled, though nobody put it in": self.handled.keys() - self.certain - self.unknown,
+            "never handled": self.certain - self.handled.keys() if has_ended else set(),
+        }
+        for what, names in wrong.items():
+            if names:
+                raise Violation(f"{self.name}: {what}: {sorted(names)[:10]}")
+        if self.dead:
+            raise Violation(f"{self.name}: {self.dead} dead letters")
 
 
 @contextmanager
@@ -81,40 +100,42 @@ def unsaid() -> Generator[None]:
 
 
 @asynccontextmanager
-async def working(client: FloClient, rng: Random) -> AsyncGenerator[list[Worked]]:
+async def working(
+    caller: Caller, queue: Worked, stream: Worked, pause_s: float
+) -> AsyncGenerator[None]:
     """Workers on a queue and on a stream, and producers, at work within the body.
 
-    Afterwards everything has to be done, and no dead letter may be there.
+    Its end waits until everything is done. `pause_s`: of a producer between two calls.
     """
-    queue, stream = Worked("worked-queue", rng), Worked("worked-stream", rng)
+    client = caller.client
     patient = QueueConfigureOptions(max_attempts=_ATTEMPTS_MAX, retry_ms=50, retry_max_ms=500)
     await client.queue.configure(queue.name, patient)
     settings = StreamGroupCreateOptions(max_deliver=_ATTEMPTS_MAX, retry_ms=50, retry_max_ms=500)
-    await client.stream.group_create(stream.name, "group", settings)
+    await client.stream.group_create(stream.name, GROUP, settings)
     workers: list[Worker] = [
         client.new_queue_worker(queue=queue.name, handler=queue.handle),
         client.new_queue_worker(queue=queue.name, handler=queue.handle),
-        client.new_stream_worker(stream=stream.name, group="group", handler=stream.handle),
-        client.new_stream_worker(stream=stream.name, group="group", handler=stream.handle),
+        client.new_stream_worker(stream=stream.name, group=GROUP, handler=stream.handle),
+        client.new_stream_worker(stream=stream.name, group=GROUP, handler=stream.handle),
     ]
     with unsaid():
         async with asyncio.TaskGroup() as group:
             for worker in workers:
                 group.create_task(worker.start())
             adding = (
-                queue.produce(lambda name: client.queue.enqueue(queue.name, name)),
-                stream.produce(lambda name: client.stream.append(stream.name, name)),
+                queue.produce(caller, partial(client.queue.enqueue, queue.name), pause_s),
+                stream.produce(caller, partial(client.stream.append, stream.name), pause_s),
             )
             producers = list(map(group.create_task, adding))
             try:
-                yield [queue, stream]
+                yield
             finally:
                 for producer in producers:
                     producer.cancel()
                 await asyncio.wait(producers)
-            for each in (queue, stream):
-                await each.check()
+            await queue.wait_until_done(partial(caller.insist, Queue(queue.name).left))
+            await stream.wait_until_done(partial(caller.insist, Stream(stream.name).left))
             for worker in workers:
                 worker.stop()
-    assert (await client.queue.info(queue.name)).dead == 0
-    assert (await client.stream.info(f"{stream.name}.dlq")).count == 0
+    queue.dead = (await caller.insist(lambda each: each.queue.info(queue.name))).dead
+    stream.dead = (await caller.insist(lambda each: each.stream.info(f"{stream.name}.dlq"))).count

@@ -1,0 +1,135 @@
+"""Queues, streams, groups and workers: everything that their clients were told must add up."""
+
+from collections import Counter
+from itertools import count
+
+from bench.chaos.histories.deliveries import Evidence
+from bench.chaos.histories.timing import Timing
+from bench.chaos.load import Load, Scene
+from bench.chaos.loads.callers import open_callers
+from bench.chaos.loads.queue_accounts import KINDS, Queue, Stream, Target
+from bench.chaos.loads.queue_load import Traffic
+from bench.chaos.loads.queue_verdict import Log, collect, judge_traffic, reading, store, timing_of
+from bench.chaos.loads.worked import Worked, working
+from bench.chaos.result import Check
+from bench.chaos.rounds import TooLittle
+from flo.wire.routing import partition_of, stream_home
+
+HISTORY_FILE = "queues.jsonl"
+_TARGETS_MAX = 4
+_ADDS_PER_S = 24
+"""At the full pace. Each makes three or four further calls of consumers and readers."""
+_WORKED_PER_S = 5
+"""At the full pace, for the queue and for the stream of the workers."""
+
+
+class Queues(Load):
+    """Every client adds, takes, acknowledges, gives back, and lets leases run out."""
+
+    name = "queues"
+
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        targets = targets_in(scene.cluster.reach.namespace, scene.cluster.partitions)
+        self.traffic = Traffic(targets, self.rng)
+        self.evidence: dict[str, Evidence] = {}
+        """By target, once it is judged."""
+        self._worked = (Worked("worked-queue", self.rng), Worked("worked-stream", self.rng))
+        self._logs: list[Log] | None = None
+        scene.rounds.before_fault.append(self.traffic.rush)
+
+    async def work(self) -> None:
+        scene, traffic = self.scene, self.traffic
+        async with (
+            open_callers(scene.cluster, scene.meter, self.name) as callers,
+            reading(callers[0].client, traffic.readers),
+        ):
+            patient, _, *singles = callers
+            pause_s = len(callers) * len(traffic.accounts) / (_ADDS_PER_S * scene.pace)
+            async with (
+                working(patient, *self._worked, 1 / (_WORKED_PER_S * scene.pace)),
+                traffic.running(callers, pause_s),
+            ):
+                await scene.healed.wait()
+            self._logs = await collect(traffic, [patient, *singles])
+
+    async def more(self) -> None:
+        await self.traffic.more()
+
+    def judge(self, *, has_ended: bool) -> list[Check]:
+        cluster, accounts = self.scene.cluster, self.traffic.accounts
+        timing = timing_of(accounts, cluster.clocks, is_local=cluster.is_local)
+        store(cluster.directory / HISTORY_FILE, accounts, timing)
+        self.evidence = judge_traffic(self.traffic, self._logs if has_ended else None, timing)
+        for each in self._worked:
+            each.judge(has_ended=has_ended)
+        if not has_ended:
+            return []
+        counts = sum((account.counts for account in accounts), Counter[str]())
+        evidence = Evidence(*map(sum, zip(*self.evidence.values(), strict=True)))
+        check_enough(counts, evidence, timing)
+        if not all(each.certain for each in self._worked):
+            raise TooLittle("the workers were given nothing to do: let the run last longer")
+        claims = [*_of_deliveries(counts, evidence, timing), self._of_logs(), self._of_workers()]
+        return [Check(self.name, *each) for each in claims]
+
+    def _of_logs(self) -> tuple[str, str]:
+        logs = self._logs or []
+        records = sum(len(log.records) for log in logs)
+        followed = sum(len(seen) for log in logs for _, seen in log.read)
+        return (
+            "Streams hold each record once and in order, and their readers miss none.",
+            f"{records:,} records; {len(self.traffic.readers)} readers followed {followed:,}",
+        )
+
+    def _of_workers(self) -> tuple[str, str]:
+        handled = sum(len(each.handled) for each in self._worked)
+        again = sum(each.handled.total() for each in self._worked) - handled
+        return (
+            "Workers handle all that was put in and nothing else, and leave no dead letter.",
+            f"{handled:,} messages and records; {again:,} were handled again",
+        )
+
+
+def _of_deliveries(
+    counts: Counter[str], evidence: Evidence, timing: Timing
+) -> list[tuple[str, str]]:
+    return [
+        (
+            "No message is lost, invented or doubled, and batches are whole.",
+            f"{evidence.delivered:,} messages and records, {counts['batch']:,} batches;"
+            f" {counts['unknown']:,} calls without an answer",
+        ),
+        (
+            "No message is leased to two consumers at once.",
+            f"{evidence.sure:,} of {evidence.delivered + evidence.again:,} deliveries with a sure"
+            f" lease, {counts['held']:,} held for seconds, {evidence.again:,} repeated; {timing}",
+        ),
+        (
+            "No message is acknowledged twice, or delivered after its acknowledgement.",
+            f"{evidence.certain:,} acknowledgements within a sure lease",
+        ),
+    ]
+
+
+def check_enough(counts: Counter[str], evidence: Evidence, timing: Timing) -> None:
+    """Raises TooLittle if a claim would rest on nothing."""
+    for kind in KINDS:
+        if not counts[kind]:
+            raise TooLittle(f"no call of the kind {kind!r} succeeded: let the run last longer")
+    if not evidence.sure or not evidence.certain:
+        raise TooLittle(f"no lease was sure when its message was acknowledged ({timing})")
+
+
+def targets_in(namespace: str, partitions: int) -> list[Target]:
+    """Queues and streams in turn, each in another partition as far as there are some."""
+    targets: list[Target] = []
+    for number in range(max(2, min(partitions, _TARGETS_MAX))):
+        kind, prefix = (Stream, "stream") if number % 2 else (Queue, "queue")
+        names = (f"{prefix}-{number}-{attempt}" for attempt in count())
+        for name in names:
+            home = stream_home(name.encode()) if kind is Stream else name.encode()
+            if partition_of(namespace.encode(), home, partitions) == number % partitions:
+                targets.append(kind(name))
+                break
+    return targets
