@@ -97,6 +97,8 @@ class ChaosCluster(LocalCluster):
 
     async def __aexit__(self, *_: object) -> None:
         self.network.heal()
+        for disk in self.disks.values():
+            disk.free()
         with self._starting:
             self._is_closed = True
         self._awake.clear()
@@ -281,6 +283,8 @@ class ChaosCluster(LocalCluster):
             await self._see_off(node)
         if self.clocks is not None:
             self.clocks.settle()
+        for disk in list(self.disks.values()):
+            await asyncio.to_thread(disk.tidy)
 
     async def _unsettled(self, staying: list[int]) -> str:
         self.check_alive()

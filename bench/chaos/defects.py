@@ -7,7 +7,7 @@ machine do the same on all replicas, so that only the judge of a history can tel
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partialmethod
-from typing import NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.control.topology import CONTROL
 from cluster.describe import build
@@ -17,7 +17,6 @@ from cluster.primitives.kv.operations import KV_OPERATIONS
 from cluster.primitives.queue import layouts, moves, rows
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.table import RULES
-from cluster.raft.group import RaftGroup
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
 from cluster.state.checksum import seal
@@ -32,6 +31,9 @@ from cluster.storage.wal import Wal
 from cluster.storage.wal_buffer import Batch
 from cluster.storage.wal_writer import SegmentWriter
 from flo.wire.outcomes import Outcome
+
+if TYPE_CHECKING:
+    from cluster.raft.group import RaftGroup
 
 _KEY_READS = frozenset(each.code for each in KV_OPERATIONS if not each.is_write)
 _REPEATS_ACK = b"repeats ack"
