@@ -120,10 +120,10 @@ simulate: $(STAMP) ## simulated clusters from fresh seeds (SEEDS=1000, JOBS=2, O
 	@$(BIN)/python -m tests.simulation $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),200) --jobs $(or $(JOBS),1)) \
 		$(if $(ONLY),--only $(ONLY))
 
-chaos: $(STAMP) ## real nodes under faults, and a verdict (MINUTES=15, SEED=42 for the same faults)
-	@$(BIN)/pytest tests/chaos/test_chaos.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
+chaos: $(STAMP) ## real nodes under faults, and a verdict (MINUTES=15, SEED=42 for the same faults, ARGS="--faults kill")
+	@$(BIN)/flo chaos --duration $(or $(MINUTES),15)m $(if $(SEED),--seed $(SEED)) $(ARGS)
 
-accounts: $(STAMP) ## the same for queues, streams and groups: every delivery is accounted for (MINUTES=15, SEED=42)
+accounts: $(STAMP) ## the same for queues, streams and groups alone: every delivery is accounted for (MINUTES=15, SEED=42)
 	@$(BIN)/pytest tests/chaos/test_accounts.py --long -k test_for_minutes --minutes $(or $(MINUTES),15) $(if $(SEED),--seed $(SEED))
 
 run-accounts: $(STAMP) ## the same for durable functions, whose workers fail too (MINUTES=15, SEED=42)

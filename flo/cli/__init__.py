@@ -67,6 +67,12 @@ def _bench() -> click.Command:
     return bench_group
 
 
+def _chaos() -> click.Command:
+    from flo.cli.chaos import chaos_command
+
+    return chaos_command
+
+
 def _cluster() -> click.Command:
     from flo.cli.cluster import cluster_group
 
@@ -193,6 +199,7 @@ main.loaders = {
     "audit": _audit,
     "backup": _backup,
     "bench": _bench,
+    "chaos": _chaos,
     "cluster": _cluster,
     "completion": _completion,
     "doctor": _doctor,

@@ -1,0 +1,178 @@
+"""A run as `flo chaos` makes it: with progress, interrupts, a folder and an exit code."""
+
+import asyncio
+import logging
+import os
+import platform
+import shlex
+import sys
+import traceback
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+
+import click
+
+from bench.chaos import report
+from bench.chaos.command_folder import REPEAT_FILE, leave
+from bench.chaos.command_process import Interrupts
+from bench.chaos.command_progress import Progress
+from bench.chaos.hooks_cluster import HookedCluster
+from bench.chaos.load import Load
+from bench.chaos.result import Check, Result, Status, verdict_of
+from bench.chaos.rounds import Settings
+from bench.chaos.run import CLUSTER, STATE_FILE, Run
+from bench.chaos.subject import Subject
+from flo import FloError
+from flo._version import full_version
+from flo.cli import output
+
+LOG_FILE = "chaos.log"
+_EXIT_CODES = {
+    Status.GOOD: output.EXIT_OK,
+    Status.FAILED: output.EXIT_NO,
+    Status.INCONCLUSIVE: output.EXIT_FAILED,
+}
+_logger = logging.getLogger("flo.chaos")
+
+
+@dataclass(frozen=True)
+class Plan:
+    """What the options come to."""
+
+    settings: Settings
+    loads: Sequence[type[Load]]
+    subject: Callable[[Path], Subject]
+    """Makes the cluster, with a directory of its own in the given one."""
+    about: str
+    """What is hurt, in a few words."""
+    arguments: Sequence[str] = ()
+    """Those that a repetition needs besides seed and rounds. No key is among them."""
+    left_out: dict[str, str] = field(default_factory=dict)
+    keep: bool = False
+    as_json: bool = False
+
+
+async def conduct(plan: Plan, folder: Path, interrupts: Interrupts) -> int:
+    """Runs, fills the folder, prints the result, and returns the exit code."""
+    cluster = plan.subject(folder)
+    run = Run(cluster, plan.loads, plan.settings, _blank(plan))
+    progress, result = Progress(run.scene), run.result
+    progress.tell(f"seed {result.seed}: {plan.about}")
+    for group, reason in plan.left_out.items():
+        progress.tell(f"no faults of the group {group}: {reason}")
+    with _logging_into(cluster.directory / LOG_FILE):
+        is_cancelled = await _attend(run, progress, interrupts)
+        if isinstance(cluster, HookedCluster):
+            await _take_leave(cluster, result, progress, keep=plan.keep)
+    again = ["--seed", str(result.seed), "--rounds", str(max(1, len(result.rounds)))]
+    result.command = shlex.join(["flo", "chaos", *again, *plan.arguments])
+    keep = plan.keep or result.verdict is not Status.GOOD
+    try:
+        leave(result, folder, cluster.directory, keep=keep)
+    except OSError as error:
+        progress.tell(f"cannot write the report into {folder}: {error.strerror}")
+        _print(result, folder, as_json=plan.as_json)
+        return _EXIT_CODES[result.verdict] or output.EXIT_FAILED
+    progress.tell(f"the report is {folder / report.PAGE_FILE}")
+    if keep:
+        progress.tell(f"its folder also has the histories, the logs, and {REPEAT_FILE}")
+    _print(result, folder, as_json=plan.as_json)
+    return output.EXIT_INTERRUPTED if is_cancelled else _EXIT_CODES[result.verdict]
+
+
+def _blank(plan: Plan) -> Result:
+    system = f"{platform.system()} {platform.release()} on {platform.machine()}"
+    processors = len(os.sched_getaffinity(0))
+    return Result(
+        plan.settings.seed,
+        command="",
+        release=full_version(),
+        machine=f"{system}, {processors} processors, Python {platform.python_version()}",
+        cluster=plan.about,
+        began=datetime.now().astimezone().isoformat(timespec="seconds"),
+        left_out=plan.left_out,
+    )
+
+
+async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
+    """Leaves a result that can be reported, however the run ends. True if it was cancelled."""
+
+    async def obey() -> None:
+        await interrupts.finish.wait()
+        run.scene.rounds.is_over = True
+        progress.tell("this round is the last, and then the run is judged; Ctrl-C again cancels")
+        await interrupts.cancel.wait()
+        progress.tell("cancelled: healing and stopping")
+        going.cancel()
+
+    going = asyncio.create_task(run.go(_logger.info))
+    beside = [asyncio.create_task(each) for each in (obey(), progress.follow())]
+    await asyncio.wait([going])
+    for each in beside:
+        each.cancel()
+    await asyncio.wait(beside)
+    if going.cancelled():
+        _cut_short(run, "It was cancelled, and nothing was judged.")
+    elif error := going.exception():
+        _logger.error("the run has ended early", exc_info=error)
+        _cut_short(run, "".join(traceback.format_exception_only(error)).strip())
+    return going.cancelled()
+
+
+def _cut_short(run: Run, why: str) -> None:
+    result = run.result
+    claim = "The run starts, and comes to its end."
+    result.checks.append(Check(CLUSTER, claim, "", Status.INCONCLUSIVE, why))
+    result.rounds = run.scene.rounds.done
+    result.seconds = float(len(result.timeline))
+    result.verdict = verdict_of(result.checks)
+    state = run.scene.cluster.directory / STATE_FILE
+    with suppress(OSError), state.open("x") as file:
+        file.write(f"The nodes were not asked, as the run ended early: {why}\n")
+
+
+async def _take_leave(
+    cluster: HookedCluster, result: Result, progress: Progress, *, keep: bool
+) -> None:
+    if remedies := cluster.remedies():
+        detail = "\n".join(["The cluster may still be hurt. These commands heal it:", *remedies])
+        result.checks.append(
+            Check(CLUSTER, "Every fault was healed.", "", Status.INCONCLUSIVE, detail)
+        )
+        result.verdict = verdict_of(result.checks)
+    namespace = cluster.reach.namespace
+    if keep or result.verdict is not Status.GOOD:
+        progress.tell(f"the data of the run stays in the namespace {namespace}")
+        return
+    try:
+        await cluster.clear()
+    except FloError as error:
+        progress.tell(f"the namespace {namespace} could not be emptied: {error}")
+
+
+@contextmanager
+def _logging_into(path: Path) -> Iterator[None]:
+    """Clients warn of every lost connection, and here those are expected."""
+    handler = logging.FileHandler(path, encoding="utf-8", errors="backslashreplace")
+    handler.setFormatter(logging.Formatter("%(asctime)s %(name)s: %(message)s"))
+    _logger.setLevel(logging.INFO)
+    logging.root.addHandler(handler)
+    try:
+        yield
+    finally:
+        logging.root.removeHandler(handler)
+        with suppress(OSError):
+            handler.close()
+
+
+def _print(result: Result, folder: Path, *, as_json: bool) -> None:
+    # The exit code tells the verdict also when nobody reads any more.
+    with suppress(OSError):
+        if as_json:
+            output.print_json({**report.document(result), "folder": str(folder)})
+        else:
+            click.echo(report.summary(result))
+        sys.stdout.flush()

@@ -1,0 +1,20 @@
+"""The loads that `flo chaos --loads` names."""
+
+from bench.chaos.load import Load
+from bench.chaos.loads.events import Events
+from bench.chaos.loads.keys import Keys
+from bench.chaos.loads.queues import Queues
+from bench.chaos.loads.redis import Redis
+from bench.chaos.loads.runs import Runs
+from bench.chaos.loads.transactions import Transactions
+
+_ABOUT: dict[type[Load], str] = {
+    Keys: "reads, writes, compare-and-swap and counters",
+    Queues: "queues, streams, consumer groups and workers",
+    Transactions: "several keys at once",
+    Redis: "the data types of Redis, over its protocol",
+    Runs: "durable functions, whose workers fail too",
+    Events: "events, schedules and workflows",
+}
+LOADS = {each.name: each for each in _ABOUT}
+ABOUT = {each.name: text for each, text in _ABOUT.items()}

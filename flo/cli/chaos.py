@@ -1,0 +1,98 @@
+"""`flo chaos`: faults, mixed traffic, and a verdict. `bench.chaos` does the work."""
+
+import sys
+from pathlib import Path
+from typing import Any
+
+import click
+
+from flo.cli import output
+from flo.cli.bench import need_benches
+from flo.cli.parameters import duration_option, number_option
+from flo.cli.settings import Settings, global_options, pass_settings
+
+_HOURS_MAX = 6
+"""The histories stay in memory until they are judged."""
+_ROUNDS_MAX = 50_000
+"""More than the longest duration has, so that its repetition is accepted."""
+
+
+@click.command("chaos")
+@duration_option(
+    "--duration",
+    f"No fault begins later; from 1s to {_HOURS_MAX}h. [60s, or no limit with --rounds]",
+    metavar="S",
+    least=1_000,
+    most=_HOURS_MAX * 3_600_000,
+)
+@number_option("--rounds", "N", f"End after N rounds; at most {_ROUNDS_MAX}.", most=_ROUNDS_MAX)
+@number_option(
+    "--seed", "N", "The same seed gives the same faults. [random]", least=0, most=(1 << 53) - 1
+)
+@click.option("--faults", metavar="GROUPS", multiple=True, help="As kill,cut. [all possible]")
+@click.option("--loads", metavar="LOADS", multiple=True, help="As keys,queues. [all]")
+@click.option("--plant", metavar="DEFECT", help="Give the nodes a defect, to see the run fail.")
+@click.option("--list", "lists", is_flag=True, help="Print the faults, loads and defects.")
+@click.option(
+    "--hurt",
+    metavar="FILE",
+    type=click.Path(readable=False, path_type=Path),
+    help="Hurt the cluster at --host, with the commands of this TOML file.",
+)
+@click.option(
+    "--out",
+    metavar="FOLDER",
+    type=click.Path(file_okay=False, path_type=Path),
+    help="A new or empty folder for the report and the nodes' data. [flo-chaos-SEED]",
+)
+@click.option("--keep", is_flag=True, help="Keep histories, logs and data of a good run too.")
+@click.option("--json", "as_json", is_flag=True, help="The same as --format json.")
+@global_options
+@pass_settings
+def chaos_command(settings: Settings, *, as_json: bool, **options: Any) -> None:  # noqa: ANN401
+    """Break a cluster under load, and check every answer.
+
+    Starts a cluster of its own. While clients use all primitives, it kills and freezes nodes, cuts
+    links, fills disks, cuts the power, sets clocks and changes members. Then it heals everything,
+    judges what the clients were told, and writes a report. Only with --hurt does it touch another
+    cluster. docs/chaos.md is the manual.
+
+    A good run leaves only the report; any other also histories, logs, data and repeat.sh. The first
+    Ctrl-C ends the faults, and the run is judged; a second one cancels it.
+
+    The exit code is 0 if all is good, 1 if a guarantee was broken, and 3 if the run proves nothing
+    or cannot start.
+
+    \b
+    JSON: {"format", "verdict", "seed", "command", "release", "machine", "cluster", "began",
+      "seconds", "checks": [{"subject", "claim", "evidence", "status", "detail"}],
+      "rounds": [...], "left_out": {group: reason}, "timeline": [...], "folder"};
+      with --list {"faults": {group: [kinds]}, "loads": {name: text}, "defects": {name: text}}
+
+    \b
+    Example: flo chaos
+    Example: flo chaos --duration 10m --faults kill,power --loads keys,queues
+    Example: flo chaos --plant stale-read
+    Example: flo chaos --host a:9000,b:9000,c:9000 --hurt hooks.toml
+    """
+    if as_json:
+        settings.output_format = "json"
+    if problem := _why_not_here():
+        if settings.output_format == "json":
+            output.print_error_fields("CANNOT_START", problem)
+        else:
+            click.echo(f"flo: {problem}", err=True)
+        raise SystemExit(output.EXIT_FAILED)
+    need_benches()
+    from bench.chaos.command import Options, carry_out
+
+    raise SystemExit(carry_out(settings, Options(**options)))
+
+
+def _why_not_here() -> str:
+    system: str = sys.platform
+    if system != "linux":
+        return f"flo chaos needs Linux, and this is {system}: run it in a container or a VM"
+    if sys.flags.optimize:
+        return "the judges of flo chaos use assert: run it without python -O and PYTHONOPTIMIZE"
+    return ""
