@@ -1,9 +1,16 @@
 """Redis clients and transactions on real nodes that fail."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
+import pytest
+
+from bench.chaos.histories.explain import Violation
+from bench.chaos.histories.transfers import Read, State, Transfer
+from bench.chaos.load import Scene
 from bench.chaos.loads.redis import Redis
 from bench.chaos.loads.transactions import Transactions
+from bench.chaos.reach import Reach
 from bench.chaos.rounds import Settings
 from tests.chaos.kit import good_run_of
 
@@ -14,3 +21,18 @@ async def test_both_add_up_while_nodes_fail(tmp_path: Path) -> None:
     settings = Settings(1, rounds_max=len(NAMES), fault_s=(0.6, 0.8), names=NAMES)
     result = await good_run_of(tmp_path, settings, Redis, Transactions)
     assert {"redis", "transactions"} <= {each.subject for each in result.checks}
+
+
+def test_only_a_leap_of_time_lets_a_partition_forget_a_commit(tmp_path: Path) -> None:
+    clocks = SimpleNamespace(unsteady=[(3.0, 4.0)])
+    cluster = SimpleNamespace(reach=Reach(""), partitions=1, clocks=clocks, directory=tmp_path)
+    load = Transactions(Scene(cluster, seed=1))
+    written = (State(0, -5, 1, 1), State(1, 5, 1, 1))
+    refused = Transfer(1, (State(0), State(1)), written, start=1.0, end=2.0)
+    load._not_open.append(refused)
+    load._banks[0].transfers.append(refused)
+    load._banks[0].reads.append(Read(5.0, 6.0, written, count=1))
+    with pytest.raises(Violation, match="not committed"):
+        load.judge(has_ended=False)
+    clocks.unsteady.append((1.5, 1.6))
+    assert load.judge(has_ended=False) == []

@@ -15,6 +15,7 @@ from bench.chaos.histories.redis_keys import KEYS, Call, Tokens, check_keys
 from bench.chaos.histories.redis_pops import Pop, check_pops
 from bench.chaos.histories.rows import row_of
 from bench.chaos.load import Load, Scene
+from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.redis_link import Command, RedisLink, Reply
 from bench.chaos.loads.tags import tags_of
 from bench.chaos.result import Check
@@ -111,6 +112,8 @@ class Redis(Load):
         self._former: deque[Generation] = deque()
         self._tokens = count(1)
         self._acknowledged = 0
+        self._pacer = Pacer(self.rng)
+        scene.rounds.before_fault.append(self._pacer.rush)
 
     async def work(self) -> None:
         reach = self.scene.cluster.reach
@@ -145,8 +148,11 @@ class Redis(Load):
     def judge(self, *, has_ended: bool) -> list[Check]:
         with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
             for each in self._all:
-                parts = {"calls": each.calls, "pushes": each.pushes, "pops": each.pops}
-                rows = {name: list(map(row_of, calls)) for name, calls in parts.items()}
+                rows = {
+                    "calls": list(map(row_of, each.calls)),
+                    "pushes": list(map(row_of, each.pushes)),
+                    "pops": list(map(row_of, each.pops)),
+                }
                 file.write(json.dumps({"keys": each.name, **rows, "left": each.left}) + "\n")
         late = 0
         for each in self._all:
@@ -194,7 +200,7 @@ class Redis(Load):
                     self._former.append(generation)
             await self.rng.choice(steps)(link, generation)
             generation.ended += 1
-            await asyncio.sleep(self.rng.uniform(0, 2 * pause_s))
+            await self._pacer.pause(pause_s)
 
     async def _add(self, link: RedisLink, generation: Generation) -> None:
         form = self.rng.choice(("command", "command", "MULTI", "script"))

@@ -56,7 +56,7 @@ class RedisLink:
         connection, unread, reply = self._connection, None, None
         try:
             async with asyncio.timeout(self._timeout_s):
-                await connection.connect()
+                await connection.connect()  # type: ignore[no-untyped-call]
                 unread = len(commands)
                 await connection.send_packed_command(connection.pack_commands(commands))
                 while unread:

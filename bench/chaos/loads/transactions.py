@@ -16,6 +16,7 @@ from bench.chaos.histories.rows import row_of
 from bench.chaos.histories.transfers import Read, State, Transfer, check_transfers
 from bench.chaos.load import Load, Scene
 from bench.chaos.loads.callers import Caller, open_callers
+from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.tags import tags_of
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
@@ -69,6 +70,8 @@ class Transactions(Load):
         self._banks = [Bank(tag, f"{tags[at - 1]}journal") for at, tag in enumerate(tags)]
         self._numbers = count(1)
         self._committed = 0
+        self._pacer = Pacer(self.rng)
+        scene.rounds.before_fault.append(self._pacer.rush)
         self._refusals: Counter[type[FloError]] = Counter()
         self._not_open: list[Transfer] = []
         """Those whose commit was told that there is no such transaction."""
@@ -97,8 +100,8 @@ class Transactions(Load):
         self._doubt_refusals()
         with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
             for bank in self._banks:
-                for call in (*bank.transfers, *bank.reads):
-                    file.write(json.dumps({"bank": bank.tag, **row_of(call)}) + "\n")
+                for row in (*map(row_of, bank.transfers), *map(row_of, bank.reads)):
+                    file.write(json.dumps({"bank": bank.tag, **row}) + "\n")
                 file.write(json.dumps({"bank": bank.tag, "journal": bank.journal}) + "\n")
         applied: set[int] = set()
         for bank in self._banks:
@@ -135,7 +138,7 @@ class Transactions(Load):
     async def _call_on(self, step: Callable[[Bank], Awaitable[bool]], pause_s: float) -> None:
         while not self.scene.healed.is_set():
             await step(self.rng.choice(self._banks))
-            await asyncio.sleep(self.rng.uniform(0, 2 * pause_s))
+            await self._pacer.pause(pause_s)
 
     async def _transfer_any(self, caller: Caller, bank: Bank) -> bool:
         accounts = self.rng.sample(range(_ACCOUNTS), 2)
