@@ -35,12 +35,15 @@ def unsettled(statuses: dict[int, Document]) -> str:
     for node in sorted(statuses):
         for row in statuses[node]["partitions"]:
             holders.setdefault(row["partition"], []).append(node)
+    has_control = any(each["vitals"]["control"] for each in statuses.values())
     for node, status in statuses.items():
         if (known := sorted(each["id"] for each in status["nodes"])) != sorted(statuses):
             return f"node {node} knows the nodes {known}"
         if moving := status["plan"]["moving"]:
             return f"node {node} sees replicas move: {moving}"
-        if status["vitals"]["learns_keys"] or status["vitals"]["control"] == "unled":
+        # The control partition is opened when it is first needed.
+        is_voter = has_control and node in status["plan"]["control_voters"]
+        if status["vitals"]["learns_keys"] or (is_voter and status["vitals"]["control"] != "led"):
             return f"node {node} is not level with a leader of the control partition"
         if len(holders) < status["partition_count"]:
             return f"only the partitions {sorted(holders)} have replicas"

@@ -6,7 +6,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import count, islice
+from itertools import islice
 from pathlib import Path
 from random import Random
 from typing import Protocol, runtime_checkable
@@ -171,8 +171,8 @@ def schedule(settings: Settings) -> Iterator[Turn]:
     for name in rng.sample(harshest, len(harshest)):
         yield turn(name, is_harsh=True)
     yield from map(turn, rng.sample(rest, len(rest)))
-    for _ in count():
-        is_ahead = False
+    is_ahead = False
+    while True:
         for name in rng.sample(names, len(names)):
             yield turn(name)
             # One fault meets partitions at half speed. They would stay so for most of a long run.

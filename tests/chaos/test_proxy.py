@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 
-from bench.chaos.faults import until
-from bench.chaos.proxy import Link
+from bench.chaos.proofs import until
+from bench.chaos.proxy import Direction, Link, Slowness
 
 
 class Echo:
@@ -90,6 +90,55 @@ async def test_a_refusal_ends_connections_and_turns_others_away() -> None:
         assert await again.readexactly(3) == b"TWO"
         writer.close()
         await writer.wait_closed()
+
+
+async def test_a_slow_way_delivers_late_and_in_order() -> None:
+    now = asyncio.get_running_loop().time
+    sent = [b"%d," % number for number in range(20)]
+    async with linked_echo() as (link, _):
+        link.forward.slowness = Slowness(0.05, jitter_s=0.05)
+        reader, writer = await asyncio.open_connection("127.0.0.1", link.port)
+        for each in sent:
+            last = now()
+            writer.write(each)
+            await asyncio.sleep(0.001)
+        assert await reader.readexactly(len(b"".join(sent))) == b"".join(sent)
+        assert now() - last >= 0.05
+        assert (link.forward.delayed, link.backward.delayed) == (len(b"".join(sent)), 0)
+        writer.close()
+        await writer.wait_closed()
+
+
+async def test_a_slow_way_reads_on_while_bytes_are_under_way_and_a_cut_holds_them() -> None:
+    class Counting(Direction):
+        taken = 0
+
+        def due(self, count: int, now: float) -> float:
+            self.taken += count
+            return super().due(count, now)
+
+    async with linked_echo() as (link, echo):
+        way = link.forward = Counting()
+        way.slowness = Slowness(3600)
+        reader, writer = await asyncio.open_connection("127.0.0.1", link.port)
+        for count in (1, 2):
+            writer.write(b"a")
+            await until("the link reads", lambda count=count: way.taken == count)
+        way.cut()
+        way.slowness = None
+        writer.write(b"b")
+        await until_held(link)
+        assert echo.heard == b""
+        way.heal()
+        assert await reader.readexactly(3) == b"AAB"
+        writer.close()
+        await writer.wait_closed()
+
+
+def test_bandwidth_adds_up_and_delay_does_not() -> None:
+    way = Direction()
+    way.slowness = Slowness(10.0, bytes_per_s=100)
+    assert [way.due(100, now) for now in (0.0, 0.0, 5.0)] == [11.0, 12.0, 16.0]
 
 
 async def ended(reader: asyncio.StreamReader) -> bool:
