@@ -1,0 +1,143 @@
+"""Each planted defect is harmless until its fault, does what it says then, and fails a run."""
+
+import re
+from collections import Counter
+from random import Random
+
+import pytest
+
+from bench.chaos import defects
+from bench.chaos.loads.keys import Keys
+from bench.chaos.loads.queues import Queues
+from bench.chaos.result import Status
+from bench.chaos.rounds import Settings
+from cluster.storage.memory_files import Crash
+from cluster.storage.wal import Wal
+from flo.wire.messages import KvGet, KvIncr, KvPut, OpenSession
+from flo.wire.queue_messages import QueueAck, QueueDequeue
+from tests.builds import interpreted_only
+from tests.chaos.kit import run_of
+from tests.simulation.devices import SimStorage
+from tests.unit.node.kit import session
+from tests.unit.node.queue_kit import NS, Q, enqueue, leader, queue_cluster, stats, taken
+from tests.unit.node.small_cluster import WAL
+
+pytestmark = interpreted_only("defects replace methods of the server")
+
+
+@pytest.fixture(params=[False, True], ids=["sound", "planted"])
+def plant(request, monkeypatch):
+    """Plants a defect for this test, or does not; the call says which."""
+
+    def maybe(name):
+        if request.param:
+            defects.plant(name, monkeypatch.setattr)
+        return request.param
+
+    return maybe
+
+
+def depose(cluster):
+    group = leader(cluster).group
+    group._core.step_down(group.term + 1)
+
+
+def elect_again(cluster):
+    depose(cluster)
+    cluster.tick(10)
+    assert leader(cluster).group.is_ready
+
+
+def test_answer_before_sync(plant):
+    is_planted = plant("answer-before-sync")
+    for seed in range(20):
+        storage = SimStorage(Counter())
+        wal = Wal.open(storage, WAL)
+        for index in range(1, 21):
+            wal.group(0).append(index, 1, bytes([index]) * 20_000)
+            wal.sync_now()
+        assert wal.group(0).durable_index == 20
+        storage.crash(Random(seed), Crash.SUBSET if seed else Crash.SYNCED)
+        kept = Wal.open(storage, WAL).group(0).last_index
+        assert kept > 13 if is_planted else kept == 20  # The first segment holds 13.
+        assert seed or (kept < 20) == is_planted
+
+
+def test_stale_read(plant):
+    is_planted = plant("stale-read")
+    cluster = queue_cluster()
+    cluster.run(KvPut(NS, Q, b"old"))
+    depose(cluster)
+    answers = cluster.start(KvGet(NS, Q))
+    cluster.settle()
+    assert [each.value for each in answers.given] == [b"old"] * is_planted
+
+
+def test_lost_lease(plant):
+    is_planted = plant("lost-lease")
+    cluster = queue_cluster()
+    enqueue(cluster, b"held")
+    take = QueueDequeue(NS, Q, visibility_ms=3_600_000)
+    assert taken(cluster.run(take)) == [b"held"]
+    cluster.tick(10)
+    assert taken(cluster.run(take)) == []
+    elect_again(cluster)
+    assert taken(cluster.run(take)) == [b"held"] * is_planted
+
+
+def test_double_ack(plant):
+    is_planted = plant("double-ack")
+    cluster = queue_cluster()
+    enqueue(cluster, *[b"job"] * 9)
+
+    def left_after_an_ack():
+        (message,) = cluster.run(QueueDequeue(NS, Q)).messages
+        cluster.run(QueueAck(NS, Q, (message.sequence,)))
+        return sum(stats(cluster))
+
+    assert left_after_an_ack() == 8
+    elect_again(cluster)
+    assert left_after_an_ack() == 7 - is_planted
+    assert left_after_an_ack() == 6 - is_planted
+
+
+def test_skipped_dedup(plant):
+    is_planted = plant("skipped-dedup")
+    cluster = queue_cluster()
+    opened = cluster.run(OpenSession(leader(cluster).partition_id))
+    context = session(1, session_id=opened.session)
+    counts = [cluster.run(KvIncr(NS, Q), revision=2, context=context).value for _ in range(2)]
+    assert counts == [1, 1 + is_planted]
+
+
+def test_an_unknown_defect_and_a_compiled_build_are_refused(monkeypatch):
+    with pytest.raises(ValueError, match="no defect 'typo': choose one of answer-before-sync"):
+        defects.plant("typo", monkeypatch.setattr)
+    monkeypatch.setattr(defects, "build", lambda: "compiled")
+    with pytest.raises(ValueError, match="compiled build of Flo: install Flo from its sources"):
+        defects.plant("stale-read", monkeypatch.setattr)
+
+
+_NO_ORDER = "no order of the calls explains"
+REVEALED = {
+    "answer-before-sync": (Keys, "cut the power of all", f"one version|went back|{_NO_ORDER}"),
+    "stale-read": (Keys, "isolate a node", _NO_ORDER),
+    "lost-lease": (Queues, "terminate a node", "two leases at once|after its acknowledgement"),
+    "double-ack": (Queues, "terminate a node", "lost: |half a batch"),
+    "skipped-dedup": (Queues, "cut answers of a node", "doubled"),
+}
+"""The load, the fault, and what the judge says."""
+
+
+def test_every_defect_is_described_and_tried():
+    assert list(defects.DEFECTS) == list(defects.PATCHES) == list(REVEALED)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", REVEALED)
+async def test_a_judge_finds(name, tmp_path, shim):
+    load, fault, words = REVEALED[name]
+    settings = Settings(1, rounds_max=3, names=(fault,), shim=shim)
+    result = await run_of(tmp_path, settings, load, defect=name)
+    assert result.verdict is Status.FAILED
+    assert any(re.search(words, each.detail) for each in result.checks if each.subject == load.name)
