@@ -27,7 +27,7 @@ from flo import FloClient, FloError, StreamID, StreamReadOptions
 _BATCH_MAX = 5
 _GIVE_BACK, _FORGET = 0.1, 0.15
 """Of what is taken: below the first it is given back, then up to the second its lease runs out."""
-_HELD, _HOLD_S = 8, 0.5
+_HELD, _HOLD_S = 5, 1.0
 """Of each queue so many messages are held, and one is exchanged after such a pause."""
 _AGAIN_S = 0.05
 _READ_MAX = 3
@@ -99,6 +99,7 @@ class Traffic:
         self._pause_s = pause_s
         for account in self.accounts:
             await account.target.create(callers[0].client)
+            account.room.set()
         async with asyncio.TaskGroup() as group:
             for account in self.accounts:
                 self._start(group, callers, account)
@@ -131,7 +132,8 @@ class Traffic:
             pacer.rush()
 
     async def more(self, calls: int = 1) -> None:
-        """Waits until on every target each kind of call was answered so many times more."""
+        """Waits until on every target each kind of call was answered so many times more, and each
+        queue has a long lease."""
         before = [(account, account.counts.copy()) for account in self.accounts]
 
         async def reached() -> bool:
@@ -139,6 +141,7 @@ class Traffic:
                 account
                 for account, was in before
                 if any(account.counts[kind] < was[kind] + calls for kind in KINDS)
+                or (isinstance(account.target, Queue) and not account.counts["held"])
             ]
             for account in behind:
                 self._eager[account.target.name].wake()
@@ -153,13 +156,12 @@ class Traffic:
     async def _produce(self, caller: Caller, account: Account, name: str, pacer: Pacer) -> None:
         number = 0
         while not self._closing:
+            await account.room.wait()
             size = self._rng.randint(2, _BATCH_MAX) if number % 2 else 1
             payloads = [f"{name} {number} {n}".encode() for n in range(size)]
             await account.add(caller, payloads, number)
             number += 1
             await pacer.pause(self._pause_s)
-            if not self._closing:
-                await account.room.wait()
 
     async def _consume(
         self, caller: Caller, account: Account, consumer: str, block_ms: int, pacer: Pacer

@@ -10,8 +10,11 @@ from pathlib import Path
 from bench.chaos.clocks import Clocks
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
+    Added,
     Evidence,
+    Returned,
     Stored,
+    Taken,
     judge_deliveries,
     judge_log,
     judge_reader,
@@ -127,7 +130,9 @@ def store(path: Path, accounts: Sequence[Account], timing: Timing) -> None:
         file.write(encode({"timing": {**asdict(timing), "unsteady": spans}}) + "\n")
         for account in accounts:
             history = account.history
-            for each in (*history.added, *history.taken, *history.returned):
+            calls: list[Added | Taken | Returned]
+            calls = [*history.added, *history.taken, *history.returned]
+            for each in calls:
                 row = {"target": account.target.name, "call": type(each).__name__.lower()}
                 file.write(encode({**row, **each._asdict(), "end": _or_none(each.end)}) + "\n")
 

@@ -1,6 +1,7 @@
 """Queues, streams, groups and workers: everything that their clients were told must add up."""
 
 from collections import Counter
+from collections.abc import Callable
 from itertools import count
 
 from bench.chaos.histories.deliveries import Evidence
@@ -16,7 +17,7 @@ from bench.chaos.rounds import TooLittle
 from flo.wire.routing import partition_of, stream_home
 
 HISTORY_FILE = "queues.jsonl"
-_TARGETS_MAX = 4
+_QUEUES_MAX = 4
 _ADDS_PER_S = 24
 """At the full pace. Each makes three or four further calls of consumers and readers."""
 _WORKED_PER_S = 5
@@ -122,14 +123,19 @@ def check_enough(counts: Counter[str], evidence: Evidence, timing: Timing) -> No
 
 
 def targets_in(namespace: str, partitions: int) -> list[Target]:
-    """Queues and streams in turn, each in another partition as far as there are some."""
-    targets: list[Target] = []
-    for number in range(max(2, min(partitions, _TARGETS_MAX))):
-        kind, prefix = (Stream, "stream") if number % 2 else (Queue, "queue")
-        names = (f"{prefix}-{number}-{attempt}" for attempt in count())
-        for name in names:
-            home = stream_home(name.encode()) if kind is Stream else name.encode()
-            if partition_of(namespace.encode(), home, partitions) == number % partitions:
-                targets.append(kind(name))
-                break
-    return targets
+    """A queue in each of the first partitions, so that most changes of a leader meet a long lease,
+    and a stream in every other one."""
+
+    def name_in(partition: int, prefix: str, home: Callable[[bytes], bytes]) -> str:
+        names = (f"{prefix}-{partition}-{attempt}" for attempt in count())
+        return next(
+            name
+            for name in names
+            if partition_of(namespace.encode(), home(name.encode()), partitions) == partition
+        )
+
+    first = range(min(partitions, _QUEUES_MAX))
+    return [
+        *(Queue(name_in(partition, "queue", bytes)) for partition in first),
+        *(Stream(name_in(partition, "stream", stream_home)) for partition in first[::2]),
+    ]
