@@ -315,10 +315,14 @@ class Partition:
             return False
         self._apply_due = False
         self.replica.listen(listening=bool(len(self.waiting)))
+        before_ms = self.replica.stamp_ms
         applied = self.applying.run()
         if not applied:
             return False
-        self.stamps.follow(self.replica.stamp_ms)
+        if group.is_leader or self.replica.stamp_ms == before_ms:
+            self.stamps.follow(self.replica.stamp_ms)
+        else:
+            self.stamps.adopt(self.replica.stamp_ms)
         for entry, outcomes in applied:
             self.commands_applied += len(outcomes)
             proposed = self._commands.applied(entry.index, entry.term)

@@ -29,9 +29,18 @@ class Stamps:
             self._last_ms = stamp_ms
             self._last_at = now
 
+    def adopt(self, stamp_ms: int) -> None:
+        """Notes a new timestamp of another leader, also one below this replica's own reckoning.
+
+        That may rest on an entry which was never committed, or count an outage which a restarted
+        leader has not counted. Time would then leap when this replica leads, and end leases early.
+        """
+        self._last_ms = stamp_ms
+        self._last_at = self._clock.monotonic()
+
     def now_ms(self) -> int:
         """The timestamp for an entry proposed now. It is never lower than one passed to
-        `follow`."""
+        `follow` since the last `adopt`."""
         return max(self._clock.wall_ms(), self._continued_ms(self._clock.monotonic()))
 
     @property
