@@ -86,7 +86,8 @@ async def serve(work: Work) -> RunReport:
     if task.failures > 1:
         # Only a step resets the count, and this run makes none: it would stay a suspect for good.
         posts += restart(gateway.namespace, task.run, b"the schedule works again")
-    sleep_ms = wake_ms - gateway.now_ms()
+    # The clock may have gone back since the decision.
+    sleep_ms = wake_ms - max(now_ms, gateway.now_ms())
     if run.summary.taken_ms > now_ms + _AHEAD_MS:
         sleep_ms = (sleep_ms + 1) // 2
     amount = min(max(1, sleep_ms), STRETCH_MS)

@@ -1,15 +1,25 @@
 """Cron rules, intervals, and what a schedule decides when clocks and rules change."""
 
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
 from cronsim import CronSim
 
 from flo import ValidationError
-from flo.engine.schedules import STRETCH_MS, decide
+from flo.engine.schedules import STRETCH_MS, decide, serve
+from flo.engine.work import Work
 from flo.functions import _slots
-from flo.functions._schedules import Memo, Schedule, Stored, changed, check_schedule, schedule_of
+from flo.functions._schedules import (
+    Memo,
+    Place,
+    Schedule,
+    Stored,
+    changed,
+    check_schedule,
+    schedule_of,
+)
 from flo.functions._slots import Cron
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
@@ -190,6 +200,23 @@ def test_the_last_slot_of_a_year_is_found_without_walking_through_it(monkeypatch
 def test_a_clock_that_goes_back_repeats_nothing():
     served = Served()
     assert served.minutes(*range(91), *range(30, 100)) == list(range(1, 100))
+
+
+async def test_a_clock_that_is_set_right_during_a_task_does_not_silence_it(monkeypatch):
+    async def read(_place):
+        return Stored(Schedule("* * * * *"), NOON), 1
+
+    async def ask(_body, _slot):
+        return SimpleNamespace(summary=SimpleNamespace(taken_ms=NOON))
+
+    monkeypatch.setattr(Place, "read", read)
+    now_ms = iter([NOON + 60 * MINUTE, NOON]).__next__
+    gateway = SimpleNamespace(namespace=b"default", home=lambda _: 0, ask=ask, now_ms=now_ms)
+    run = Place(gateway, b"tick").run
+    task = SimpleNamespace(
+        function=b"@schedule/tick", run=run, task=1, memo=b"", input=b"null", failures=0
+    )
+    assert (await serve(Work(gateway, task, b"engine"))).amount == MINUTE
 
 
 def test_a_clock_that_was_an_hour_ahead_loses_nothing():
