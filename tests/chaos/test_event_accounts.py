@@ -5,11 +5,28 @@ from pathlib import Path
 
 import pytest
 
+from bench.chaos.cluster import ChaosCluster
 from bench.chaos.engine_faults import ENGINE_FAULTS
-from bench.chaos.histories.events import BEGIN, END, judge_book, judge_lanes, judge_stored
+from bench.chaos.histories.events import (
+    BEGIN,
+    END,
+    judge_book,
+    judge_ends,
+    judge_lanes,
+    judge_stored,
+)
 from bench.chaos.histories.explain import Violation
+from bench.chaos.loads.event_slots import Slots
 from bench.chaos.loads.events import Events
-from bench.chaos.rounds import Settings
+from bench.chaos.loads.run_app import app
+from bench.chaos.loads.run_remains import check_unused
+from bench.chaos.loads.runs import Runs
+from bench.chaos.reach import Reach
+from bench.chaos.result import Check, Result, Status
+from bench.chaos.rounds import Settings, TooLittle
+from bench.chaos.run import Run
+from flo.functions._schedules import run_of_slot
+from flo.wire.run_ids import format_id
 from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 1
@@ -27,6 +44,39 @@ class Unhurt(Events):
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.0), names=NAMES)
     await good_run_of(tmp_path, settings, Unhurt, has_clocks=True)
+
+
+class Somebodys(ChaosCluster):
+    """The loads get a namespace of their own, and neither clocks nor files."""
+
+    is_local = False
+
+    @property
+    def reach(self) -> Reach:
+        return replace(super().reach, namespace="own")
+
+    @property
+    def data_directories(self) -> list[Path]:
+        return []
+
+    async def check(self) -> list[Check]:
+        async with self.reach.client(60_000) as client, super().reach.client(60_000) as other:
+            assert [each.paused for each in await client.schedules.list()] == [True] * 3
+            assert not await other.runs.functions()
+            with pytest.raises(TooLittle, match="use a namespace that is new"):
+                await check_unused(client, app.functions)
+        return await super().check()
+
+
+@pytest.mark.early
+async def test_beside_durable_functions_on_somebodys_cluster(tmp_path: Path) -> None:
+    settings = Settings(FIXED_SEED, rounds_max=1, fault_s=(0.5, 0.5), names=NAMES[:1])
+    blank = Result(FIXED_SEED, command="", release="", machine="", cluster="", began="")
+    run = Run(Somebodys(tmp_path, has_clocks=False), [Runs, Unhurt], settings, blank)
+    run.scene.pace = 0.5
+    result = await run.go(say)
+    assert result.verdict is Status.GOOD, [each for each in result.checks if each.detail]
+    assert {"runs", "events"} <= {each.subject for each in result.checks}
 
 
 @pytest.mark.long
@@ -63,3 +113,20 @@ def test_judge_notices_an_overfull_lane() -> None:
     assert judge_lanes([*full, (END, "0/a"), (BEGIN, "0/d")]) == 2
     with pytest.raises(Violation, match="lane 0 has 3 runs"):
         judge_lanes([*full, (END, "1/b"), (BEGIN, "0/d")])
+
+
+@pytest.mark.parametrize("run", [("pack", "cancelled"), ("hold", "waiting"), ("hold", "failed")])
+def test_judge_notices_a_run_that_has_not_completed(run: tuple[str, str]) -> None:
+    good = [("pack", "completed"), ("hold", "cancelled")]
+    judge_ends("file", good, may_be_cancelled="hold")
+    with pytest.raises(Violation, match=run[1]):
+        judge_ends("file", [*good, run], may_be_cancelled="hold")
+
+
+def test_only_runs_of_slots_that_a_clock_has_reached_have_a_cause() -> None:
+    slots = Slots("own", 4, 3000)
+    runs = {
+        format_id(run_of_slot(slots, b"tick", ms)): ms for ms in (3000, 6000, 7000, 9000, 12000)
+    }
+    assert list(slots.of("tick", runs, 3001, 9000).values()) == [6000, 9000]
+    assert not slots.of("other", runs, 0, 12000)

@@ -1,12 +1,22 @@
 """Durable functions under real faults of nodes and workers."""
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.runs import STEPS, Result, RunAccount, judge_runs
+from bench.chaos.histories.runs import (
+    STEPS,
+    Result,
+    RunAccount,
+    judge_counters,
+    judge_kept,
+    judge_results,
+    judge_runs,
+    repeated,
+)
 from bench.chaos.loads.runs import Runs
 from bench.chaos.rounds import Settings
 from tests.chaos.kit import good_run_of, say
@@ -62,3 +72,41 @@ def test_judge_notices(account: RunAccount, effects: list[str], verdict: str) ->
     judge_runs([GOOD], EXECUTED, EFFECTS)
     with pytest.raises(Violation, match=verdict):
         judge_runs([account], EXECUTED, effects)
+
+
+def test_judge_of_an_unfinished_run_asks_for_no_effects() -> None:
+    judge_results([GOOD], EXECUTED)
+    with pytest.raises(Violation, match="began twice"):
+        judge_results([replace(GOOD, created=2)], EXECUTED)
+
+
+def test_judge_notices_an_increment_without_a_record() -> None:
+    judge_counters({"a": 1}, {"a": ["7 one"]})
+    with pytest.raises(Violation, match="2 increments, 1 records"):
+        judge_counters({"a": 2}, {"a": ["7 one"]})
+
+
+def test_only_further_executions_are_repeated() -> None:
+    assert (repeated(set(DRAWN)), repeated(EXECUTED)) == (0, 1)
+
+
+FLOW, JOB = ("flow", "7", "completed"), ("job", "7", "completed")
+OLD = ("flow", "1", "completed")
+
+
+@pytest.mark.parametrize(
+    ("replicas", "verdict"),
+    [
+        ([(0, [FLOW]), (1, [("job", "7", "waiting")])], "not completed"),
+        ([(0, [FLOW, ("flow", "8", "completed")]), (1, [JOB])], "never started"),
+        ([(0, [FLOW]), (1, [JOB, JOB])], "twice"),
+        ([(0, [FLOW, JOB]), (1, [JOB])], "twice"),
+        ([(0, [FLOW]), (1, [])], "missing"),
+        ([(0, [FLOW]), (0, []), (1, [JOB])], "missing"),
+    ],
+)
+def test_judge_notices_in_the_files(replicas: list, verdict: str) -> None:
+    judge = partial(judge_kept, functions=("flow", "job"), keys={"1", "7"}, due={"7"})
+    judge([(0, [FLOW, OLD]), (0, [FLOW]), (1, [JOB])])
+    with pytest.raises(Violation, match=verdict):
+        judge(replicas)

@@ -5,10 +5,9 @@ Each run posts a line to the ledger through its outbox, so a line is there once 
 
 import sys
 from itertools import count
-from typing import Any
 
 from bench.chaos.histories.events import BEGIN, END, LANE_PLACES
-from bench.chaos.loads.run_worker import STURDY, main, tell_busy
+from bench.chaos.loads.run_worker import main, sturdy, tell_busy
 from bench.chaos.reach import Reach
 from flo import App, Context
 from flo.wire.routing import partition_of
@@ -17,7 +16,7 @@ LEDGER = "ledger"
 ARRIVALS = "arrivals"
 _PARTITIONS_MAX = 8
 """Each event starts a run in so many partitions at most."""
-_BRIEF: dict[str, Any] = {**STURDY, "keep": 1}
+_BRIEF = sturdy(keep_s=1)
 """A start that is repeated has the same id, and makes a second run only if the first is gone."""
 
 
@@ -61,9 +60,9 @@ class Shop:
         for name in tickers:
             self._add_ticker(name)
         app.function(on="order.*", key="lane", concurrency=LANE_PLACES, **_BRIEF)(pack)
-        app.function(**STURDY)(enter)
-        self.collect = app.function(spread=True, **STURDY)(collect)
-        self.hold = app.function(cancel_on={"withdrawn": "id"}, **STURDY)(hold)
+        app.function(**sturdy())(enter)
+        self.collect = app.function(spread=True, **sturdy())(collect)
+        self.hold = app.function(cancel_on={"withdrawn": "id"}, **sturdy())(hold)
         self.functions = {*app.functions, *(f"@workflow/{name}" for name in self.workflows)}
         """Those whose runs end."""
 

@@ -249,7 +249,8 @@ class Events(Load):
         else:
             doubt_ms = shop.interval_ms if cluster.is_local else _DOUBT_MS
             from_ms, to_ms = from_ms - doubt_ms, now_ms + doubt_ms
-        slots, ran = Slots(cluster.reach.namespace, cluster.partitions, shop.interval_ms), []
+        slots = Slots(cluster.reach.namespace, cluster.partitions, shop.interval_ms)
+        ran: list[int] = []
         for function in shop.scheduled:
             runs = self._ledger.books[function]
             found = slots.of(function, runs, from_ms, to_ms)

@@ -9,13 +9,11 @@ import sys
 from secrets import token_hex
 
 from bench.chaos.histories.runs import CLOSING, Result
-from bench.chaos.loads.run_worker import STURDY, main, tell_busy
+from bench.chaos.loads.run_worker import main, sturdy, tell_busy
 from flo import App, Context
 
 TARGETS = tuple(f"effects-{number}" for number in range(6))
 """Names of streams, and of counters of their records; they lie in several partitions."""
-KEEP_S = 86_400
-"""Far more than clocks can leap while a customer still uses the key of a run."""
 _STEP_S = 0.05
 _TIME_OUTS_MAX = 3
 
@@ -35,12 +33,12 @@ async def draw(key: str, step: str) -> str:
     return drawn
 
 
-@app.function(spread=True, keep=KEEP_S, **STURDY)
+@app.function(spread=True, **sturdy())
 async def job(key: str) -> str:
     return await draw(key, "job")
 
 
-@app.function(keep=KEEP_S, **STURDY)
+@app.function(**sturdy())
 async def flow(ctx: Context, key: str) -> Result:
     """Returns everything that it has learned, and has posted each piece when it learned it."""
     result = Result([], [], 0)
@@ -66,7 +64,7 @@ async def flow(ctx: Context, key: str) -> Result:
             note(result.received, message)
 
 
-@app.function(**STURDY, keep="1m")
+@app.function(**sturdy(keep_s=60))
 async def ping() -> None:
     """Shows that runs end."""
 

@@ -9,18 +9,32 @@ import sys
 import threading
 from contextlib import suppress
 from functools import cache
-from typing import Any
+from typing import TypedDict
 
 from bench.chaos.reach import Reach
 from flo import App, FloClient, FloError
 
 LEASE_S = 5
-STURDY: dict[str, Any] = {"attempts": 1000, "lease": LEASE_S}
-"""The options of a function whose runs outlast any number of faults."""
+KEEP_S = 8 * 3600
+"""More than clocks leap while a customer still reads a run that has ended. Longer would only make
+the snapshots of a long run larger."""
 _HARNESS = 0
 """Standard input is a socket, whose other end the harness holds."""
 _PR_SET_PDEATHSIG = 1
 _AGAIN_S = 0.05
+
+
+class Options(TypedDict):
+    """Of a function."""
+
+    attempts: int
+    lease: int
+    keep: int
+
+
+def sturdy(keep_s: int = KEEP_S) -> Options:
+    """For a function whose runs outlast any number of faults."""
+    return {"attempts": 1000, "lease": LEASE_S, "keep": keep_s}
 
 
 def main(app: App) -> None:

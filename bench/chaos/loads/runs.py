@@ -21,9 +21,10 @@ from bench.chaos.histories.runs import (
 from bench.chaos.load import Load, Scene
 from bench.chaos.loads import run_app
 from bench.chaos.loads.callers import open_callers
-from bench.chaos.loads.run_app import KEEP_S, TARGETS, app, flow, job, ping
+from bench.chaos.loads.run_app import TARGETS, app, flow, job, ping
 from bench.chaos.loads.run_calls import Calls, Stories, Tail
 from bench.chaos.loads.run_remains import check_unused, read_copies, wait_for_posts
+from bench.chaos.loads.run_worker import KEEP_S
 from bench.chaos.loads.run_workers import Workers
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
@@ -221,4 +222,6 @@ class Runs(Load):
 
 async def _counter(name: str, client: FloClient) -> int:
     counter = await client.kv.get(name)
-    return 0 if counter is None else counter_value(counter.value)
+    value = 0 if counter is None else counter_value(counter.value)
+    assert value is not None, f"{name} is no counter: {counter}"
+    return value
