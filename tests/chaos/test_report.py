@@ -117,6 +117,12 @@ def test_a_short_run_has_the_name_of_each_fault_in_its_picture():
     assert {"All good", "with a majority", "without a majority", "keys", "p50", "p99"} <= shown
 
 
+def test_a_mark_that_fills_its_lane_holds_its_name():
+    result = made_up(60, 1)
+    result.rounds[0].began_s, result.rounds[0].healed_s = 1.0, None
+    assert "kill all" in texts(alone(result), "text")
+
+
 def test_the_picture_of_an_hour_is_small_and_has_a_mark_for_each_fault():
     result = made_up(3600, 700)
     svg = alone(result)
@@ -179,6 +185,13 @@ def test_gaps_are_summed_up_by_kind_and_apart_without_a_majority():
         ["cut", "1", "7.0 s", "7.0 s", "3.5 s"],
     ]
     assert "<dt>Longest gap with a majority</dt><dd>0.9 s</dd>" in page
+
+
+def test_the_checks_of_a_subject_stand_together():
+    result = made_up(10, 2)
+    result.checks.append(Check("cluster", "Every fault has happened.", "2 faults"))
+    subjects = [each[0] for each in rows(page_of(result), "checks")]
+    assert subjects == ["cluster", "", "", "keys", "", "queues", ""]
 
 
 def test_a_run_that_ended_at_once_has_a_report():

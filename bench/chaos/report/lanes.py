@@ -117,16 +117,19 @@ def _title(one: Round, names: str) -> str:
 
 
 def _name(canvas: Canvas, marks: list[Mark], y: int) -> None:
-    """Writes each name to the right of its mark, or to the left, or cut short where it fits."""
+    """Writes each name beside its mark or into it, and cuts it short if it fits nowhere."""
     spans = [span(canvas, one) for one, _ in marks]
     nexts = [*(x for x, _ in spans[1:]), canvas.right]
     taken = float(LEFT)
     for (_, names), (x, length), until in zip(marks, spans, nexts, strict=True):
         left, right = int((x - taken - 10) / LETTER), int((until - x - length - 10) / LETTER)
         taken = x + length
-        if max(left, right) < min(len(names), 8):
+        within = int((length - 8) / LETTER)
+        if max(left, right, within) < min(len(names), 8):
             continue
-        if right >= min(len(names), left):
+        if max(left, right) < min(len(names), within):
+            canvas.text(x + 4, y, words.clipped(names, within), "within")
+        elif right >= min(len(names), left):
             text = words.clipped(names, right)
             canvas.text(taken + 4, y, text, "name")
             taken += len(text) * LETTER

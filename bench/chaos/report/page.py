@@ -22,6 +22,10 @@ _LOGO = (
     '16.5c3-3 6-3 9 0s4 2.4 5.5 2.2M7 22.5c2-2 4-2.7 6-2" fill="none" stroke="#fff" '
     'stroke-width="2.6" stroke-linecap="round"/></svg>'
 )
+_CALLS = (
+    "A call counts in the second in which it ends. Calls may fail during a fault: the checks ask "
+    "whether any answer was wrong."
+)
 _GAP = (
     "The gap is the longest time in which some partition acknowledged no write, from the start of "
     "a fault until the next round. Each partition is written every 0.1 s, so 0.1 s means no gap. "
@@ -55,10 +59,10 @@ def page_of(result: Result) -> str:
         f"<p>{words.outcome(result)}</p></header>",
         _findings(result),
         _figures(result),
-        _card("Over time", _pictures(result, range(end_s(result)))),
+        _card("Over time", _pictures(result, range(end_s(result))), _CALLS),
         _close_up(result),
-        _checks(result),
         _gaps(result.rounds),
+        _checks(result),
         _card("What was left out", _facts(result.left_out.items())) if result.left_out else "",
         _run(result),
         "</main></body></html>\n",
@@ -84,6 +88,10 @@ def _row(*cells: str) -> str:
     return f"<tr>{''.join(f'<td>{each}</td>' for each in cells)}</tr>"
 
 
+def _divider(title: str, header: Sequence[str]) -> str:
+    return f'<tr><th colspan="{len(header)}">{title}</th></tr>'
+
+
 def _pairs(pairs: Iterable[tuple[str, object]], around: str = "{}") -> str:
     return "".join(around.format(f"<dt>{markup(a)}</dt><dd>{markup(b)}</dd>") for a, b in pairs)
 
@@ -93,7 +101,7 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
 
 
 def _badge(status: Status) -> str:
-    return f'<span class="badge {tone(status)}">{status}</span>'
+    return f'<span class="badge {tone(status)}">{words.mark(status)}</span>'
 
 
 def _command(result: Result) -> str:
@@ -156,11 +164,11 @@ def _close_up(result: Result) -> str:
 
 
 def _checks(result: Result) -> str:
-    rows = [
-        _row(_badge(each.status), *map(markup, (each.subject, each.claim, each.evidence)))
-        for each in result.checks
-    ]
-    header = ("Result", "Subject", "Claim", "Evidence")
+    header = ("Result", "Claim", "Evidence")
+    rows: list[str] = []
+    for subject, checks in words.by_subject(result.checks).items():
+        rows.append(_divider(markup(subject), header))
+        rows += (_row(_badge(c.status), markup(c.claim), markup(c.evidence)) for c in checks)
     return _card("What was checked", _table("checks", header, rows)) if rows else ""
 
 
@@ -173,8 +181,7 @@ def _gaps(rounds: list[Round]) -> str:
     for has_majority, (side, title, meaning) in _SIDES.items():
         kinds = _by_kind([each for each in rounds if each.has_majority == has_majority])
         if kinds:
-            said = f'{title}<span class="muted">: {meaning}</span>'
-            rows.append(f'<tr><th colspan="{len(header)}">{said}</th></tr>')
+            rows.append(_divider(f'{title}<span class="muted">: {meaning}</span>', header))
         rows += (_kind(name, its_rounds, side, scale_s) for name, its_rounds in kinds)
     return _card("The gap after each fault", _table("kinds", header, rows) + _rounds(rounds), _GAP)
 

@@ -36,7 +36,8 @@ _PICTURE_SHAPES = f"""
 .tl .verdict {{ font-size: 18px; font-weight: 700; }}
 .tl .end {{ text-anchor: end; }}
 .tl .middle {{ text-anchor: middle; }}
-.tl .mark {{ stroke-width: 10; }}
+.tl .mark {{ stroke-width: 12; }}
+.tl .within {{ pointer-events: none; }}
 .tl .dots {{ stroke-linecap: round; }}
 .tl .curve {{ fill: none; stroke-width: 1.3; stroke-linejoin: round; }}
 .tl .band {{ stroke: none; opacity: 0.15; }}
@@ -47,7 +48,8 @@ _PICTURE_COLOURS = """
 .tl text {{ fill: {muted}; }}
 .tl .head, .tl .name, .tl .hover {{ fill: {text}; }}
 .tl .paper {{ fill: {surface}; stroke: {line}; }}
-.tl .dips {{ fill: {accent}; }}
+.tl .dips {{ fill: {muted}; }}
+.tl .within {{ fill: {surface}; }}
 .tl .grid {{ stroke: {line}; }}
 .tl .axis {{ stroke: {edge}; }}
 .tl .majority {{ fill: {muted}; stroke: {muted}; }}
@@ -134,14 +136,14 @@ tbody th span { font-weight: 400; }
 :is(th, td):first-child { padding-left: 16px; }
 :is(th, td):last-child { padding-right: 16px; }
 tbody tr:hover { background: color-mix(in srgb, var(--text) 2.5%, transparent); }
-.checks td:nth-child(-n + 2) { width: 1%; white-space: nowrap; }
-.checks td:nth-child(n + 3) { overflow-wrap: anywhere; }
-.checks td:nth-child(3) { width: 42%; }
-.checks td:nth-child(4) { color: var(--muted); font-size: 13px; }
+.checks td:nth-child(1) { width: 1%; }
+.checks td:nth-child(n + 2), tbody th { overflow-wrap: anywhere; }
+.checks td:nth-child(2) { width: 52%; }
+.checks td:nth-child(3) { color: var(--muted); font-size: 13px; }
 .kinds td, .rounds td { padding-block: 4px; white-space: nowrap; }
-.kinds td:first-child { white-space: normal; }
+.kinds td:first-child { width: 36%; white-space: normal; }
 .kinds :is(th, td):nth-child(n + 2), .rounds :is(th, td):nth-child(n + 4) { text-align: right; }
-.kinds :is(th, td):nth-child(6) { width: 28%; padding-left: 24px; text-align: left; }
+.kinds :is(th, td):nth-child(6) { width: 22%; padding-left: 24px; text-align: left; }
 .bar { height: 8px; border-radius: 2px; min-width: 2px; background: linear-gradient(to right,
   var(--tone) var(--median), color-mix(in srgb, var(--tone) 35%, transparent) 0); }
 .bar.majority { --tone: var(--muted); }
@@ -156,10 +158,11 @@ summary { padding: 10px 16px; border-top: 1px solid var(--line); color: var(--ac
   main { gap: 12px; padding: 14px 10px 40px; }
   .figures > * { display: grid; flex-basis: 50%; align-content: space-between; }
   .checks thead, .kinds :is(th, td):nth-child(6) { display: none; }
-  .checks tr { display: flex; flex-wrap: wrap; gap: 2px 8px; padding: 10px 16px;
-    border-top: 1px solid var(--line); }
-  .checks td:nth-child(n) { width: auto; padding: 0; border: 0; }
-  .checks td:nth-child(n + 3) { width: 100%; }
+  .checks tr { display: grid; grid-template-columns: auto minmax(0, 1fr); }
+  .checks tbody th { grid-column: 1 / -1; }
+  .checks td:nth-child(n) { width: auto; padding-bottom: 0; }
+  .checks td:nth-child(1) { padding-right: 0; }
+  .checks td:nth-child(3) { grid-column: 2; padding-block: 0 8px; border: 0; }
   .kinds { font-size: 12.5px; }
   .kinds thead th { font-size: 11px; }
   .kinds :is(th, td):nth-child(n + 2) { padding-inline: 0 8px; }

@@ -45,13 +45,9 @@ def _figures(result: Result) -> str:
     return f"{text} With a majority, the longest gap in writes was {words.tenths(gap_s)}."
 
 
-def _mark(check: Check) -> str:
-    """Not "all good", which a search in the output must find only as the verdict."""
-    return "ok" if check.status is Status.GOOD else check.status
-
-
 def _line(check: Check) -> str:
-    return "\t".join(map(escaped, (_mark(check), check.subject, check.claim, check.evidence)))
+    cells = (words.mark(check.status), check.subject, check.claim, check.evidence)
+    return "\t".join(map(escaped, cells))
 
 
 def _table(checks: list[Check]) -> str:
@@ -59,11 +55,13 @@ def _table(checks: list[Check]) -> str:
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)
     table.add_column(overflow="fold")
-    for each in checks:
-        said = Text(escaped(each.claim))
-        if each.evidence:
-            said.append(f"\n{escaped(each.evidence)}", "dim")
-        table.add_row(Text(_mark(each), _COLOURS[each.status]), Text(escaped(each.subject)), said)
+    for subject, its_checks in words.by_subject(checks).items():
+        for index, each in enumerate(its_checks):
+            said = Text(escaped(each.claim))
+            if each.evidence:
+                said.append(f"\n{escaped(each.evidence)}", "dim")
+            name = Text("" if index else escaped(subject), "bold")
+            table.add_row(name, Text(words.mark(each.status), _COLOURS[each.status]), said)
     text = StringIO()
     Console(file=text, force_terminal=True, width=shutil.get_terminal_size().columns).print(table)
-    return text.getvalue().rstrip()
+    return "\n".join(each.rstrip() for each in text.getvalue().splitlines())

@@ -55,7 +55,8 @@ def tenths(seconds: float | None) -> str:
 def latency(ms: float | None) -> str:
     if ms is None:
         return NONE
-    return f"{ms / 1000:.3g} s" if ms >= 999.5 else f"{ms:.3g} ms"
+    amount, unit = (ms / 1000, "s") if ms >= 1000 else (ms, "ms")
+    return f"{amount:.0f} {unit}" if amount >= 100 else f"{amount:.3g} {unit}"
 
 
 def nodes(one: Round) -> str:
@@ -85,6 +86,18 @@ def findings(result: Result) -> list[Check]:
     """The checks that are not good, the failed ones first."""
     found = [each for each in result.checks if each.status is not Status.GOOD]
     return sorted(found, key=lambda each: each.status is not Status.FAILED)
+
+
+def by_subject(checks: list[Check]) -> dict[str, list[Check]]:
+    found: dict[str, list[Check]] = {}
+    for each in checks:
+        found.setdefault(each.subject, []).append(each)
+    return found
+
+
+def mark(status: Status) -> str:
+    """Of a check. A search for "all good" must find only the verdict of the run."""
+    return "ok" if status is Status.GOOD else status
 
 
 def outcome(result: Result) -> str:
