@@ -276,8 +276,8 @@ class ChaosCluster(LocalCluster):
         while lack := await self._unsettled(staying):
             assert time.monotonic() < deadline, f"after {_SETTLE_S:g} s, {lack}"
             await asyncio.sleep(_POLL_S)
-        for founder in set(self._founders) - set(staying):
-            heir = staying[founder % len(staying)]
+        gone = [node for node in self._founders if node not in staying]
+        for founder, heir in zip(gone, reversed(staying), strict=False):
             self.network.client_links[founder].lead_to(self.client_ports[heir])
         for node in sorted(self._leaving):
             await self._see_off(node)

@@ -101,8 +101,8 @@ class Kill:
         for node in self.silenced:
             await asyncio.to_thread(cluster.kill, node)
             code = cluster.processes[node].returncode
-            if code != -signal.SIGKILL or cluster.listens(node):
-                raise Ineffective(f"node {node} ended with {code}, or still listens")
+            assert code == -signal.SIGKILL, cluster.with_log(node, f"has ended with {code}")
+            await _until_closed(cluster, node)
 
     async def heal(self, cluster: ChaosCluster) -> None:
         await start(cluster, self.silenced)
@@ -149,8 +149,7 @@ class Terminate:
         for node in self.silenced:
             code = await asyncio.to_thread(cluster.terminate, node)
             assert code == 0, cluster.with_log(node, f"ended with {code} on SIGTERM")
-            if cluster.listens(node):
-                raise Ineffective(f"node {node} has stopped, but its port takes connections")
+            await _until_closed(cluster, node)
 
     async def heal(self, cluster: ChaosCluster) -> None:
         await start(cluster, self.silenced)
@@ -203,6 +202,11 @@ POWER_FAULTS: Kinds = {
     "cut the power of all": lambda draw: PowerCut(draw.nodes, draw.another_rng()),
     "cut the power of a node": lambda draw: PowerCut([draw.one()], draw.another_rng()),
 }
+
+
+async def _until_closed(cluster: ChaosCluster, node: int) -> None:
+    """An engine that was just being started has the node's sockets for a moment."""
+    await until(f"the port of node {node} takes no connection", lambda: not cluster.listens(node))
 
 
 async def start(cluster: ChaosCluster, nodes: Sequence[int]) -> None:

@@ -128,12 +128,12 @@ class Rounds:
         if len(self.lost) >= _POWER_CUTS_MIN:
             self.check_enough(needs_new_leader=False)
         evidence = (
-            f"{self.faults.total()} faults of {len(self.faults)} kinds;"
-            f" {self.replaced.total()} leaders replaced"
+            f"{_counted(self.faults.total(), 'fault')} of {_counted(len(self.faults), 'kind')};"
+            f" {_counted(self.replaced.total(), 'leader')} replaced"
         )
         if self.lost:
             sectors = sum(loss.undone_sectors for loss in self.lost)
-            evidence += f"; {sectors:,} unsynced sectors lost with the power"
+            evidence += f"; {_counted(sectors, 'unsynced sector')} lost with the power"
         return [Check("cluster", "Every fault has happened.", evidence)]
 
     def lines(self) -> list[str]:
@@ -277,6 +277,10 @@ class _Hurting:
 def _hit(faults: Sequence[Fault]) -> list[int]:
     hit = (each.nodes if isinstance(each, Jump) else each.busy for each in faults)
     return sorted({node for nodes in hit for node in nodes})
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def _named(nodes: Sequence[int]) -> str:

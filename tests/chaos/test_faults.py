@@ -132,7 +132,7 @@ async def test_others_must_do_the_work_during_a_fault_that_leaves_a_majority():
     (done,) = rounds.done
     assert (done.groups, done.nodes, done.has_majority) == (["kill"], [9], True)
     assert done.healed_s > done.began_s
-    assert rounds.checks()[0].evidence == "1 faults of 1 kinds; 1 leaders replaced"
+    assert rounds.checks()[0].evidence == "1 fault of 1 kind; 1 leader replaced"
 
 
 async def test_a_second_fault_hits_another_node_and_is_healed_first():
