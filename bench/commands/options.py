@@ -1,10 +1,10 @@
 """Options that several commands share, and the cluster that they configure."""
 
 import math
-import os
 from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import TypeVar
 
 import click
@@ -96,8 +96,11 @@ def _writable(_ctx: click.Context, _param: click.Parameter, value: Path | None) 
     """Checked before the run, which takes long."""
     if value is not None and not value.parent.is_dir():
         raise click.BadParameter(f"there is no directory {value.parent}: make it first")
-    if value is not None and not os.access(value if value.exists() else value.parent, os.W_OK):
-        raise click.BadParameter(f"{value} cannot be written: give another file")
+    try:
+        if value is not None and not value.exists():
+            TemporaryFile(dir=value.parent).close()
+    except OSError as error:
+        raise click.BadParameter(f"cannot write {value}: {error.strerror}") from None
     return value
 
 
@@ -121,7 +124,7 @@ def _settings(
     return values
 
 
-_FILE = click.Path(dir_okay=False, path_type=Path)
+_FILE = click.Path(dir_okay=False, writable=True, path_type=Path)
 
 
 def picture_option(name: str, text: str, *, required: bool = False) -> Callable[[_C], _C]:

@@ -1,5 +1,6 @@
 """`flo bench`: the commands of the package `bench`, which is imported on use."""
 
+import platform
 from collections.abc import Mapping
 from importlib.util import find_spec
 from pathlib import Path
@@ -45,6 +46,8 @@ class _Benches(Group):
         return found
 
     def invoke(self, ctx: click.Context) -> object:
+        if platform.system() != "Linux":
+            ctx.fail("the benches need Linux: run them in a container or a VM")
         try:
             return super().invoke(ctx)
         except KeyboardInterrupt:

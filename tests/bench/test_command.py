@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ from click.testing import CliRunner, Result
 from bench import runner
 from bench.__main__ import main as module_main
 from bench.commands.catalog import COMMANDS
+from bench.commands.measurement import measurement
 from bench.commands.options import Seconds
 from bench.installation import own_environment
 from bench.results import load
@@ -68,6 +70,7 @@ def test_help_names_the_command_as_it_was_called() -> None:
         ("bench run --host HOST --nodes 3", "--nodes is for nodes that the bench starts"),
         ("bench run --tls", "name it with --host"),
         ("--format json bench idle", "give --json FILE"),
+        ("bench run --json /proc/rows.json", "cannot write /proc/rows.json"),
         ("bench counters", "`python -m bench counters` in a clone"),
         ("bench idle --seconds nan", "'nan' is no duration"),
         ("bench sleepers --idle 2h", "is not in the range"),
@@ -78,6 +81,15 @@ def test_refusals_name_the_remedy(arguments: str, advice: str) -> None:
         refused = flo(*arguments.replace("HOST", f"{HOST}:{ports.numbers[0]}").split())
     assert refused.exit_code == 2
     assert advice in refused.stderr
+
+
+def test_sigterm_interrupts_a_bench() -> None:
+    @measurement("wait", "")
+    def wait() -> None:
+        assert callable(signal.getsignal(signal.SIGTERM))
+        signal.raise_signal(signal.SIGTERM)
+
+    assert "Aborted!" in CliRunner().invoke(wait).stderr
 
 
 def test_seconds_take_units() -> None:
