@@ -18,12 +18,13 @@ _CALLS_WITHOUT_SNAPSHOT_MAX = 10_000
 
 
 async def run_keys(directory: Path, settings: Settings) -> None:
-    """A good run that has had enough calls and, if it is long, snapshots."""
+    """A good run that has had enough calls, new leaders and, if it is long, snapshots."""
     result = await good_run_of(directory, settings, Keys)
     calls = sum(second.succeeded.get(Keys.name, 0) for second in result.timeline)
     assert calls >= _CALLS_PER_FAULT_MIN * len(result.rounds)
+    said = " ".join(each.evidence for each in result.checks)
+    assert re.search(r"[1-9][\d,]* leaders replaced", said), said
     if calls > _CALLS_WITHOUT_SNAPSHOT_MAX:
-        said = " ".join(each.evidence for each in result.checks)
         assert re.search(r"[1-9][\d,]* snapshots taken, [1-9][\d,]* installed", said), said
 
 
