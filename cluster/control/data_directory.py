@@ -91,6 +91,7 @@ class DataDirectory:
     """The last one that was stored."""
     level = FIRST
     """The level that a program must know to open the directory; no partition here is above it."""
+    _peers: dict[str, _PeerRecord]
 
     def __init__(
         self,
@@ -277,7 +278,7 @@ class DataDirectory:
         forget_join(self.path)
         self.founding = found_cluster(parameters)
         self.incarnation = secrets.token_hex(16)
-        self._peers: dict[str, _PeerRecord] = {}
+        self._peers = {}
         self.generation = 0
         self.held = holdings.of_founder(self.founding, self.node_id)
         self._write(PEERS_FILE, self._peers)
