@@ -33,7 +33,7 @@ from flo import FloClient, FloError, NotFoundError, StreamCreateOptions
 _EVENTS = "@events"
 _NAMES = ("order.placed", "paid", "withdrawn")
 _CUSTOMERS_PER_STORY = 2
-_PAUSE_S = 1.5
+_PAUSE_S = 2.5
 """Between two stories of a customer, on average and at the full pace."""
 _LEAVE_S = 5
 _BEHIND_MS = 2 * 3_600_000

@@ -32,7 +32,7 @@ from bench.chaos.waiting import EXPECTED, eventually
 from flo import ConflictError, FloClient, NotFoundError
 
 _CUSTOMERS = 24
-_PAUSE_S = 3.0
+_PAUSE_S = 6.0
 """Between two runs of a customer, on average."""
 _WORD_S = 0.8
 """The longest between two messages; many then come just when the time of a wait is over."""
