@@ -30,7 +30,7 @@ class Run:
     ) -> None:
         self.scene = Scene(cluster, settings.seed, pace=min(1.0, 2 / max(1, len(loads))))
         self.result = result
-        self._kinds = (Writes, *loads)
+        self._kinds: list[type[Load]] = [Writes, *loads]
         self._settings = settings
         self._loads: list[Load] = []
         self._ended: set[Load] = set()
