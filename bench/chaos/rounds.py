@@ -168,7 +168,10 @@ def schedule(settings: Settings) -> Iterator[Turn]:
         lasts_s = settings.fault_s[1] if is_harsh else rng.uniform(*settings.fault_s)
         return Turn([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
 
-    for name in rng.sample(harshest, len(harshest)):
+    first = rng.sample(harshest, len(harshest))
+    # No other fault shows what was not synced, and a short run on a busy machine has few rounds.
+    first[1:] = sorted(first[1:], key=lambda name: name not in GROUPS["power"])
+    for name in first:
         yield turn(name, is_harsh=True)
     yield from map(turn, rng.sample(rest, len(rest)))
     is_ahead = False

@@ -2,15 +2,18 @@
 
 import re
 from collections import Counter
+from itertools import islice
+from pathlib import Path
 from random import Random
 
 import pytest
 
 from bench.chaos import defects
+from bench.chaos.catalog import GROUPS, possible
 from bench.chaos.loads.keys import Keys
 from bench.chaos.loads.queues import Queues
 from bench.chaos.result import Status
-from bench.chaos.rounds import Settings
+from bench.chaos.rounds import Settings, schedule
 from cluster.storage.memory_files import Crash
 from cluster.storage.wal import Wal
 from flo.wire.messages import KvGet, KvIncr, KvPut, OpenSession
@@ -131,6 +134,13 @@ REVEALED = {
 
 def test_every_defect_is_described_and_tried():
     assert list(defects.DEFECTS) == list(defects.PATCHES) == list(REVEALED)
+
+
+def test_even_a_run_of_two_rounds_has_the_only_fault_that_shows_a_missing_sync():
+    kinds, _ = possible(GROUPS, Path("shim"))
+    for seed in range(50):
+        turns = islice(schedule(Settings(seed, rounds_max=2, names=kinds)), 2)
+        assert REVEALED["answer-before-sync"][1] in [each.names[0] for each in turns]
 
 
 @pytest.mark.long
