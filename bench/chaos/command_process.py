@@ -5,7 +5,9 @@ the run still has to heal and judge. And one signal to the group ends whatever a
 """
 
 import asyncio
+import math
 import os
+import select
 import signal
 import sys
 import time
@@ -40,45 +42,54 @@ Work = Callable[[Interrupts], Coroutine[None, None, int]]
 
 def run_apart(work: Work) -> int:
     """The exit code of `work` in a child process. The third signal kills it."""
-    numbers = [signal.SIGINT, signal.SIGTERM, signal.SIGQUIT]
+    numbers = {signal.SIGINT, signal.SIGTERM, signal.SIGQUIT}
     if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
-        numbers.append(signal.SIGHUP)
+        numbers.add(signal.SIGHUP)
+    awaited = {*numbers, signal.SIGCHLD}
     hears, tells = os.pipe()
-    child, count, last = 0, 0, -_SAME_S
-
-    def pass_on(*_: object) -> None:
-        nonlocal count, last
-        if not child or time.monotonic() - last < _SAME_S:
-            return
-        count, last = count + 1, time.monotonic()
-        with suppress(OSError):
-            os.write(tells, b".") if count < 3 else os.killpg(child, signal.SIGKILL)
-
     sys.stdout.flush()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
-    before = {number: signal.signal(number, pass_on) for number in numbers}
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
     child = os.fork()
-    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if not child:
         os.close(tells)
+        for number in numbers:
+            # Only the parent counts them. SIG_IGN would be inherited by the nodes.
+            signal.signal(number, lambda *_: None)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         _be_child(work, hears)
+    count = _pass_on(awaited, child, tells)
     # Until the child is reaped, no other process can get the id of its group.
-    os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)
     with suppress(OSError):
         os.killpg(child, signal.SIGKILL)
-    for number, handler in before.items():
-        signal.signal(number, handler)
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     os.close(hears)
     os.close(tells)
+    while signal.sigtimedwait(awaited, 0):
+        pass
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if code < 0:
         sys.stderr.write("flo: the run was killed, and has neither healed nor judged\n")
         return EXIT_INTERRUPTED if count else EXIT_FAILED
     return code
 
 
+def _pass_on(awaited: set[signal.Signals], child: int, tells: int) -> int:
+    """Returns the number of interrupts when the child has ended."""
+    count, last = 0, -math.inf
+    while not os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT | os.WNOHANG):
+        if signal.sigwait(awaited) == signal.SIGCHLD or time.monotonic() - last < _SAME_S:
+            continue
+        count, last = count + 1, time.monotonic()
+        if count < 3:
+            os.write(tells, b".")
+        else:
+            os.kill(child, signal.SIGKILL)
+    return count
+
+
 def _be_child(work: Work, hears: int) -> NoReturn:
-    code, parent = EXIT_FAILED, os.getppid()
+    code = EXIT_FAILED
     try:
         os.setsid()
         # Not `asyncio.run`, which would wait for threads that a cancelled run has left.
@@ -88,7 +99,9 @@ def _be_child(work: Work, hears: int) -> NoReturn:
     finally:
         with suppress(OSError):
             sys.stdout.flush()
-        if os.getppid() != parent:
+        parent_is_gone = select.poll()
+        parent_is_gone.register(hears, select.POLLHUP)
+        if parent_is_gone.poll(0):
             os.killpg(os.getpid(), signal.SIGKILL)
         os._exit(code)
 

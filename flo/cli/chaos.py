@@ -49,7 +49,7 @@ _ROUNDS_MAX = 50_000
 @click.option("--json", "as_json", is_flag=True, help="The same as --format json.")
 @global_options
 @pass_settings
-def chaos_command(settings: Settings, *, as_json: bool, **options: Any) -> None:  # noqa: ANN401
+def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> None:  # noqa: ANN401
     """Break a cluster under load, and check every answer.
 
     Starts a cluster of its own. While clients use all primitives, it kills and freezes nodes, cuts
