@@ -140,8 +140,13 @@ class Events(Load):
             for story in customers.stories:
                 group.create_task(self._stories.tell(story, _PAUSE_S))
             await self._schedules_go_on()
+            with suppress(AssertionError):  # The judge says what is wrong, or too little.
+                await eventually("a lane is filled", self._was_filled)
             await self._stories.close()
             reading.cancel()
+
+    async def _was_filled(self) -> bool:
+        return judge_lanes(self._ledger.lines) > 0
 
     async def _schedules_go_on(self) -> None:
         """Each has to start a further run, which has to end."""
