@@ -9,6 +9,7 @@ import pytest
 from bench.chaos.faults import FAULTS
 from bench.chaos.loads.keys import Keys
 from bench.chaos.member_faults import MEMBER_FAULTS
+from bench.chaos.result import Check
 from bench.chaos.rounds import Settings
 from tests.chaos.kit import good_run_of, say
 
@@ -17,13 +18,20 @@ _CALLS_PER_FAULT_MIN = 20
 _CALLS_WITHOUT_SNAPSHOT_MAX = 10_000
 
 
+class UnderNewLeaders(Keys):
+    def judge(self, *, has_ended: bool) -> list[Check]:
+        checks = super().judge(has_ended=has_ended)
+        if has_ended:
+            self.scene.rounds.check_enough()
+        return checks
+
+
 async def run_keys(directory: Path, settings: Settings) -> None:
     """A good run that has had enough calls, new leaders and, if it is long, snapshots."""
-    result = await good_run_of(directory, settings, Keys)
+    result = await good_run_of(directory, settings, UnderNewLeaders)
     calls = sum(second.succeeded.get(Keys.name, 0) for second in result.timeline)
     assert calls >= _CALLS_PER_FAULT_MIN * len(result.rounds)
     said = " ".join(each.evidence for each in result.checks)
-    assert re.search(r"[1-9][\d,]* leaders replaced", said), said
     if calls > _CALLS_WITHOUT_SNAPSHOT_MAX:
         assert re.search(r"[1-9][\d,]* snapshots taken, [1-9][\d,]* installed", said), said
 

@@ -10,16 +10,9 @@ from bench.chaos.loads.keys import Keys
 from bench.chaos.result import Status
 from bench.chaos.rounds import Settings
 from tests.chaos.kit import good_run_of, run_of
+from tests.chaos.test_chaos import UnderNewLeaders
 
 FIXED_SEED = 1
-
-
-class OnHonestDisks(Keys):
-    def judge(self, *, has_ended):
-        checks = super().judge(has_ended=has_ended)
-        if has_ended:
-            self.scene.rounds.check_enough()
-        return checks
 
 
 class OnLyingDisks(Keys):
@@ -33,7 +26,7 @@ class OnLyingDisks(Keys):
 async def test_nothing_acknowledged_is_lost_with_the_power(tmp_path: Path, shim: Path) -> None:
     names = tuple(POWER_FAULTS)
     settings = Settings(FIXED_SEED, rounds_max=4, fault_s=(0.5, 1.5), names=names, shim=shim)
-    await good_run_of(tmp_path, settings, OnHonestDisks)
+    await good_run_of(tmp_path, settings, UnderNewLeaders)
 
 
 async def test_disks_that_do_not_sync_are_found_out(tmp_path: Path, shim: Path) -> None:

@@ -169,13 +169,17 @@ class Traffic:
         rng = self._rng
         while not self._closing:
             items = await account.take(caller, consumer, rng.randint(1, 10), block_ms)
-            fates = [(1.0 if self._closing else rng.random(), item) for item in items]
+            fates = [(self._fate(), item) for item in items]
             done = [item for fate, item in fates if fate >= _FORGET]
             await account.give(caller, done, done=True)
             back = [item for fate, item in fates if fate < _GIVE_BACK]
             await account.give(caller, back, done=False)
             if not items:
                 await pacer.pause(self._pause_s)
+
+    def _fate(self) -> float:
+        """In the end everything is acknowledged, as the drain would wait for each lease."""
+        return 1.0 if self._closing else self._rng.random()
 
     async def _hold(self, caller: Caller, account: Account) -> None:
         """Other leases are too short to tell whether a new leader has kept them."""
