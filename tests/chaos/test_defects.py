@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from bench.chaos import defects
+from bench.chaos import defects, small_node
 from bench.chaos.catalog import GROUPS, possible
 from bench.chaos.loads.keys import Keys
 from bench.chaos.loads.queues import Queues
@@ -119,6 +119,18 @@ def test_an_unknown_defect_and_a_compiled_build_are_refused(monkeypatch):
     monkeypatch.setattr(defects, "build", lambda: "compiled")
     with pytest.raises(ValueError, match="compiled build of Flo: install Flo from its sources"):
         defects.plant("stale-read", monkeypatch.setattr)
+
+
+def test_a_compiled_node_does_not_start_without_its_defect(monkeypatch, capsys, tmp_path):
+    monkeypatch.setattr(defects, "build", lambda: "compiled")
+    monkeypatch.setattr(small_node.logging, "basicConfig", lambda **_: None)
+    monkeypatch.setattr(small_node, "run", lambda _: pytest.fail("the node has started"))
+    places = [f"--{name}=127.0.0.1:1" for name in ("listen", "peer-listen", "advertise")]
+    own = ["--id=1", f"--data-dir={tmp_path}", "--defect=lost-lease"]
+    monkeypatch.setattr("sys.argv", ["small_node", *places, *own])
+    with pytest.raises(SystemExit, match="2"):
+        small_node.main()
+    assert "install Flo from its sources" in capsys.readouterr().err
 
 
 _NO_ORDER = "no order of the calls explains"
