@@ -59,6 +59,7 @@ class Leadership:
         self._leave_again_at: dict[int, float] = {}
         """Per partition, when a node with a full disk may transfer leadership again. The pause is
         for the case that the next leader's disk is no better."""
+        self._without_space: set[int] = set()
         self._move_again_at: dict[int, float] = {}
         self._drains: dict[int, _Drain] = {}
         self.resting: set[NodeId] = set()
@@ -80,9 +81,8 @@ class Leadership:
             if partition.broken:
                 continue
             preferred = partition.group.members.voters[0]
-            full = partition.disk_full or partition.log_full or partition.log_too_long
-            if full or disk_is_stuck:
-                if now >= self._leave_again_at.get(number, 0.0):
+            if self._lacks_space(number, partition) or partition.log_too_long or disk_is_stuck:
+                if partition.group.is_leader and now >= self._leave_again_at.get(number, 0.0):
                     self._leave_again_at[number] = now + 6 * _STABLE_S
                     self._hand_over(partition)
                 continue
@@ -100,6 +100,16 @@ class Leadership:
                 partition.transactions.pause_begins(now + _DRAIN_S + _MOVE_S)
                 self._drains[number] = _Drain(preferred, now + _DRAIN_S)
                 self._go_on(number, now)
+
+    def _lacks_space(self, number: int, partition: "LocalPartition") -> bool:
+        """Ends the pause between transfers when space returns. A slow disk keeps its pause, as it
+        comes and goes under load."""
+        if partition.disk_full or partition.log_full:
+            self._without_space.add(number)
+        elif number in self._without_space:
+            self._without_space.remove(number)
+            self._leave_again_at.pop(number, None)
+        return number in self._without_space
 
     def move(self, number: int, peer: "NodeId") -> None:
         """Transfers a leadership that this node must give up, unless that is under way."""

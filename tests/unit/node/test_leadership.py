@@ -93,6 +93,26 @@ def test_leadership_moves_away_from_a_full_disk(why: str, led_for_s: int) -> Non
     assert led.group.transfers == [2, 2]
 
 
+@pytest.mark.parametrize(
+    ("why", "transfers"), [("disk_full", [2, 2]), ("log_full", [2, 2]), ("log_too_long", [2])]
+)
+def test_only_a_disk_that_fills_again_is_left_again_at_once(why, transfers):
+    led = Led((1, 2, 3))
+    for is_full in (True, False, True):
+        setattr(led.partition, why, is_full)
+        led.pass_seconds(2)
+    assert led.group.transfers == transfers
+
+
+def test_a_full_follower_that_is_elected_hands_over_at_once():
+    led = Led((1, 2, 3))
+    led.group.leader, led.partition.disk_full = 3, True
+    led.pass_seconds(5)
+    led.group.leader = 1
+    led.pass_seconds(1)
+    assert led.group.transfers == [2]
+
+
 def test_a_broken_replica_moves_nothing() -> None:
     led = Led()
     led.partition.broken = "damage"
