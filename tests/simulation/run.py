@@ -130,6 +130,8 @@ class Run:
                 continue
             if ticks:
                 self._tick(node)
+            if not node.alive:  # A fault was aimed at what it did in its tick.
+                continue
             for _ in range(passes):
                 node.run_callbacks()
             if disk < 0.1:

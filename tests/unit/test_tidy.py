@@ -159,7 +159,7 @@ def test_no_module_is_dead() -> None:
     for _, tree in trees():
         used |= imported(tree)
     modules = [path.relative_to(ROOT).with_suffix("").parts for path in sources(*PACKAGES)]
-    programs = ("__init__", "__main__")
+    programs = ("__init__", "__main__", "sitecustomize")
     dead = {".".join(each) for each in modules if each[-1] not in programs} - used
     # Some are there for tests alone: only those are looked for where most of the files are.
     for path in sources("tests"):

@@ -43,7 +43,7 @@ def _complete(*words: str) -> list[str]:
 
 
 def test_commands_and_options_are_completed() -> None:
-    assert _complete("flo", "c") == ["cluster", "completion"]
+    assert _complete("flo", "c") == ["chaos", "cluster", "completion"]
     assert _complete("flo", "kv", "ge") == ["get"]
     assert _complete("flo", "queue", "dlq", "") == ["list", "purge", "requeue"]
     assert _complete("flo", "stream", "group", "re") == ["read"]
