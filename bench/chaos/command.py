@@ -24,7 +24,7 @@ from bench.chaos.loads.catalog import ABOUT, LOADS
 from bench.chaos.power import build_shim, find_compiler
 from bench.chaos.reach import Reach
 from bench.chaos.rounds import Settings as Schedule
-from flo import FloClient
+from flo import FloClient, UnauthorizedError
 from flo._display import escaped
 from flo._endpoints import asks_for_tls
 from flo.cli import output
@@ -172,11 +172,12 @@ def _hooked(schedule: Schedule, groups: list[str], hooks: Hooks, settings: Setti
     if groups:
         _refuse(left_out, HooksError)
     had = {each: possible[each] for each in wanted if each in possible}
-    layout = _layout(settings, hooks)
+    namespace = f"chaos-{secrets.token_hex(6)}"
+    layout = _layout(settings, hooks, namespace)
     tls = settings.credentials.tls or TlsFiles(None, None, None)
     reach = Reach(
         ",".join(layout.addresses.values()),
-        namespace=f"chaos-{secrets.token_hex(6)}",
+        namespace=namespace,
         key=settings.credentials.key,
         has_tls=settings.credentials.tls is not None or asks_for_tls(settings.host),
         authority_file=_absolute(tls.ca),
@@ -201,11 +202,18 @@ def _refuse(left_out: Mapping[str, str], error: type[Exception]) -> None:
         raise error(f"--faults {group} is not possible: {reason}")
 
 
-def _layout(settings: Settings, hooks: Hooks) -> Layout:
+def _layout(settings: Settings, hooks: Hooks, namespace: str) -> Layout:
     found: list[Layout] = []
 
     async def look(client: FloClient) -> int:
         found.append(await layout_of(client, hooks, settings.timeout_ms))
+        try:
+            await client.stream.delete("none", namespace=namespace)
+        except UnauthorizedError as error:
+            raise CannotStart(
+                "the run makes and deletes a namespace: give a key with the right admin in all"
+                " namespaces"
+            ) from error
         return output.EXIT_OK
 
     try:

@@ -1,7 +1,8 @@
 """Gives a run a process group of its own.
 
 A terminal sends Ctrl-C to all processes in its foreground. Nodes and workers must not get it, as
-the run still has to heal and judge. And one signal to the group ends whatever a run has left.
+the run still has to heal and judge. In the end one signal ends the group. Nodes and workers have
+groups of their own; the kernel kills them when the run ends.
 """
 
 import asyncio
@@ -69,7 +70,10 @@ def run_apart(work: Work) -> int:
         pass
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if code < 0:
-        sys.stderr.write("flo: the run was killed, and has neither healed nor judged\n")
+        sys.stderr.write(
+            "flo: the run was killed, and has neither healed nor judged. After --hurt, look for"
+            " commands that were not undone in run-*/hooks.log of its folder\n"
+        )
         return EXIT_INTERRUPTED if count else EXIT_FAILED
     return code
 

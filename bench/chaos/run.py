@@ -45,14 +45,20 @@ class Run:
             if not checks:
                 with self._noting(CLUSTER, "The replicas are equal, and no node has failed."):
                     checks += await cluster.check()
-            if verdict_of(checks) is not Status.GOOD:
-                (cluster.directory / STATE_FILE).write_text(await cluster.describe())
+            # Always: the judges speak only when the nodes have stopped.
+            (cluster.directory / STATE_FILE).write_text(await cluster.describe())
         say("judging the histories")
         await asyncio.to_thread(self._judge)
         self.result.seconds = round(time.monotonic() - meter.began, 1)
         self.result.rounds = self.scene.rounds.done
         self.result.verdict = verdict_of(checks)
+        self.result.left_out = self.result.left_out | self._unreached()
         return self.result
+
+    def _unreached(self) -> dict[str, str]:
+        met = {group for each in self.result.rounds for group in each.groups}
+        groups = map(self._settings.group_of, self._settings.names)
+        return {each: "the run ended before its turn" for each in groups if each not in met}
 
     @property
     def total(self) -> int:

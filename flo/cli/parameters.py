@@ -56,6 +56,14 @@ _PLAIN = {
 """The unit of a plain number, by the metavar of the option."""
 
 
+def _written(ms: int) -> str:
+    """A limit in its largest whole unit."""
+    for unit, size in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)):
+        if ms and not ms % size:
+            return f"{ms // size}{unit}"
+    return f"{ms} ms"
+
+
 def duration_option(
     name: str,
     text: str,
@@ -80,9 +88,9 @@ def duration_option(
             raise click.BadParameter(f"{value!r} is no duration: give {units}, or a unit, as 5m")
         ms = rounded(amount * unit_ms)
         if ms < least:
-            raise click.BadParameter(f"{value} is less than {least} ms")
+            raise click.BadParameter(f"{value} is less than {_written(least)}")
         if ms > most:
-            raise click.BadParameter(f"{value} is more than {most} ms")
+            raise click.BadParameter(f"{value} is more than {_written(most)}")
         return ms
 
     option = partial(

@@ -100,6 +100,7 @@ async def test_a_failure_leaves_all_that_repeats_it(tmp_path, capsys, monkeypatc
     assert printed.out.splitlines()[-1] == "failed"
     assert f"{folder}/wrong.txt" in printed.out
     assert "repeat.sh" in printed.err
+    assert "before its turn" in json.loads((folder / "report.json").read_text())["left_out"]["kill"]
     repeated = await asyncio.to_thread(subprocess.check_output, [folder / "repeat.sh", "--keep"])
     expected = ["chaos", "--seed", "7", "--rounds", "1", *arguments, "--keep"]
     assert repeated.decode().splitlines() == ["-P", "-m", "flo", *expected]
@@ -176,8 +177,8 @@ def test_ctrl_c_spares_the_nodes_and_no_process_outlives_the_command(second):
         ("--loads keys --loads Queue", "did you mean queues?"),
         ("--plant stale", "did you mean stale-read?"),
         ("--duration soon", "no duration"),
-        ("--duration 7h", "is more than"),
-        ("--duration 0", "is less than"),
+        ("--duration 7h", "7h is more than 6h"),
+        ("--duration 0", "0 is less than 1s"),
         ("--rounds 0", "--rounds"),
         ("--rounds 50001", "more than 50000"),
         ("--seed -1", "--seed"),

@@ -130,13 +130,16 @@ async def test_key_and_certificates_reach_the_loads_but_no_report(tmp_path, monk
         async with FloClient(nodes.endpoint(), tls=context, key=ROOT_KEY, timeout_ms=60_000) as c:
             await until(lambda: not any(nodes.gate(node).is_behind for node in nodes.nodes))
             cluster_id = (await c.cluster_status())["cluster_id"]
+            weak = await c.keys.create("weak", "write")
         file = tmp_path / "hooks.toml"
         hooks = '[commands]\nkill = ["true", "{node}"]\nstart = ["true"]'
         file.write_text(f'cluster = "{cluster_id}"\n{hooks}')
         given = ["--hurt", file, "--out", tmp_path / "out", "--host", nodes.endpoint()]
         given += ["--tls-ca", authority.path, "--tls-cert", own.certificate, "--tls-key", own.key]
-        given += ["--key", ROOT_KEY, "--timeout", "60s"]
-        done = await asyncio.to_thread(CliRunner().invoke, main, ["chaos", *map(str, given)])
+        given = ["chaos", *map(str, given), "--timeout", "60s", "--key"]
+        done = await asyncio.to_thread(CliRunner().invoke, main, [*given, weak.key])
+        assert (done.exit_code, "the right admin" in done.output) == (3, True), done.output
+        done = await asyncio.to_thread(CliRunner().invoke, main, [*given, ROOT_KEY])
         assert done.exit_code == 0, done.output
         assert str(own.key) in plans[0].arguments
         assert ROOT_KEY not in repr(plans[0])

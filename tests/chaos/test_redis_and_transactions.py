@@ -11,7 +11,7 @@ from bench.chaos.load import Scene
 from bench.chaos.loads.redis import Redis
 from bench.chaos.loads.transactions import Transactions
 from bench.chaos.reach import Reach
-from bench.chaos.rounds import Settings
+from bench.chaos.rounds import Settings, TooLittle
 from tests.chaos.kit import good_run_of
 
 NAMES = ("kill a node", "cut answers of a node")
@@ -21,6 +21,12 @@ async def test_both_add_up_while_nodes_fail(tmp_path: Path) -> None:
     settings = Settings(1, rounds_max=len(NAMES), fault_s=(0.6, 0.8), names=NAMES)
     result = await good_run_of(tmp_path, settings, Redis, Transactions)
     assert {"redis", "transactions"} <= {each.subject for each in result.checks}
+
+
+def test_redis_clients_that_did_nothing_prove_nothing(tmp_path):
+    cluster = SimpleNamespace(reach=Reach(""), partitions=1, directory=tmp_path)
+    with pytest.raises(TooLittle, match="MULTI, pop, read, script"):
+        Redis(Scene(cluster, seed=1)).judge(has_ended=True)
 
 
 def test_only_a_leap_of_time_lets_a_partition_forget_a_commit(tmp_path: Path) -> None:

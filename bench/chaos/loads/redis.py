@@ -141,7 +141,7 @@ class Redis(Load):
         enough = self._acknowledged + 3
 
         async def has_grown() -> bool:
-            return self._acknowledged >= enough
+            return self._acknowledged >= enough and not self._missing()
 
         await eventually("writes of Redis clients are acknowledged", has_grown)
 
@@ -160,6 +160,17 @@ class Redis(Load):
             check_pops(each.key(_JOBS), each.pushes, each.pops, each.left)
         return self._checks(late) if has_ended else []
 
+    def _missing(self) -> set[str]:
+        """The kinds of calls that the verdict speaks of, but that have not succeeded yet."""
+        missing = {"MULTI", "script", "read", "pop"}
+        for each in self._all:
+            done = (call for call in each.calls if call.outcome is Outcome.OK)
+            missing -= {call.form if call.token else "read" for call in done}
+            missing -= {"pop" for pop in each.pops if pop.token}
+            if not missing:
+                break
+        return missing
+
     def _checks(self, late: int) -> list[Check]:
         calls = [call for each in self._all for call in each.calls]
         writes = Counter(each.outcome for each in calls if each.token)
@@ -168,8 +179,8 @@ class Redis(Load):
         pushed = sum(one.outcome is Outcome.OK for each in self._all for one in each.pushes)
         pops = [pop for each in self._all for pop in each.pops]
         taken = Counter(each.is_blocking for each in pops if each.token)
-        if not forms:
-            raise TooLittle("no write of a Redis client was acknowledged")
+        if missing := self._missing():
+            raise TooLittle(f"Redis clients had no success with: {', '.join(sorted(missing))}")
         keys = (
             f"{forms.total()} writes ({forms['MULTI']} by MULTI, {forms['script']} by scripts) and"
             f" {reads} reads in {len(self._tags)} partitions; {writes[Outcome.FAILED]} writes not"
