@@ -6,6 +6,7 @@ groups of their own; the kernel kills them when the run ends.
 """
 
 import asyncio
+import faulthandler
 import math
 import os
 import select
@@ -71,8 +72,8 @@ def run_apart(work: Work) -> int:
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     if code < 0:
         sys.stderr.write(
-            "flo: the run was killed, and has neither healed nor judged. After --hurt, look for"
-            " commands that were not undone in run-*/hooks.log of its folder\n"
+            f"flo: the run was killed by signal {-code}, and has neither healed nor judged. After"
+            " --hurt, look for commands that were not undone in run-*/hooks.log of its folder\n"
         )
         return EXIT_INTERRUPTED if count else EXIT_FAILED
     return code
@@ -96,6 +97,7 @@ def _be_child(work: Work, hears: int) -> NoReturn:
     code = EXIT_FAILED
     try:
         os.setsid()
+        faulthandler.enable(file=2)
         # Not `asyncio.run`, which would wait for threads that a cancelled run has left.
         code = uvloop.new_event_loop().run_until_complete(_listening(work, hears))
     except BaseException:

@@ -286,19 +286,23 @@ def read_journal(journal: Path, start: int = 0) -> Iterator[tuple[Record, int]]:
     is left out: its change was not made."""
     if journal.stat().st_size <= start:
         return
-    with journal.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as view:
-        following = view.find(_MARK, start)
-        while (offset := following) >= 0:
-            following = view.find(_MARK, offset + 1)
-            limit = len(view) if following < 0 else following
-            text_at = offset + _HEADER.size
-            if text_at > limit:
-                continue
-            kind, text_bytes, data_bytes, inode, a, b = _HEADER.unpack(view[offset:text_at])
-            data_at = text_at + text_bytes
-            if (end := data_at + data_bytes) <= limit:
-                text = os.fsdecode(view[text_at:data_at]).split("/")
-                yield Record(kind.decode(), offset, inode, a, b, text, view[data_at:end]), end
+    # Not mapped: in early releases of Python 3.11, `mmap.find` reads a byte beyond the end.
+    with journal.open("rb") as file:
+        file.seek(start)
+        data = file.read()
+    following = data.find(_MARK)
+    while (at := following) >= 0:
+        following = data.find(_MARK, at + 1)
+        limit = len(data) if following < 0 else following
+        text_at = at + _HEADER.size
+        if text_at > limit:
+            continue
+        kind, text_bytes, data_bytes, inode, a, b = _HEADER.unpack(data[at:text_at])
+        data_at = text_at + text_bytes
+        if (end := data_at + data_bytes) <= limit:
+            text = os.fsdecode(data[text_at:data_at]).split("/")
+            record = Record(kind.decode(), start + at, inode, a, b, text, data[data_at:end])
+            yield record, start + end
 
 
 def _punch_hole(path: Path, length: int) -> None:
