@@ -123,6 +123,8 @@ class BaseWorker:
 
     async def _work(self) -> None:
         self._crew = self._new_crew()
+        if self._stopping:  # Another thread has called `stop` while there was no crew to tell.
+            return
         failure = await self._crew.run()
         if failure is not None:
             raise failure

@@ -1,0 +1,19 @@
+"""How all workers start and stop."""
+
+from flo._base_worker import BaseWorker
+
+
+async def test_a_stop_while_the_crew_is_made_is_not_lost():
+    ran = []
+
+    class Crew:
+        async def run(self):
+            ran.append(self)
+
+    class Worker(BaseWorker):
+        def _new_crew(self):
+            self.stop()
+            return Crew()
+
+    await Worker().start()
+    assert not ran
