@@ -286,6 +286,8 @@ class Caller:
         if isinstance(reply, Refusal) and reply.reason is Reason.LEADER_UNKNOWN:
             # The node has already waited for a leader for most of the time, so its answer is final.
             least_s = max(least_s, (call.budget_s - call.wait_s) * _LEADER_WAIT_SHARE)
+            # It may be cut off, and be the only node that this client is connected to.
+            self._router.pool.connect_all()
         if call.attempts >= self._retry.max_attempts or remaining_s < least_s:
             raise self._error(call, reply)
         pause_s = min(self._retry.pause_s(call.attempts), remaining_s / 2)

@@ -124,6 +124,14 @@ class TestRouting:
             await node.until(lambda node: len(node.of_type(wire.PartitionTableRequest)) > before)
             assert len(node.of_type(wire.KvGet)) == 2
 
+    async def test_a_client_leaves_its_only_node_if_that_is_cut_off(self) -> None:
+        async with FakeCluster(3) as cluster:
+            node = cluster.nodes[0]
+            cluster.lead(node.address)
+            node.script = always(wire.KvGet, Refusal(Reason.LEADER_UNKNOWN, Ran.NO, "cut off"))
+            async with FloClient(node.address, timeout_ms=20_000) as client:
+                assert await client.kv.get("key") is None
+
 
 class TestConnecting:
     async def test_one_working_endpoint_is_enough(self) -> None:
