@@ -168,7 +168,8 @@ async def test_an_emptied_data_directory_does_not_vote(cluster: LocalCluster) ->
 
     async def both_sides_say_so() -> bool:
         own = (cluster.directory / "node-1.log").read_text()
-        others = (cluster.directory / "node-2.log").read_text()
+        # Only the first peer that it meets says so: from then on it knows of its loss.
+        others = "".join((cluster.directory / f"node-{node}.log").read_text() for node in (2, 3))
         return "refuses this node" in own and "empty or different data directory" in others
 
     await eventually("the emptied node is turned away", both_sides_say_so)
