@@ -21,6 +21,7 @@ async def test_both_add_up_while_nodes_fail(tmp_path: Path) -> None:
     settings = Settings(1, rounds_max=len(NAMES), fault_s=(0.6, 0.8), names=NAMES)
     result = await good_run_of(tmp_path, settings, Redis, Transactions)
     assert {"redis", "transactions"} <= {each.subject for each in result.checks}
+    assert (tmp_path / "cluster" / "state.txt").exists(), "a judge could still have failed the run"
 
 
 def test_redis_clients_that_did_nothing_prove_nothing(tmp_path):
