@@ -10,8 +10,8 @@ from typing import cast
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.claims import check_inserts
-from tests.old_release import before_members, before_runs, old_release
+from tests.support.claims import check_inserts
+from tests.support.old_release import before_members, before_runs, old_release
 
 __all__ = ["before_members", "before_runs", "old_release"]
 

@@ -1,6 +1,6 @@
 """The interface between the state machine and its storage: ordered tables with transactions.
 
-It has two implementations, checked by the same conformance tests: `MemoryStore` here and
+It has two implementations, checked by the same conformance tests: `MemoryStore` of the tests and
 `LmdbStore` in `cluster.storage`.
 """
 

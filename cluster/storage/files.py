@@ -2,7 +2,7 @@
 implementation.
 
 The log uses only these two small interfaces, so that a simulation can use
-`memory_files.MemoryStorage` instead and decide what survives a crash.
+their `MemoryStorage` instead and decide what survives a crash.
 """
 
 from __future__ import annotations

@@ -119,7 +119,6 @@ async def follows_its_files(cluster, address, trust):
 
 async def test_an_engine_goes_on_when_keys_come_and_a_removal_waits_for_it(tmp_path, monkeypatch):
     monkeypatch.setattr("cluster.engine.inline.InlineEngine", ChildEngine)
-    monkeypatch.setattr("cluster.engine.child.MODULE", "tests.access.patient_engine")
     with HeldPorts(1) as held:
         (port,) = held.numbers
         async with running(tmp_path, ironflow_port=port) as nodes:

@@ -23,6 +23,7 @@ from tests.access.certificates import Authority, write
 from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running, until
 from tests.access.tls_kit import plain_address, served
 from tests.integration.monitor.watched import Scrape, SetClock
+from tests.support.prerequisites import require, require_program
 
 OUTER = "192.0.2.1:9000"
 """Tests listen on loopback, and make a node believe that it listens here."""
@@ -72,11 +73,9 @@ async def findings(nodes, codes, *options):
 
 
 def test_loopback_is_told_from_other_addresses():
-    alone = ["unshare", "--net", "--map-root-user"]
-    try:
-        subprocess.run([*alone, "true"], check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip("needs a network namespace")
+    alone = [require_program("unshare"), "--net", "--map-root-user"]
+    tried = subprocess.run([*alone, "true"], check=False, capture_output=True)
+    require(not tried.returncode, "a network namespace")
     ran = subprocess.run([*alone, sys.executable, "-c", LISTENS], capture_output=True, text=True)
     assert ran.stdout.split() == ["'0.0.0.0:'", "''"], ran.stderr
 

@@ -20,7 +20,6 @@ from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running
 from tests.access.test_ironflow_keys import HEALTH, closed, fresh, name_of  # noqa: F401
 from tests.ironflow.conftest import no_discovery  # noqa: F401
 from tests.ironflow.test_port import until
-from tests.patience import patient_clients
 
 # ruff: noqa: F811
 KEYS = "/api/v1/apikeys"
@@ -191,7 +190,6 @@ async def test_the_first_key_closes_all_nodes_and_a_rotation_holds_on_all(tmp_pa
     async with AsyncExitStack() as stack:
         ports = stack.enter_context(HeldPorts(3)).numbers
         nodes = Nodes(tmp_path, 3)
-        stack.enter_context(patient_clients())
         stack.push_async_callback(nodes.stop_all)
         for node, port in enumerate(ports, 1):
             await nodes.start(node, ironflow_port=port)

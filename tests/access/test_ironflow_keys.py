@@ -32,7 +32,6 @@ from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET
 from tests.ironflow.conftest import no_discovery, running_node  # noqa: F401
 from tests.ironflow.kit import Poller, call
 from tests.ironflow.test_port import until
-from tests.patience import patient_clients
 
 CALLS = [catalog.call_of(route) for route in ROUTES]
 GUARDED = [each for each in CALLS if each not in needs.PUBLIC]
@@ -127,10 +126,9 @@ def fresh():
 @pytest.fixture(scope="module", params=["inline", "process"])
 def closed(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("keys")
-    with pytest.MonkeyPatch.context() as patch, patient_clients():
+    with pytest.MonkeyPatch.context() as patch:
         if request.param == "process":
             patch.setattr("cluster.engine.inline.InlineEngine", ChildEngine)
-            patch.setattr("cluster.engine.child.MODULE", "tests.access.patient_engine")
         with running_node(directory, partition_count=2, secret=SECRET, access="required") as node:
             found = Closed(node)
             assert found.status(HEALTH, None) == 401

@@ -15,7 +15,7 @@ from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, Nodes, running
 from tests.access.tls_kit import answer_to, plain_address, resp, served
-from tests.compat.kit import required
+from tests.support.prerequisites import require_packages
 
 TRUSTED = ["127.0.0.0/8 write shop"]
 OFFICIAL = """
@@ -41,7 +41,7 @@ def port_of(address):
 
 
 async def test_the_official_sdk_has_the_rights_of_its_network_with_and_without_tls(tmp_path):
-    with required():
+    with require_packages():
         sdk = await asyncio.to_thread(installed, OFFICIAL_SDK)
     plain, closed = plain_address(), {"access": "required", "trusted_networks": TRUSTED}
     async with (

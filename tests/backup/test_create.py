@@ -18,8 +18,8 @@ from flo.wire.backup_messages import CutDigest, CutMake, LogRead, SnapshotRead, 
 from tests.access.certificates import Authority
 from tests.access.kit import ROOT_KEY, SECRET, until
 from tests.backup.client_kit import checked, cluster_of, flo, has, once, some, tapped
-from tests.old_release import MixedCluster
 from tests.releases.kept import HERE, HeldClock, Kept, running
+from tests.support.old_release import MixedCluster
 
 VALUES = some("key")
 

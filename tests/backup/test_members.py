@@ -21,7 +21,7 @@ from tests.access.kit import until
 from tests.backup.client_kit import SMALL, checked, cluster_of, following, has, once, some, tapped
 from tests.backup.restore_kit import client_of, flo_json, refusal, restored
 from tests.backup.test_node_copy import sources_in
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 
 LIMITS = replace(SMALL["limits"], takeover_wait_s=0.1)
 VALUES = {**some("before"), **some("after")}

@@ -11,7 +11,7 @@ from flo import FloClient
 from tests.access.kit import running
 from tests.backup.restore_kit import back_up, client_of, files_of, fill, flo, has_all, restored
 from tests.integration.kit import EXPECTED, eventually
-from tests.ports import free_base_port
+from tests.support.ports import free_base_port
 
 
 def paste(line, stack, log):

@@ -74,7 +74,6 @@ def test_a_table_replaces_what_stood_between_its_marks(tmp_path: Path) -> None:
 
 
 def test_a_long_run_is_a_small_picture(tmp_path: Path) -> None:
-    pytest.importorskip("matplotlib", exc_type=ImportError)
     path = tmp_path / "run.svg"
     plot.draw(RUN * 6, path)
     picture = path.read_text()

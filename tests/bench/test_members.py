@@ -11,7 +11,7 @@ from bench.audited import AuditedLoad
 from bench.measured_cluster import MeasuredCluster
 from bench.timeline import longest_gap_s
 from flo import FloClient
-from tests.old_release import OldRelease
+from tests.support.old_release import OldRelease
 
 SHORT = ["--rate", "100", "--keys", "200", "--window", "0.3", "--pause", "0", "--partitions", "3"]
 

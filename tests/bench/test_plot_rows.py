@@ -28,7 +28,6 @@ def saved(path: Path, *operations: str) -> Path:
 
 
 def test_several_files_are_one_picture(tmp_path: Path) -> None:
-    pytest.importorskip("matplotlib", exc_type=ImportError)
     files = [saved(tmp_path / "old.json", "put"), saved(tmp_path / "new.json", "put", "get")]
     picture = tmp_path / "both.svg"
     ended = CliRunner().invoke(main, ["plot", *map(str, files), "--out", str(picture)])
@@ -39,7 +38,6 @@ def test_several_files_are_one_picture(tmp_path: Path) -> None:
 
 
 def test_endurance_is_drawn_over_time(tmp_path: Path) -> None:
-    pytest.importorskip("matplotlib", exc_type=ImportError)
     path, picture = tmp_path / "long.json", tmp_path / "long.svg"
     save(path, header("endurance", {}), RUN)
     ended = CliRunner().invoke(main, ["plot", str(path), "--out", str(picture)])

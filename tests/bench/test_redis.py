@@ -14,8 +14,8 @@ from bench.resp.cross_check import line
 from bench.results import load as load_results
 from bench.rows import row
 from bench.window import Sample, Window
-from tests.compat.kit import required
-from tests.redis_server import redis_server
+from tests.support.prerequisites import require_packages
+from tests.support.redis_server import redis_server
 
 
 @pytest.fixture(autouse=True)
@@ -24,7 +24,7 @@ def few_keys(monkeypatch):
 
 
 def test_all_systems_are_measured_in_one_run(tmp_path):
-    with required():
+    with require_packages():
         if reason := PEERS["redis"].missing():
             raise NotInstalledError(reason)
     file = tmp_path / "redis.json"

@@ -158,7 +158,6 @@ def test_the_model_tells_what_one_core_for_each_node_would_do() -> None:
 
 
 def test_every_dimension_is_a_line_of_panels(tmp_path: Path) -> None:
-    pytest.importorskip("matplotlib", exc_type=ImportError)
     path = tmp_path / "scaling.svg"
     draw_points([point(name, at) for name in DIMENSIONS for at in (10, 1_000)], path)
     picture = path.read_text()

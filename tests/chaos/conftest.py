@@ -12,6 +12,7 @@ import pytest
 from bench.chaos.faults import FAULTS, POWER_FAULTS
 from bench.chaos.power import PowerDisk, build_shim, find_compiler
 from bench.chaos.rounds import Settings
+from tests.support.prerequisites import require
 
 Execute = Callable[[str], None]
 
@@ -43,8 +44,7 @@ def any_shim(tmp_path_factory: pytest.TempPathFactory) -> Path | None:
 @pytest.fixture
 def shim(any_shim: Path | None) -> Path:
     """The same, for tests that are nothing without it."""
-    if any_shim is None:
-        pytest.skip("there is no C compiler (gcc or cc)")
+    require(any_shim, "a C compiler")
     return any_shim
 
 

@@ -14,13 +14,13 @@ from bench.chaos.loads.keys import Keys
 from bench.chaos.loads.queues import Queues
 from bench.chaos.result import Status
 from bench.chaos.rounds import Settings, schedule
-from cluster.storage.memory_files import Crash
 from cluster.storage.wal import Wal
 from flo.wire.messages import KvGet, KvIncr, KvPut, OpenSession
 from flo.wire.queue_messages import QueueAck, QueueDequeue
-from tests.builds import interpreted_only
 from tests.chaos.kit import run_of
 from tests.simulation.devices import SimStorage
+from tests.support.builds import interpreted_only
+from tests.support.memory_files import Crash
 from tests.unit.node.kit import session
 from tests.unit.node.queue_kit import NS, Q, enqueue, leader, queue_cluster, stats, taken
 from tests.unit.node.small_cluster import WAL

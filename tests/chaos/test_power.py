@@ -10,7 +10,7 @@ import pytest
 from bench.chaos.power import LosesAll, NoShim, PowerDisk, build_shim, find_compiler
 from cluster.storage.wal_format import segment_name
 from tests.chaos.conftest import Execute
-from tests.old_release import ROOT
+from tests.support.old_release import ROOT
 
 FAILS = """
 import errno, shutil

@@ -13,8 +13,8 @@ from bench.chaos.report.columns import columns_of
 from bench.chaos.report.page import ROUNDS_MAX, page_of
 from bench.chaos.report.picture import alone
 from bench.chaos.result import Check, Result, Round, Second, Status
-from tests.browser import chromium
 from tests.chaos.made_up import DETAIL, failed, made_up
+from tests.support.browser import chromium
 
 SVG = "{http://www.w3.org/2000/svg}"
 ODD = "<b id='x'>&amp;\"{0}[red]\x1b[2J\x00\udcff\uffff"

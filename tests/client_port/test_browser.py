@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from cluster import HttpConfig
-from tests.browser import chromium
 from tests.client_port.kit import PATIENCE_S, one_node
+from tests.support.browser import chromium
 
 CLIENT = Path(__file__).with_name("browser_client.js")
 LOOPBACK_NAMES = "--host-resolver-rules=MAP *.example 127.0.0.1"

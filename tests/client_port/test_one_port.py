@@ -13,10 +13,11 @@ from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.routing import partition_of
-from tests.browser import chromium
 from tests.client_port.test_browser import CLIENT
-from tests.compat.kit import required, start_program
+from tests.compat.kit import start_program
 from tests.integration.kit import Traffic, check_account, eventually
+from tests.support.browser import chromium
+from tests.support.prerequisites import require_packages
 
 PARTITIONS = 4
 ROUNDS = 2
@@ -91,7 +92,7 @@ class Clients:
 
 @pytest.mark.early
 async def test_all_clients_at_once_while_a_node_is_killed(tmp_path):
-    with required():
+    with require_packages():
         sdk = installed(OFFICIAL_SDK)
     with (
         LocalCluster(3, PARTITIONS, tmp_path, keep=True) as cluster,

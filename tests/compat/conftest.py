@@ -7,14 +7,15 @@ import pytest
 
 from bench.apart import OFFICIAL_SDK, installed
 from bench.local_cluster import LocalCluster
-from tests.compat.kit import Runs, required
-from tests.led_cluster import led_cluster
+from tests.compat.kit import Runs
+from tests.support.led_cluster import led_cluster
+from tests.support.prerequisites import require_packages
 
 
 @pytest.fixture(scope="session")
 def official_sdk() -> Path:
     """Where the official package is. Skips without it, but never where CI runs."""
-    with required():
+    with require_packages():
         return installed(OFFICIAL_SDK)
 
 

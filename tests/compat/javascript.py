@@ -5,12 +5,11 @@ Node.js and npm the calling test is skipped; where CI is set, it fails.
 """
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
-from bench.apart import NotInstalledError, installed_from_npm
-from tests.compat.kit import required
+from bench.apart import installed_from_npm
+from tests.support.prerequisites import require_packages, require_program
 
 # They work on Node.js 18, which Debian 12 has, although some of them ask for 20.
 PACKAGES = (
@@ -40,9 +39,8 @@ _PATIENCE_S = 100
 
 def start_node(script: Path, *arguments: object) -> "subprocess.Popen[str]":
     """Starts a program, with pipes for its three standard streams."""
-    with required():
-        if shutil.which("node") is None:
-            raise NotInstalledError("node is not on the PATH")
+    require_program("node")
+    with require_packages():
         modules = installed_from_npm(*PACKAGES)
     return subprocess.Popen(
         ["node", str(script), *map(str, arguments)],

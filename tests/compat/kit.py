@@ -2,18 +2,14 @@
 
 import fcntl
 import json
-import os
 import subprocess
-from collections.abc import Callable, Generator, Iterable
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 from typing import Literal, TypeAlias, cast
 
-import pytest
-
-from bench.apart import NotInstalledError, run_apart
+from bench.apart import run_apart
 from bench.local_cluster import LocalCluster
 
 Package: TypeAlias = Literal["official", "ours"]
@@ -64,17 +60,6 @@ class Runs:
                 )
                 for package in PACKAGES
             }
-
-
-@contextmanager
-def required() -> Generator[None]:
-    """Skips the test if something cannot be installed; where CI runs, fails it."""
-    try:
-        yield
-    except NotInstalledError as error:
-        if os.environ.get("CI"):
-            pytest.fail(str(error))
-        pytest.skip(f"not installed: {error}")
 
 
 def start_driver(

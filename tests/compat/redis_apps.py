@@ -11,7 +11,8 @@ from itertools import pairwise
 from subprocess import PIPE
 
 from bench.apart import installed
-from tests.compat.kit import PROGRAMS, required
+from tests.compat.kit import PROGRAMS
+from tests.support.prerequisites import require_packages
 
 PACKAGES = (
     "celery==5.7.0",
@@ -107,7 +108,7 @@ class Apps:
 @asynccontextmanager
 async def running(apps, ports, directory, *, patience_s):
     """The applications at work, with clients and workers at each of two ports."""
-    with required():
+    with require_packages():
         packages = installed(*PACKAGES)
     directory.mkdir()
     settings = {

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-import shutil
 import subprocess
 from collections import defaultdict
 from contextlib import ExitStack, closing, suppress
@@ -10,12 +9,13 @@ from contextlib import ExitStack, closing, suppress
 import pytest
 import redis
 
-from bench.apart import NotInstalledError, installed
+from bench.apart import installed
 from bench.cluster_view import leader_of_database
 from bench.peers.resp import encode
 from tests.compat.javascript import start_node
-from tests.compat.kit import PROGRAMS, finish, required, start_program
-from tests.led_cluster import led_cluster
+from tests.compat.kit import PROGRAMS, finish, start_program
+from tests.support.led_cluster import led_cluster
+from tests.support.prerequisites import require_packages, require_program
 
 REDIS_PY = {5: "redis==5.3.1", 6: "redis==6.4.0", 7: "redis==7.4.1", 8: "redis==8.2.1"}
 JAVASCRIPT = {"ioredis-5": 2, "ioredis-6": 3, "node-redis-5": 2, "node-redis-6": 3}
@@ -39,7 +39,7 @@ def port(tmp_path_factory):
 
 
 def start_redis_py(version, scenario, port):
-    with required():
+    with require_packages():
         return start_program("redis_clients", installed(REDIS_PY[version]), scenario, str(port))
 
 
@@ -63,9 +63,7 @@ def test_ioredis_and_node_redis(port):
 
 
 def redis_cli(port, *arguments, stdin=b""):
-    with required():
-        if shutil.which("redis-cli") is None:
-            raise NotInstalledError("redis-cli is not on the PATH")
+    require_program("redis-cli")
     command = ["redis-cli", "-h", "127.0.0.1", "-p", str(port), *arguments]
     ended = subprocess.run(command, input=stdin, capture_output=True, timeout=60, check=False)
     assert (ended.returncode, ended.stderr) == (0, b""), ended.stdout

@@ -8,7 +8,8 @@ from bench.apart import installed
 from bench.cluster_view import leader_of_database
 from bench.local_cluster import LocalCluster
 from tests.compat.javascript import start_node
-from tests.compat.kit import PROGRAMS, required, start_program
+from tests.compat.kit import PROGRAMS, start_program
+from tests.support.prerequisites import require_packages
 
 PACKAGES = (
     "arq==0.28.0",
@@ -30,7 +31,7 @@ NOTHING = {name: [] for name in LIBRARIES}
 @contextmanager
 def working(port, prefix):
     """All libraries at one port. Yields a function for the commands of programs/redis_work.py."""
-    with required():
+    with require_packages():
         packages = installed(*PACKAGES)
     programs = []
 

@@ -4,28 +4,18 @@ import json
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 import yaml
+
+from tests.support.prerequisites import require_program
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
 FLO = (sys.executable, "-m", "flo.cli")
 PATIENCE_S = 120
-
-
-def need(program):
-    """Its path. Without it the test is skipped, except in CI."""
-    found = shutil.which(program) or shutil.which(program, path="/usr/sbin:/sbin")
-    if found is None:
-        if os.environ.get("CI"):
-            pytest.fail(f"{program} is not installed")
-        pytest.skip(f"needs {program}")
-    return found
 
 
 def output_of(*command, **options):
@@ -65,7 +55,7 @@ def manifests(variant="base"):
         names = yaml.safe_load((folder / "kustomization.yaml").read_text())["resources"]
         text = "\n---\n".join((folder / name).read_text() for name in names)
     else:
-        text = output_of(need("kubectl"), "kustomize", folder)
+        text = output_of(require_program("kubectl"), "kustomize", folder)
     return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(text)}
 
 

@@ -5,9 +5,8 @@ import subprocess
 import time
 from contextlib import ExitStack, contextmanager
 
-import pytest
-
-from tests.deploy.kit import DEPLOY, FLO, PATIENCE_S, need, output_of, plain_environment
+from tests.deploy.kit import DEPLOY, FLO, PATIENCE_S, output_of, plain_environment
+from tests.support.prerequisites import require, require_program
 
 _UNSHARE = ("unshare", "--uts", "--mount", "--net")
 _SETUP = """
@@ -76,7 +75,7 @@ class Machine:
         return self._log.read_text() if self._log.exists() else ""
 
     def ip(self, *lines):
-        command = self._options((need("ip"), "-batch", "-"), {})["args"]
+        command = self._options((require_program("ip"), "-batch", "-"), {})["args"]
         output_of(*command, input="\n".join(lines))
 
     def _options(self, command, variables):
@@ -131,8 +130,8 @@ class Network:
 
 @contextmanager
 def network(directory):
-    cable = (need("ip"), "link", "add", "one", "type", "veth")
-    if subprocess.run([*_UNSHARE, *cable], capture_output=True, check=False).returncode:
-        pytest.skip("needs the right to make namespaces and their network devices (root)")
+    cable = (require_program("ip"), "link", "add", "one", "type", "veth")
+    tried = subprocess.run([*_UNSHARE, *cable], capture_output=True, check=False)
+    require(not tried.returncode, "the right to make namespaces and their network devices (root)")
     with ExitStack() as stack:
         yield Network(directory, stack)

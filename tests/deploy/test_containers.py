@@ -6,8 +6,9 @@ import pytest
 import yaml
 
 from tests.access.certificates import Authority
-from tests.deploy.kit import DEPLOY, PATIENCE_S, compose, image, manifests, need
+from tests.deploy.kit import DEPLOY, PATIENCE_S, compose, image, manifests
 from tests.deploy.machines import network
+from tests.support.prerequisites import require_program
 
 SECRET = b"0123456789abcdef" * 4 + b"\n"
 NAMESPACE = "shop"
@@ -59,7 +60,7 @@ def create_key(machine, name, right, *options):
 
 
 def expect(status, machine, url, *options):
-    curl = (need("curl"), "-so", "/dev/null", "-w", "%{http_code}")
+    curl = (require_program("curl"), "-so", "/dev/null", "-w", "%{http_code}")
     machine.until(*curl, *options, url, printed=lambda text: text == status)
 
 
@@ -104,7 +105,7 @@ def test_the_pods_form_a_cluster_and_restart_unnoticed(net, tmp_path, variant, r
     probe = container["readinessProbe"]["httpGet"]
     scheme = probe.get("scheme", "HTTP").lower()
     url = f"{scheme}://{pods[0].address}:9000{probe['path']}"
-    net.outside.until(need("curl"), "--fail", "--insecure", url)
+    net.outside.until(require_program("curl"), "--fail", "--insecure", url)
     url, trust = f"{scheme}://{service}:9000/metrics", ("--cacert", authority.path)
     expect("401", net.outside, url, *trust)
     tls = ("--tls", "--tls-ca", *trusted) if trusted else ()

@@ -10,9 +10,10 @@ import pytest
 
 from cluster.process import EXIT_REMOVED
 from tests.access.certificates import Authority
-from tests.deploy.kit import DEPLOY, ROOT, compose, image, manifests, need, output_of, unit
+from tests.deploy.kit import DEPLOY, ROOT, compose, image, manifests, output_of, unit
 from tests.deploy.machines import network
-from tests.promtool import promtool
+from tests.support.prerequisites import require_program
+from tests.support.promtool import promtool
 
 
 def nodes_of_compose():
@@ -81,7 +82,9 @@ def test_the_manifests_let_a_cluster_form_and_keep_its_majority():
 @pytest.mark.long
 def test_compose_accepts_its_file():
     options = ("--file", DEPLOY / "compose.yaml", "--profile", "monitoring")
-    read = json.loads(output_of(need("docker-compose"), *options, "config", "--format", "json"))
+    read = json.loads(
+        output_of(require_program("docker-compose"), *options, "config", "--format", "json")
+    )
     assert sorted(read["services"]) == ["node1", "node2", "node3", "prometheus"]
 
 
@@ -92,9 +95,9 @@ def test_kubernetes_accepts_the_manifests_as_restricted_pods(tmp_path):
     (tmp_path / "tokens").write_text("test,test,1,system:masters\n")
     with network(tmp_path) as net:
         machine = net.outside
-        machine.start(need("etcd"), "--data-dir", tmp_path / "etcd")
+        machine.start(require_program("etcd"), "--data-dir", tmp_path / "etcd")
         machine.start(
-            need("kube-apiserver"),
+            require_program("kube-apiserver"),
             "--etcd-servers=http://127.0.0.1:2379",
             f"--advertise-address={machine.address}",
             "--service-cluster-ip-range=10.78.0.0/24",
@@ -106,7 +109,11 @@ def test_kubernetes_accepts_the_manifests_as_restricted_pods(tmp_path):
             f"--service-account-signing-key-file={files.key}",
         )
         kubectl = (
-            *(need("kubectl"), "--kubeconfig=/dev/null", f"--cache-dir={tmp_path / 'cache'}"),
+            *(
+                require_program("kubectl"),
+                "--kubeconfig=/dev/null",
+                f"--cache-dir={tmp_path / 'cache'}",
+            ),
             *("--server=https://127.0.0.1:6443", f"--certificate-authority={authority.path}"),
             *("--token=test", "--warnings-as-errors"),
         )

@@ -13,7 +13,8 @@ import pytest
 from cluster.peers.secret import create_secret_file
 from cluster.testing import HOST, free_ports
 from flo.cli.service_manager import ServiceManager
-from tests.deploy.kit import DEPLOY, FLO, PATIENCE_S, need, output_of, plain_environment, unit
+from tests.deploy.kit import DEPLOY, FLO, PATIENCE_S, output_of, plain_environment, unit
+from tests.support.prerequisites import require_program
 
 UNIT = DEPLOY / "systemd" / "flo.service"
 
@@ -118,7 +119,7 @@ def test_a_manager_that_cannot_be_reached_is_a_warning(name, tmp_path, monkeypat
 def test_systemd_finds_no_fault_and_little_exposure(tmp_path):
     copy = tmp_path / UNIT.name
     copy.write_text(UNIT.read_text().replace("/opt/flo/bin/flo", sys.executable))
-    analyze = need("systemd-analyze")
+    analyze = require_program("systemd-analyze")
     verify = [analyze, "verify", "--man=no", "--recursive-errors=no", copy]
     done = subprocess.run(verify, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

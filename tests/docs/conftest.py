@@ -19,7 +19,7 @@ from flo.wire.run_messages import RunList, RunOrder, Settings
 from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
-from tests.led_cluster import led_cluster
+from tests.support.led_cluster import led_cluster
 
 DOCUMENTED_PORTS: tuple[int, ...] = (9000, 9001, 9002)
 _ADDRESS = re.compile(r"\b(localhost|127\.0\.0\.1):(\d{4,5})\b")

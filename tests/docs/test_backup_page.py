@@ -17,12 +17,12 @@ import pytest
 from cluster import Node, NodeConfig
 from cluster.clock import SystemClock
 from cluster.testing import HeldPorts
-from tests.deploy.kit import need
 from tests.docs.conftest import Site
 from tests.docs.console import TIMEOUT_S, Command, commands, run_command
 from tests.docs.execute import like
 from tests.docs.pages import ROOT, blocks
-from tests.led_cluster import led_cluster
+from tests.support.led_cluster import led_cluster
+from tests.support.prerequisites import require_program
 
 PAGE = ROOT / "docs" / "backup.md"
 CONTINUOUS = ("Continuous backup", "Restore to yesterday 14:05")
@@ -105,7 +105,7 @@ def address(port: int) -> str:
 @pytest.mark.early
 @pytest.mark.timeout(900)
 def test_the_cases(programs: Path, tmp_path: Path) -> None:
-    need("rclone")
+    require_program("rclone")
     here = tmp_path / "here"
     here.mkdir()
     (script,) = (each for each in blocks(PAGE) if each.language == "sh")

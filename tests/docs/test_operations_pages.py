@@ -14,11 +14,11 @@ import pytest
 
 from cluster.testing import HeldPorts
 from flo.sync import FloClient
-from tests.deploy.kit import need
 from tests.docs.conftest import Site
 from tests.docs.console import TIMEOUT_S, Command, commands, run_command
 from tests.docs.execute import like
 from tests.docs.pages import ROOT, blocks
+from tests.support.prerequisites import require_program
 
 FOLDER = ROOT / "docs" / "operations"
 EXIT_REMOVED = 5
@@ -130,7 +130,7 @@ def sections() -> dict[str, list[Command]]:
 
 @pytest.fixture
 def machines(programs: Path, tmp_path: Path) -> Iterator[Machines]:
-    need("curl")
+    require_program("curl")
     hosts = [*(f"10.0.0.{number}" for number in range(1, 6)), "10.0.1.3"]
     shown = [f"{host}:{port}" for host in hosts for port in (9000, 9500)]
     (tmp_path / "secret").touch(0o600)

@@ -7,7 +7,7 @@ import pytest
 
 from bench.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster
-from tests.led_cluster import led_cluster
+from tests.support.led_cluster import led_cluster
 
 
 @pytest.fixture

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.prerequisites import require_program
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -46,8 +48,8 @@ def built(sources):
     return found
 
 
-@pytest.mark.skipif(shutil.which("git") is None, reason="there is no git")
 def test_a_package_names_the_commit_that_it_was_built_from(sources):
+    require_program("git")
     git = ("git", "-c", "user.name=Flo", "-c", "user.email=flo@localhost")
     run(*git, "init", cwd=sources)
     run(*git, "add", ".", cwd=sources)

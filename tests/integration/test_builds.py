@@ -8,7 +8,7 @@ import pytest
 from cluster.describe import build
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree
-from tests.old_release import ROOT, MixedCluster, OldRelease
+from tests.support.old_release import ROOT, MixedCluster, OldRelease
 
 WRITE = runpy.run_path(str(ROOT / "tests/releases/0.1.0/write.py"))["write"]
 """Stores objects of all kinds."""

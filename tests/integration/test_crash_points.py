@@ -22,6 +22,7 @@ import pytest
 from bench.chaos.power import PowerDisk, Record, build_shim, find_compiler, read_journal
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.snapshots import SnapshotInfo
+from tests.support.prerequisites import require
 from tests.unit.node.test_snapshot_crashes import (
     BOOT,
     NEW,
@@ -296,8 +297,7 @@ def passed_over(descriptor: int) -> None:
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
     compiler = find_compiler()
-    if compiler is None:
-        pytest.skip("there is no C compiler (gcc or cc)")
+    require(compiler, "a C compiler")
     return build_shim(compiler, tmp_path_factory.mktemp("shim"))
 
 

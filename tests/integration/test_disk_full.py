@@ -14,6 +14,7 @@ from bench.local_cluster import LocalCluster
 from flo import ConnectionFailedError, FloClient
 from tests.integration.disk_full_scenarios import CASES
 from tests.integration.kit import eventually
+from tests.support.prerequisites import require
 
 _TIMEOUT_S = 120
 
@@ -31,8 +32,7 @@ def may_mount(directory: Path) -> bool:
 def test_a_full_disk_refuses_writes_and_service_returns_by_itself(
     tmp_path: Path, case: str
 ) -> None:
-    if not may_mount(tmp_path):
-        pytest.skip("needs the right to mount a tmpfs in a namespace of its own (root)")
+    require(may_mount(tmp_path), "the right to mount a tmpfs in a namespace of its own (root)")
     command = [sys.executable, "-m", "tests.integration.disk_full_scenarios", case, str(tmp_path)]
     with subprocess.Popen(
         ["unshare", "--mount", *command],

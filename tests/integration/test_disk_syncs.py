@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +12,7 @@ from bench.cluster_view import leaders_of, wait_until_led
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
 from tests.integration.small_disks import Ledger, SmallDiskCluster
+from tests.support.prerequisites import require_program
 
 EIO = "Input/output error"
 
@@ -49,9 +49,7 @@ class FaultyDisks(SmallDiskCluster):
 
 @pytest.fixture(scope="module")
 def shim(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    compiler = shutil.which("gcc") or shutil.which("cc")
-    if compiler is None:
-        pytest.skip("there is no C compiler (gcc or cc)")
+    compiler = require_program("gcc", "cc")
     library = tmp_path_factory.mktemp("shim") / "disk_shim.so"
     flags = ("-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror")
     source = Path(__file__).with_name("disk_shim.c")

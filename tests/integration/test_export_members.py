@@ -4,7 +4,7 @@ from redis import Redis
 
 from bench.local_cluster import LocalCluster
 from tests.integration.test_export_runs import flo, objects_of
-from tests.old_release import PRESENT
+from tests.support.old_release import PRESENT
 
 
 def connect(cluster):

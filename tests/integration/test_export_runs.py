@@ -9,8 +9,8 @@ from flo import App, Context, FloClient
 from flo.wire import run_messages as wire
 from flo.wire.run_terms import Next, RunState
 from tests.integration.kit import eventually
-from tests.old_release import PRESENT, MixedCluster
 from tests.releases.every_run import NS, Driver, write_runs
+from tests.support.old_release import PRESENT, MixedCluster
 
 
 def flo(release, cluster, *arguments, given=""):

@@ -7,7 +7,7 @@ from bench.local_cluster import LocalCluster
 from tests.integration.cli.test_import_redis import content, fill
 from tests.integration.test_export_members import connect
 from tests.integration.test_export_runs import flo
-from tests.old_release import PRESENT
+from tests.support.old_release import PRESENT
 
 
 def databases(client):

@@ -20,7 +20,6 @@ from cluster.peers.guests import Visit
 from cluster.routing.registry import Change, Changed
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.testing import EmbeddedCluster
-from tests.builds import interpreted_only
 from tests.integration.nodes_here import (
     PARTITIONS,
     all_level,
@@ -30,6 +29,7 @@ from tests.integration.nodes_here import (
     until,
     write,
 )
+from tests.support.builds import interpreted_only
 from tests.unit.peers.kit import Recorder, network
 
 SECRET = b"s" * 32

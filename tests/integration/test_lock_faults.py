@@ -18,7 +18,7 @@ from cluster.testing import EmbeddedCluster
 from flo import FloClient, Lock, LockLostError, PutOptions
 from flo._connection import TcpConnector
 from tests.integration.kit import eventually
-from tests.old_release import ROOT
+from tests.support.old_release import ROOT
 
 HOUR_MS = 3_600_000
 HOLDER = """

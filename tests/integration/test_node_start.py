@@ -17,7 +17,8 @@ import pytest
 from cluster import Node, NodeConfig
 from cluster.config import PEER_PORT_DISTANCE
 from flo import FloClient
-from tests.ports import free_base_port
+from tests.support.ports import free_base_port
+from tests.support.prerequisites import require
 
 _PATIENCE_S = 60.0
 _NEW_PROCESSES = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
@@ -66,8 +67,8 @@ def may_unshare() -> bool:
 def test_sigterm_ends_a_node_that_is_starting(
     tmp_path: Path, waits_for: str, as_process_1: bool
 ) -> None:
-    if as_process_1 and not may_unshare():
-        pytest.skip("needs the right to make a process namespace (root)")
+    if as_process_1:
+        require(may_unshare(), "the right to make a process namespace (root)")
     data = tmp_path / "data"
     data.mkdir()
     secret = tmp_path / "secret"
@@ -97,8 +98,7 @@ def test_a_second_sigterm_does_no_harm(tmp_path: Path) -> None:
 
 
 async def test_every_ipv6_interface_serves_ipv4_too(tmp_path: Path) -> None:
-    if not socket.has_dualstack_ipv6():
-        pytest.skip("this machine has no IPv6")
+    require(socket.has_dualstack_ipv6(), "IPv6")
     port = free_base_port(1)
     async with Node(NodeConfig(tmp_path, listen=f"[::]:{port}")) as node:
         for each in (port, port + PEER_PORT_DISTANCE):

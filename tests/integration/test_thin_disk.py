@@ -13,6 +13,7 @@ from bench.local_cluster import LocalCluster
 from flo import FloClient, FloError
 from tests.integration.kit import eventually
 from tests.integration.test_disk_full import may_mount
+from tests.support.prerequisites import require
 
 _TIMEOUT_S = 120
 
@@ -32,8 +33,7 @@ def may_loop(directory: Path) -> bool:
 
 @pytest.mark.timeout(_TIMEOUT_S + 30)
 def test_state_that_its_disk_has_lost_is_rebuilt_without_an_operator(tmp_path: Path) -> None:
-    if not may_loop(tmp_path):
-        pytest.skip("needs loop devices, and the right to mount them (root)")
+    require(may_loop(tmp_path), "loop devices, and the right to mount them (root)")
     command = [sys.executable, "-m", "tests.integration.thin_disk_scenario", str(tmp_path)]
     with subprocess.Popen(
         ["unshare", "--mount", *command],

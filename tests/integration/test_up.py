@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.ports import free_base_port
+from tests.support.ports import free_base_port
 
 NODES = 3
 

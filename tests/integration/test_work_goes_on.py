@@ -12,7 +12,7 @@ import pytest
 from bench.local_cluster import LocalCluster
 from flo import FloClient
 from tests.integration.kit import eventually
-from tests.old_release import ROOT
+from tests.support.old_release import ROOT
 
 JOBS = 300
 WORKERS = 3

@@ -17,7 +17,6 @@ from cluster.embedded import Node
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HOST, HeldPorts
 from tests.ironflow.kit import Official
-from tests.patience import patient_clients
 
 TIMEOUT_S = 60
 ENVIRONMENT_HEADER = "X-Ironflow-Environment-ID"
@@ -84,12 +83,6 @@ def no_discovery(monkeypatch):
         if name.startswith("IRONFLOW_") or name.lower() in ("http_proxy", "all_proxy"):
             monkeypatch.delenv(name)
     monkeypatch.setenv("IRONFLOW_NO_DISCOVERY", "1")
-
-
-@pytest.fixture(scope="package", autouse=True)
-def patient():
-    with patient_clients():
-        yield
 
 
 @pytest.fixture(scope="package")

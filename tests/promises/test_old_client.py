@@ -11,7 +11,7 @@ import pytest
 
 from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
-from tests.old_release import PRESENT, MixedCluster, OldRelease
+from tests.support.old_release import PRESENT, MixedCluster, OldRelease
 
 PROGRAMS = Path(__file__).parent / "programs"
 _PATIENCE_S = 120

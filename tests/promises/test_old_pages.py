@@ -17,8 +17,8 @@ from tests.docs.docstrings import all_examples, prints
 from tests.docs.execute import like
 from tests.docs.pages import all_blocks, blocks, page_id, pages
 from tests.docs.programs import run_example, run_program
-from tests.old_release import PRESENT, ROOT, OldRelease
-from tests.ports import free_base_port
+from tests.support.old_release import PRESENT, ROOT, OldRelease
+from tests.support.ports import free_base_port
 
 WITH_PROGRAMS = (
     "README.md",

@@ -6,7 +6,7 @@ import pytest
 
 import flo
 from bench.cluster_view import wait_until_led
-from tests.old_release import ROOT, MixedCluster, OldRelease
+from tests.support.old_release import ROOT, MixedCluster, OldRelease
 
 
 def test_its_programs_import_it(old_release: OldRelease, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,9 +9,9 @@ from typing import cast
 import pytest
 
 from bench.local_cluster import LocalCluster
-from tests.old_release import COMMIT, ROOT, OldRelease
 from tests.promises.compare import Listing, broken
 from tests.promises.write import LISTS, listed
+from tests.support.old_release import COMMIT, ROOT, OldRelease
 
 ADVICE = (
     "Programs use these. Keep the old form working beside the new one: tests/promises/DESIGN.md"

@@ -8,8 +8,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import cast
 
-from tests.old_release import ROOT, MixedCluster, unpack
 from tests.promises.compare import Listing
+from tests.support.old_release import ROOT, MixedCluster, unpack
 
 FOLDER = Path(__file__).parent
 LISTS = FOLDER / "lists"

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.keyspace import PIECE_BYTES, Record
-from cluster.state.memory_store import MemoryStore
 from cluster.state.store import Store, Table
 from cluster.storage.lmdb_store import LmdbStore
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_store import MemoryStore
 
 # Lengths at which a piece ends, and keys that are alike up to there.
 _LENGTHS = [0, 1, 2, 478, 479, 480, 481, 482, 959, 960, 961, 1440, 3998, 4000]

@@ -10,11 +10,11 @@ from cluster.primitives.kv import databases, keyspace
 from cluster.primitives.table import COMMANDS, READS, is_command, new_machine
 from cluster.primitives.view import View
 from cluster.state.errors import StoreFull
-from cluster.state.memory_store import MemoryStore
 from cluster.state.packing import pack, unpack
 from flo.wire.redis_messages import REDIS_READ, TAGGED
 from tests.property.mixed_commands import MixedCommands
 from tests.property.test_runs import runs_of
+from tests.support.memory_store import MemoryStore
 from tests.unit.state import queue_bench, stream_kit
 from tests.unit.state.export_kit import bring_back, numbered, rows_of
 from tests.unit.state.helpers import START_MS, Bench, Triple, open_session, within

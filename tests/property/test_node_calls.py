@@ -9,7 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from cluster.state.commands import SESSION_UNKNOWN
 from flo.wire.messages import CallContext
 from flo.wire.status import Ran, Reason, Refusal
-from tests.cases import examples
+from tests.support.cases import examples
 from tests.unit.node.kit import TIMEOUT_MS, Asked, Calls
 
 if TYPE_CHECKING:

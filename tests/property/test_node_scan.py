@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from cluster.config import Limits
 from flo.wire.limits import V1_CURSOR_BYTES_MAX, V2_CURSOR_BYTES_MAX
 from flo.wire.messages import KvMget, KvPut, KvScan, Page, PageEntry, Values
-from tests.cases import examples
+from tests.support.cases import examples
 from tests.unit.node.small_cluster import SmallCluster
 
 NS = b"default"

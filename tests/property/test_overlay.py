@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.state.memory_store import MemoryStore
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from cluster.primitives.queue.front import LOADED, Front
 from cluster.primitives.queue.messages import READY, Message
-from tests.cases import examples
+from tests.support.cases import examples
 
 numbers = st.integers(0, 4 * LOADED)
 steps = st.one_of(

@@ -15,13 +15,13 @@ from cluster.primitives.queue import layouts as codes
 from cluster.primitives.queue.dedup import DEDUP_MS
 from cluster.state.commands import BELOW_FLOOR, EMPTY, OPEN_SESSION, SESSION_UNKNOWN
 from cluster.state.errors import StoreFull
-from cluster.state.memory_store import MemoryStore
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
 from flo.wire.outcomes import Outcome, Retries
 from flo.wire.queue_messages import DELIVERY_CONSUME
 from flo.wire.status import Reason
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import START_MS
 from tests.unit.state.queue_bench import Counts, QueueBench
 from tests.unit.state.queue_strategies import (

@@ -12,7 +12,6 @@ from cluster.primitives.table import REQUESTS, is_command, is_read, new_machine
 from cluster.primitives.transfer.export_runs import export_runs
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from cluster.primitives.view import View
-from cluster.state.memory_store import MemoryStore
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.errors import ProtocolError
@@ -23,6 +22,7 @@ from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import RunState
 from tests.property.run_requests import Requests
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.export_kit import bring_back
 from tests.unit.state.helpers import NO_SESSION, START_MS, commands_entry, level_entry
 

@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 
 from cluster.state import sessions as module
 from cluster.state.commands import BELOW_FLOOR, CONSUMED, Result
-from cluster.state.memory_store import MemoryStore
 from cluster.state.sessions import Sessions
 from cluster.state.store import Table
 from flo.wire.status import Reason
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_store import MemoryStore
 
 RESULTS_MAX, BYTES_MAX = 3, 8
 small = st.tuples(st.just(0), st.integers(0, 9))

@@ -29,11 +29,11 @@ from cluster.primitives.kv.layouts import (
 )
 from cluster.state.commands import BELOW_FLOOR, OPEN_SESSION, SESSION_UNKNOWN, Command, Result
 from cluster.state.errors import StoreFull
-from cluster.state.memory_store import MemoryStore
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
 from flo.wire.status import Reason
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import NAMESPACE, START_MS, Bench, put, set_history
 from tests.unit.state.strategies import TEXT_OF_8_BYTES, batches, steps_ms
 

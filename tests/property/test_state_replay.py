@@ -14,9 +14,9 @@ from cluster.partition import replica as module
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.state.errors import StoreFull
-from cluster.state.memory_store import MemoryStore
 from cluster.storage.lmdb_store import LmdbStore
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import START_MS, commands_entry, level_entry, noop_entry
 from tests.unit.state.queue_strategies import queue_steps_ms, settling_batches
 from tests.unit.state.strategies import batches, steps_ms

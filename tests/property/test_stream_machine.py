@@ -11,8 +11,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from cluster.primitives.stream.rows import Id, previous_id
 from cluster.primitives.stream.trim import SWEPT_MIN
 from cluster.state.commands import EMPTY
-from tests.cases import examples
 from tests.property.stream_model import DUE, Model, ModelEntry, ModelGroup
+from tests.support.cases import examples
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import START_MS, Triple, open_session, within
 from tests.unit.state.stream_kit import STREAM_TABLES, Bounds, Recorded, Settings, StreamBench

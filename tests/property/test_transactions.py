@@ -24,7 +24,7 @@ from cluster.primitives.kv.queries import EXISTS, GET
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.primitives.view import View
 from flo.wire.status import Reason
-from tests.cases import examples
+from tests.support.cases import examples
 from tests.unit.node.kit import ManualClock
 from tests.unit.state.helpers import NAMESPACE, START_MS, Bench
 

@@ -16,12 +16,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.storage.memory_files import Crash, MemoryStorage, Operation
 from cluster.storage.records import Entry, HardState
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_format import segment_name
-from tests.cases import examples
+from tests.support.cases import examples
+from tests.support.memory_files import Crash, MemoryStorage, Operation
 
 if TYPE_CHECKING:
     from cluster.storage.wal_buffer import SyncTicket

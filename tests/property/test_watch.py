@@ -14,7 +14,7 @@ from cluster.primitives.view import View
 from cluster.state.commands import EMPTY
 from cluster.state.recent import Recent
 from flo.wire.status import Reason
-from tests.cases import examples, for_each
+from tests.support.cases import examples, for_each
 from tests.unit.state.helpers import NAMESPACE, Bench, delete, expire, put
 
 if TYPE_CHECKING:

@@ -45,7 +45,6 @@ from flo.wire.rules import checked
 from flo.wire.run_messages import Expected, Lease, Post, Served, Settings
 from flo.wire.run_rules import Rules
 from flo.wire.worker_messages import WorkerProcess
-from tests.builds import interpreted_only
 from tests.property import (
     test_wire_round_trip,
     wire_backup,
@@ -54,6 +53,7 @@ from tests.property import (
     wire_runs,
     wire_streams,
 )
+from tests.support.builds import interpreted_only
 from tests.unit.wire.vectors_access import EXAMPLES as OF_ACCESS
 from tests.unit.wire.vectors_backup import EXAMPLES as OF_BACKUPS
 from tests.unit.wire.vectors_members import EXAMPLES as OF_MEMBERS

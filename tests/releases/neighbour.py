@@ -7,7 +7,7 @@ if one of them applied an entry by the rules of the other release.
 import shutil
 
 from cluster.levels import NEWEST
-from tests.old_release import ROOT, OldRelease
+from tests.support.old_release import ROOT, OldRelease
 
 RELEASE = "9.9"
 LEVEL = NEWEST + 1

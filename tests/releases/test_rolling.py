@@ -11,9 +11,9 @@ from cluster.levels import MEMBERS, NEWEST, PULSES
 from flo import FloClient
 from flo.wire.messages import ClusterStatusRequest
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
-from tests.old_release import PRESENT
 from tests.releases.kept import HERE, Kept
 from tests.releases.upgraded import Upgraded
+from tests.support.old_release import PRESENT
 
 
 def of(release, folder):

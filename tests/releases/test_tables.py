@@ -10,8 +10,8 @@ from cluster.state.store import LATER_TABLES, Table
 from cluster.storage.lmdb_store import LmdbStore, read_copy
 from flo import FloClient
 from tests.integration.kit import check_replicas_agree, eventually
-from tests.old_release import PRESENT, MixedCluster
 from tests.releases.record import SMALL_LOG
+from tests.support.old_release import PRESENT, MixedCluster
 
 _WRITES_MAX = 200
 

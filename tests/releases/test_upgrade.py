@@ -6,9 +6,9 @@ import pytest
 
 from cluster.levels import NEWEST
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
-from tests.old_release import PRESENT, MixedCluster
 from tests.releases.neighbour import LEVEL, RELEASE, build_neighbour
 from tests.releases.upgraded import Upgraded
+from tests.support.old_release import PRESENT, MixedCluster
 
 
 async def test_nodes_are_upgraded_one_by_one_and_may_go_back_until_the_level_is_raised(tmp_path):

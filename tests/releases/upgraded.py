@@ -7,7 +7,7 @@ from functools import partial
 
 from flo import FloClient
 from tests.integration.kit import Account, eventually
-from tests.old_release import PRESENT, MixedCluster
+from tests.support.old_release import PRESENT, MixedCluster
 
 
 class Upgraded(MixedCluster):

@@ -8,9 +8,10 @@ import pytest
 
 from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
-from tests.redis_server import redis_server
 from tests.resp.comparison import Ports
 from tests.resp.connection import Connection
+from tests.support.prerequisites import require
+from tests.support.redis_server import redis_server
 
 
 @pytest.fixture(scope="module")
@@ -18,8 +19,8 @@ def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ports]:
     parent = tmp_path_factory.mktemp("resp")
     with redis_server() as port:
         with closing(Connection(port)) as client:
-            if b"redis_version:7.0." not in client.call("INFO server").text:
-                pytest.skip("needs Redis 7.0: other versions word errors and numbers differently")
+            is_7_0 = b"redis_version:7.0." in client.call("INFO server").text
+        require(is_7_0, "Redis 7.0: other versions word errors and numbers differently")
         with LocalCluster(nodes=1, partitions=4, parent_dir=parent, keep=True) as cluster:
             asyncio.run(wait_until_led(cluster))
             yield Ports(port, cluster.client_ports[1])

@@ -4,10 +4,10 @@ from secrets import randbits
 
 import pytest
 
-from tests.redis_server import redis_server
 from tests.resp.comparison import Comparison, Ports
 from tests.resp.connection import words
 from tests.resp.scenarios import Scenario, Step
+from tests.support.redis_server import redis_server
 
 
 @pytest.mark.parametrize(

@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.claims import check_inserts
 from tests.simulation.keeper import Tally, keep, kept
 from tests.simulation.plan import SIZES, SIZES_OF_MEMBERS, Plan, plan_of
 from tests.simulation.shrink import BUDGET_S, failure_of, run_of
+from tests.support.claims import check_inserts
 
 _SEED_BITS = 48
 _NOTE_EVERY_S = 20.0

@@ -29,8 +29,6 @@ from cluster.routing.forwarding import FORWARD_REPLY, Forwarding
 from cluster.state.commands import Result
 from cluster.state.sessions import Sessions
 from cluster.storage.group_log import GroupLog
-from cluster.storage.memory_files import Crash
-from cluster.storage.memory_snapshots import MemoryIncoming, MemorySnapshots
 from cluster.storage.records import HardState
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.storage.wal import Wal
@@ -44,6 +42,8 @@ from tests.simulation.plane_ablations import (
     releases_do_not_ask_for_the_level,
     repeated_dequeues_run_again,
 )
+from tests.support.memory_files import Crash
+from tests.support.memory_snapshots import MemoryIncoming, MemorySnapshots
 from tests.unit.node import test_compaction as compaction
 from tests.unit.node import test_snapshot_crashes as crashes
 from tests.unit.raft import test_read_index as reads

@@ -3,7 +3,7 @@
 Each is a generator that takes a step of the run at every `yield`.
 """
 
-from cluster.storage.memory_files import Crash
+from tests.support.memory_files import Crash
 
 _HURRY = 0.02
 """Time runs so much slower that a change of leaders and some writes fit into a hold."""

@@ -13,12 +13,12 @@ from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.primitives.table import new_machine
 from cluster.state.commands import encode_entry
-from cluster.state.memory_store import MemoryStore
 from cluster.storage.records import COMMANDS_KIND, Entry
 from flo.wire.crc import crc32
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.releases import NEXT
 from tests.simulation.run_facts import require
+from tests.support.memory_store import MemoryStore
 
 
 @dataclass(eq=False)

@@ -13,12 +13,12 @@ from cluster.control import holdings
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingConfig
 from cluster.gate.grants import KeyTable
-from cluster.state.memory_store import MemoryStore
 from cluster.storage.files import Storage
-from cluster.storage.memory_files import Crash, MemoryStorage, Operation
-from cluster.storage.memory_snapshots import MemorySnapshots
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_format import segment_sequence, unpack_segment_header
+from tests.support.memory_files import Crash, MemoryStorage, Operation
+from tests.support.memory_snapshots import MemorySnapshots
+from tests.support.memory_store import MemoryStore
 
 P = ParamSpec("P")
 T = TypeVar("T")

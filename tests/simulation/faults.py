@@ -4,11 +4,11 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from cluster.raft.types import NodeId
-from cluster.storage.memory_files import Crash, Operation
 from tests.simulation.devices import RIGHT_OFFSET_MS, flip_bit
 from tests.simulation.node import SimNode
 from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
+from tests.support.memory_files import Crash, Operation
 
 _NO_SPACE = "snapshot without space"
 _DAMAGED = "snapshot piece damaged"

@@ -8,8 +8,8 @@ from random import Random
 from typing import NamedTuple
 
 from cluster.raft.configuration import Configuration
-from cluster.storage.memory_files import Crash
 from tests.simulation.member_world import MemberWorld
+from tests.support.memory_files import Crash
 
 
 class Move(NamedTuple):

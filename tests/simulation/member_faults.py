@@ -6,11 +6,11 @@ from functools import partial
 from cluster.control import changes
 from cluster.control.document import DRAINING, LEAVING, Document, NodeRecord
 from cluster.routing.registry import Change
-from cluster.storage.memory_files import Crash
 from tests.simulation.faults import FAULTS, Fault, lose_disk, victim
 from tests.simulation.member_world import MemberWorld
 from tests.simulation.node import peer_address_of
 from tests.simulation.releases import FORMER, NEXT, PRESENT
+from tests.support.memory_files import Crash
 
 NODES_MAX = 7
 _ZONES = ("", "a", "b", "c")

@@ -11,13 +11,13 @@ from cluster.raft import messages
 from cluster.raft.configuration import FOUNDING, ReplicaId
 from cluster.raft.types import NodeId
 from cluster.routing.registry import Change, Changed
-from cluster.storage.memory_files import Crash
 from cluster.storage.sealed_files import DataDirectoryError
 from flo.wire.status import Reason, Refusal
 from tests.simulation.network import Link, unpacked
 from tests.simulation.node import SimNode
 from tests.simulation.releases import FORMER, NEXT, PRESENT
 from tests.simulation.world import World
+from tests.support.memory_files import Crash
 
 if TYPE_CHECKING:
     from tests.simulation.devices import Disk

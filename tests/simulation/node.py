@@ -21,8 +21,6 @@ from cluster.primitives.table import new_machine
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig, NodeId
 from cluster.routing.peer_handler import NodePeerHandler
-from cluster.state.memory_store import MemoryStore
-from cluster.storage.memory_snapshots import MemorySnapshots
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -31,6 +29,8 @@ from cluster.upkeep.compaction import INSTALLING, restore_point
 from tests.simulation.devices import Disk, NodeClock, SimDirectory, SimStorage, StepExecutor
 from tests.simulation.network import NodeNetwork, unpacked_all
 from tests.simulation.releases import PRESENT, Release
+from tests.support.memory_snapshots import MemorySnapshots
+from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -5,10 +5,10 @@ import pytest
 from bench.chaos.histories.explain import Violation
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import InvariantBrokenError
-from tests.builds import interpreted_only
 from tests.simulation.ablations import ABLATIONS, Ablation
 from tests.simulation.plan import plan_of
 from tests.simulation.shrink import failure_of
+from tests.support.builds import interpreted_only
 
 pytestmark = interpreted_only("it replaces methods of the server")
 

@@ -5,11 +5,11 @@ from collections import Counter
 
 import pytest
 
-from tests.builds import interpreted_only
 from tests.simulation.event_ablations import EVENT_ABLATIONS, EventAblation
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.shrink import failure_of
 from tests.simulation.test_simulation import run
+from tests.support.builds import interpreted_only
 
 ABLATION_SEEDS = 40
 """So many are tried from an ablation's own on, since changes of the code move what a seed does."""

@@ -12,10 +12,10 @@ from cluster.routing.access import Access
 from flo._keys import digest_of
 from flo.wire.access_messages import WRITE, KeyCreate, KeyRemove, KeysChanged
 from flo.wire.messages import CallContext, KvPut
-from tests.builds import interpreted_only
 from tests.simulation.key_run import KeyRun
 from tests.simulation.node import SimData
 from tests.simulation.plan import SIZES, plan_of
+from tests.support.builds import interpreted_only
 
 FIXED_SEEDS = 3
 ABLATION_SEEDS = 300

@@ -5,11 +5,11 @@ from collections import Counter
 
 import pytest
 
-from tests.builds import interpreted_only
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.run_ablations import RUN_ABLATIONS, RunAblation
 from tests.simulation.shrink import failure_of
 from tests.simulation.test_simulation import run
+from tests.support.builds import interpreted_only
 
 FIXED_SEEDS = 6
 """Per size; a plan takes 0.7 s."""

@@ -12,13 +12,13 @@ from cluster.control.hosting import DELETED
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame
 from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.raft.types import NodeId
-from cluster.storage.memory_files import Crash
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import PowerCut, SimClock, StepExecutor
 from tests.simulation.network import Link, is_forwarded, unpacked
 from tests.simulation.node import LOG_BYTES_MAX, RARE_THINGS, TRANSFER, Setup, SimNode, address_of
 from tests.simulation.roll import Roll
+from tests.support.memory_files import Crash
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.cases import for_each
+from tests.support.cases import for_each
 
 
 def test_every_case_is_tried():

@@ -16,11 +16,11 @@ from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.table import COMMANDS, SINCE, new_machine
 from cluster.raft.types import LogFullError, Position
 from cluster.state.errors import UnknownCommand
-from cluster.state.memory_store import MemoryStore
 from cluster.storage.records import LEVEL_KIND
 from cluster.storage.sealed_files import FIRST_FORMAT, LEVEL_FORMAT, DataDirectoryError
 from flo.wire.messages import KvPut, Stored
 from flo.wire.status import Reason
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.kit import FakeGroup, FakePartition, ManualClock
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.state.helpers import Bench, incr, level_entry, put

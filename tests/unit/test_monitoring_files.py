@@ -7,7 +7,7 @@ from pathlib import Path
 from cluster.findings import TABLE
 from cluster.monitor.table import METRICS
 from scripts.generate_monitoring import ALERTS, DASHBOARD, alert_of, alerts, dashboard
-from tests.promtool import promtool
+from tests.support.promtool import promtool
 
 SUFFIXES = {"histogram": ("_bucket", "_sum", "_count"), "summary": ("_sum", "_count")}
 LABELS = {

@@ -1,16 +1,19 @@
 """What a version says of itself: its number, and the commit where one is known."""
 
-import shutil
 import subprocess
 
 import pytest
 
 import flo
 from flo import _version
-
-pytestmark = pytest.mark.skipif(shutil.which("git") is None, reason="there is no git")
+from tests.support.prerequisites import require_program
 
 PROGRAM = ["git", "-c", "user.name=Flo", "-c", "user.email=flo@localhost"]
+
+
+@pytest.fixture(autouse=True)
+def has_git():
+    require_program("git")
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from click.testing import CliRunner, Result
 
 from bench.local_cluster import LocalCluster
 from flo.cli import main
-from tests.led_cluster import led_cluster
+from tests.support.led_cluster import led_cluster
 from tests.unit.cli.conftest import TIMEOUT_MS, patient
 
 __all__ = ["patient"]

@@ -17,7 +17,7 @@ from cluster.testing import HeldPorts
 from flo.cli import main
 from flo.cli.import_redis.copying import STAGING_PREFIX, Copier
 from flo.cli.import_redis.servers import Server
-from tests.redis_server import redis_server
+from tests.support.redis_server import redis_server
 
 PASSWORD = "s3cret"
 INFINITY = float("inf")

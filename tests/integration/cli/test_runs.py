@@ -14,7 +14,7 @@ import pytest
 
 from flo.cli import output
 from tests.integration.cli.conftest import Live
-from tests.ports import free_base_port
+from tests.support.ports import free_base_port
 
 PATIENCE_S = 60
 SHOP = r"""

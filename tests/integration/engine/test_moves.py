@@ -8,7 +8,6 @@ from flo.functions._schedules import Schedule, set_schedule
 from tests.integration.engine.loop_kit import PATIENCE_S
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched, until
-from tests.patience import patient_clients
 
 
 async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> None:
@@ -27,32 +26,31 @@ async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> N
     async def more_than(count: int) -> bool:
         return await slots() > count
 
-    with patient_clients():
-        async with Watched(tmp_path, 1, joining=1) as nodes:
-            await nodes.start(1, engine=InlineEngine, secret="the secret of this cluster")
-            async with nodes.client() as client:
-                await client.secrets.set("A", "sealed by node 1")
-                await client.action.register("report")
-                await set_schedule(client.runs._gateway, b"report", Schedule(cron="* * * * *"))
-                worker = asyncio.create_task(client.new_worker(app).start())
-                try:
-                    run = await client.start(waits)
-                    await until("the run has begun", lambda: steps)
+    async with Watched(tmp_path, 1, joining=1) as nodes:
+        await nodes.start(1, engine=InlineEngine, secret="the secret of this cluster")
+        async with nodes.client() as client:
+            await client.secrets.set("A", "sealed by node 1")
+            await client.action.register("report")
+            await set_schedule(client.runs._gateway, b"report", Schedule(cron="* * * * *"))
+            worker = asyncio.create_task(client.new_worker(app).start())
+            try:
+                run = await client.start(waits)
+                await until("the run has begun", lambda: steps)
 
-                    await nodes.start(2, engine=InlineEngine, secret="the secret of this cluster")
-                    pool = client._link._router.pool
-                    await until("the client knows node 2", lambda: len(pool._nodes) > 1)
-                    await nodes.order("cluster", "set", "replication=1")
-                    await nodes.order("cluster", "remove", "1", "--wait")
-                    await nodes.stop(1)
+                await nodes.start(2, engine=InlineEngine, secret="the secret of this cluster")
+                pool = client._link._router.pool
+                await until("the client knows node 2", lambda: len(pool._nodes) > 1)
+                await nodes.order("cluster", "set", "replication=1")
+                await nodes.order("cluster", "remove", "1", "--wait")
+                await nodes.stop(1)
 
-                    before = await slots()
-                    may_end.set()
-                    assert await run.result(PATIENCE_S) == "sealed by node 1"
-                    assert steps == ["first"]
-                    nodes.clocks[2].wall_ahead_s += 60
-                    await client.kv.put("time", b"goes on")
-                    await eventually("the schedule goes on", lambda: more_than(before))
-                finally:
-                    worker.cancel()
-                    await asyncio.wait([worker])
+                before = await slots()
+                may_end.set()
+                assert await run.result(PATIENCE_S) == "sealed by node 1"
+                assert steps == ["first"]
+                nodes.clocks[2].wall_ahead_s += 60
+                await client.kv.put("time", b"goes on")
+                await eventually("the schedule goes on", lambda: more_than(before))
+            finally:
+                worker.cancel()
+                await asyncio.wait([worker])

@@ -4,13 +4,6 @@ import pytest
 
 from cluster.testing import ClockedNode
 from flo import App, FloClient
-from tests.patience import patient_clients
-
-
-@pytest.fixture
-def patient():
-    with patient_clients():
-        yield
 
 
 @pytest.fixture

@@ -11,8 +11,6 @@ from flo import Context, NonRetryableError
 from tests.integration.functions import doomed_saga
 from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, seen
 
-pytestmark = pytest.mark.usefixtures("patient")
-
 
 @pytest.mark.row(57, 58)
 async def test_a_rollback_goes_on_where_its_worker_was_killed(node, client, tmp_path):

@@ -18,8 +18,6 @@ from flo.functions._secrets import reveal
 from tests.integration.functions.kit import PATIENCE_S
 from tests.integration.kit import eventually
 
-pytestmark = pytest.mark.usefixtures("patient")
-
 A, B, C, KEY = (letter * 32 for letter in "abck")
 VALUE = "the-value-to-look-for"
 

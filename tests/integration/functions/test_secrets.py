@@ -13,8 +13,6 @@ from flo.cli import main
 from flo.functions._secrets import reveal
 from tests.integration.functions.kit import PATIENCE_S
 
-pytestmark = pytest.mark.usefixtures("patient")
-
 
 @pytest.mark.row(16, 191)
 async def test_each_task_reads_the_declared_secrets_anew(node, client, app):

@@ -8,7 +8,7 @@ import redis.asyncio
 import flo.sync
 from cluster.testing import EmbeddedCluster
 from flo.jobs import flo_driver, redis_driver
-from tests.redis_server import redis_server
+from tests.support.redis_server import redis_server
 
 
 @pytest.fixture(scope="module")

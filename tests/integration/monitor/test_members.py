@@ -14,10 +14,10 @@ from cluster.control.upgrade import Upgrade
 from cluster.data import NodeData
 from cluster.levels import LEVELS, MEMBERS
 from cluster.routing.registry import Change
-from tests.builds import interpreted_only
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched, until
 from tests.integration.nodes_here import check_written, write
+from tests.support.builds import interpreted_only
 
 BEFORE_MEMBERS = next(each for each in LEVELS if each.number == MEMBERS - 1)
 

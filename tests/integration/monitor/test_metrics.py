@@ -19,7 +19,7 @@ from flo import App, DequeueOptions, FloClient, FloError, StreamGroupReadOptions
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Scrape, Watched, repeating, until
 from tests.integration.nodes_here import LIMITS
-from tests.promtool import promtool
+from tests.support.promtool import promtool
 
 ODD_NAMES = ['a"b', "a\nb", "a\\nb", "a\udcffb", "a\\xffb", "größe", "x" * 250, "x" * 251]
 

@@ -10,7 +10,7 @@ from flo import FloClient
 from flo.cli import main
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Scrape
-from tests.old_release import MixedCluster, OldRelease
+from tests.support.old_release import MixedCluster, OldRelease
 
 
 async def test_both_releases_read_each_others_reports(

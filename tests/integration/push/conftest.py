@@ -3,13 +3,6 @@ import pytest
 from cluster.testing import ClockedNode
 from flo import App
 from tests.integration.push.kit import Port
-from tests.patience import patient_clients
-
-
-@pytest.fixture(autouse=True)
-def patient():
-    with patient_clients():
-        yield
 
 
 @pytest.fixture

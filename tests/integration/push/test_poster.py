@@ -2,7 +2,6 @@
 
 import asyncio
 import gzip
-import shutil
 import subprocess
 
 import pytest
@@ -10,6 +9,7 @@ from starlette.responses import JSONResponse, RedirectResponse, Response
 
 from flo.engine.push.poster import ANSWER_BYTES_MAX, CallError, Poster
 from tests.integration.push.kit import Port, answering
+from tests.support.prerequisites import require_program
 
 
 @pytest.fixture
@@ -86,8 +86,8 @@ async def test_a_server_of_another_protocol_is_an_error(post, port):
             await post(port.url)
 
 
-@pytest.mark.skipif(not shutil.which("openssl"), reason="it makes the certificate")
 async def test_a_certificate_is_verified(post, port, tmp_path):
+    require_program("openssl")
     command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -keyout key -out cert"
     await asyncio.to_thread(
         subprocess.run, command.split(), cwd=tmp_path, check=True, capture_output=True

@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from flo.cli import main
+from tests.support.prerequisites import require
 
 BASH = shutil.which("bash")
 
@@ -54,8 +55,8 @@ def test_commands_and_options_are_completed() -> None:
     assert _complete("flo", "completion", "") == ["bash", "zsh", "fish"]
 
 
-@pytest.mark.skipif(BASH is None, reason="there is no bash")
 def test_bash_completes(tmp_path: Path) -> None:
+    require(BASH, "bash")
     program = tmp_path / "flo"
     program.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m flo.cli "$@"\n')
     program.chmod(0o755)

@@ -16,7 +16,7 @@ from flo.cli import main
 from flo.cli.up import checks
 from flo.cli.up.checks import Size, check_plain, size_of
 from flo.cli.up.errors import UpError
-from tests.ports import free_base_port
+from tests.support.ports import free_base_port
 
 
 def _found(directory: Path, nodes: int = 3, partitions: int = 4) -> None:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.linearizable import Undecided, check_key
 from bench.chaos.histories.operations import NEVER, Answer, Kind, Operation, Outcome, counter_bytes
-from tests.cases import examples
+from tests.support.cases import examples
 from tests.unit.histories.generate import (
     COUNTER_KINDS,
     REGISTER_KINDS,

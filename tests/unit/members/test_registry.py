@@ -10,7 +10,7 @@ from cluster.control import changes
 from cluster.control.topology import Topology
 from cluster.routing import registry
 from cluster.routing.registry import Change, Registry
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 
 pytestmark = interpreted_only("the registry gets stand-ins for the parts of a node")
 

@@ -24,13 +24,13 @@ from cluster.routing.peer_handler import NodePeerHandler
 from cluster.routing.relay import Blocked
 from cluster.state.checksum import seal
 from cluster.state.machine import LEVEL_KEY
-from cluster.state.memory_store import MemoryStore
 from cluster.state.store import Table
-from cluster.storage.memory_snapshots import MemorySnapshots
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages import Body, CallContext
 from tests.simulation.devices import SimDirectory, SimStorage
+from tests.support.memory_snapshots import MemorySnapshots
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.kit import TIMEOUT_MS, ManualClock, founding_of, packed_and_back
 
 P = ParamSpec("P")

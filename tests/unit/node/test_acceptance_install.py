@@ -11,11 +11,11 @@ from cluster.primitives.view import Result
 from cluster.raft import messages
 from cluster.raft.types import NodeId
 from cluster.state.errors import CorruptState
-from cluster.storage.memory_snapshots import MemoryIncoming
 from cluster.storage.snapshots import SnapshotDamaged
 from tests.simulation.network import unpacked
 from tests.simulation.node import TRANSFER, SimNode
 from tests.simulation.world import World
+from tests.support.memory_snapshots import MemoryIncoming
 
 DONE, UNKNOWN = "done", "unknown"
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from cluster.primitives.kv.queries import GET
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
-from tests.builds import interpreted_only
 from tests.simulation.node import SimNode
+from tests.support.builds import interpreted_only
 from tests.unit.node.test_acceptance_install import (
     DONE,
     connect,

@@ -12,11 +12,11 @@ from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
-from cluster.storage.memory_snapshots import MemorySnapshots
 from cluster.storage.snapshots import SnapshotDamaged
 from cluster.upkeep.compaction import INSTALLING, REBUILDING, Compaction
 from tests.simulation.devices import StepExecutor
 from tests.simulation.world import World
+from tests.support.memory_snapshots import MemorySnapshots
 from tests.unit.node.small_cluster import WAL, SmallCluster, SmallNode
 
 if TYPE_CHECKING:

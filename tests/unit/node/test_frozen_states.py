@@ -6,11 +6,11 @@ import pytest
 
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
-from cluster.state.memory_store import MemoryStore
 from cluster.upkeep.compaction import INSTALLING
 from flo.wire.backup_messages import CutDigest, CutMake, SnapshotTake
 from flo.wire.messages import KvDelete, KvPut
 from flo.wire.status import Reason
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.backup_kit import NAMESPACE, Alone
 
 KEYS, VALUE = 200, bytes(8_000)

@@ -9,11 +9,11 @@ from cluster.control.document import CONTROL, Document, Placement
 from cluster.levels import MEMBERS, NEWEST
 from cluster.raft.types import NodeId
 from cluster.routing.registry import Change, Changed
-from cluster.storage.memory_files import Crash
 from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import SimStorage
 from tests.simulation.node import Setup, SimNode
 from tests.simulation.world import World
+from tests.support.memory_files import Crash
 
 SETUP = Setup(is_new_cluster=True, has_keys=True)
 

@@ -8,9 +8,9 @@ from cluster.primitives.objects import object_key, read_object
 from cluster.primitives.stream.layouts import STREAM_ALTER, STREAM_CREATE
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
 from cluster.primitives.table import new_machine
-from cluster.state.memory_store import MemoryStore
 from flo.wire import stream_messages as wire
 from flo.wire.engine_terms import EVENTS, KEPT_S
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.run_kit import NS
 from tests.unit.node.test_export_engine import copy_of
 from tests.unit.state.helpers import NO_SESSION, START_MS, commands_entry, level_entry

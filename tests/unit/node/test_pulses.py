@@ -13,11 +13,11 @@ from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.pulses import Pulses
 from cluster.state.commands import encode_entry
-from cluster.storage.memory_files import Crash
 from flo.wire.run_messages import RunTake, Served, Tasks
 from tests.simulation.node import RARE_THINGS, WAL
 from tests.simulation.releases import PRESENT
 from tests.simulation.world import World, unpacked
+from tests.support.memory_files import Crash
 
 STEP_S = 0.02
 ROOMY = replace(RARE_THINGS, wal=replace(WAL, segment_bytes=64_000))

@@ -18,7 +18,7 @@ from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.storage.wal_config import WalConfig
 from flo.wire.limits import WAIT_MS_MAX
 from flo.wire.resp import decode_reply
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.node.test_waiting import Looked
 from tests.unit.state.redis_bench import words_of, zadd

@@ -125,7 +125,7 @@ from flo.wire.worker_messages import (
     WorkerRegister,
 )
 from flo.wire.workflow_messages import WorkflowScan
-from tests.cases import for_each
+from tests.support.cases import for_each
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.wire.vectors import OWN_REQUESTS, SERVED_REQUESTS, request_of
 

@@ -12,7 +12,7 @@ from flo.wire.run_ids import format_id
 from flo.wire.run_terms import Next, Order, StepKind, StepStatus
 from flo.wire.status import Refusal
 from flo.wire.stream_messages import StreamRead
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 from tests.unit.node.run_kit import NS, Runs, done, receive
 from tests.unit.node.test_export_runs import exported, restore
 

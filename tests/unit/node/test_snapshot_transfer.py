@@ -14,8 +14,6 @@ from cluster.peers.packing import array_header, pack_message, unpack_messages
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId, Outgoing
-from cluster.state.memory_store import MemoryStore
-from cluster.storage.memory_snapshots import MemoryIncoming, MemorySnapshots
 from cluster.storage.snapshots import (
     Copy,
     DiskSnapshots,
@@ -25,6 +23,8 @@ from cluster.storage.snapshots import (
     Snapshots,
     Source,
 )
+from tests.support.memory_snapshots import MemoryIncoming, MemorySnapshots
+from tests.support.memory_store import MemoryStore
 from tests.unit.raft.kit import Cluster, Message, numbered
 
 CONFIG = TransferConfig(piece_bytes=100, window_bytes=300)

@@ -17,10 +17,10 @@ from cluster.raft.group import RaftGroup
 from cluster.raft.membership import Membership
 from cluster.raft.steps import Step
 from cluster.raft.types import GroupConfig, NodeId, Outgoing, Position
-from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.records import CONFIGURATION_KIND
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
+from tests.support.memory_files import Crash, MemoryStorage
 
 if TYPE_CHECKING:
     from cluster.raft.reads import ReadReady

@@ -6,8 +6,8 @@ from cluster.raft import messages
 from cluster.raft.journal import CoreJournal
 from cluster.raft.types import InvariantBrokenError
 from cluster.storage.group_log import GroupLog
-from cluster.storage.memory_files import MemoryStorage
 from cluster.storage.wal import Wal
+from tests.support.memory_files import MemoryStorage
 from tests.unit.raft.kit import WAL, Cluster, Message, founding_members, numbered
 
 

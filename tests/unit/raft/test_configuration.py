@@ -18,9 +18,9 @@ from cluster.raft.messages import MalformedMessageError
 from cluster.routing.configuration_news import CONFIGURATIONS, ConfigurationNews
 from cluster.state.errors import CorruptState
 from cluster.state.machine import CONFIGURATION_KEY
-from cluster.state.memory_store import MemoryStore
 from cluster.state.store import Table
 from cluster.storage.records import CONFIGURATION_KIND, Entry
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.kit import Calls
 
 ONE = Configuration((ReplicaId(2, 0),), (ReplicaId(3, 5),), plan=7, term=1, entry=1)

@@ -4,9 +4,9 @@ import pytest
 
 from cluster.raft import messages
 from cluster.raft.outbox import Outbox
-from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
+from tests.support.memory_files import Crash, MemoryStorage
 from tests.unit.raft.kit import WAL, Cluster, Message
 
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError, decode_append
 from cluster.raft.types import InvariantBrokenError
-from tests.cases import examples
+from tests.support.cases import examples
 from tests.unit.raft.kit import Cluster, Member, Message
 
 ATOMS = st.one_of(

@@ -5,7 +5,7 @@ import pytest
 
 from cluster.raft import messages
 from cluster.raft.types import GroupConfig, InvariantBrokenError, NodeId
-from cluster.storage.memory_files import Crash
+from tests.support.memory_files import Crash
 from tests.unit.raft.bare import BareNet
 from tests.unit.raft.kit import Cluster, Member, Message
 

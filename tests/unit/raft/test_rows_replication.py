@@ -9,7 +9,7 @@ import pytest
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
-from cluster.storage.memory_files import Crash
+from tests.support.memory_files import Crash
 from tests.unit.raft.bare import BareNet, close, file_journal
 from tests.unit.raft.kit import Cluster, Message, numbered, small_messages
 

@@ -18,10 +18,10 @@ from cluster.raft.library import Library
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import GroupConfig, InvariantBrokenError
 from cluster.storage.group_log import GroupLog
-from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.records import LEVEL_KIND, HardState
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
+from tests.support.memory_files import Crash, MemoryStorage
 from tests.unit.raft.bare import (
     MEMBERSHIP,
     NOOP,

@@ -8,10 +8,10 @@ from cluster.primitives.kv.queries import GET
 from cluster.primitives.view import Result
 from cluster.raft import messages
 from cluster.raft.types import NodeId
-from cluster.storage.memory_files import Operation
 from tests.simulation.network import unpacked
 from tests.simulation.node import SimNode
 from tests.simulation.world import World
+from tests.support.memory_files import Operation
 
 
 class Recorder:

@@ -14,8 +14,8 @@ from cluster.primitives.kv.namespaces import NAMESPACE_SET
 from cluster.primitives.table import new_machine
 from cluster.state import commands
 from cluster.state.commands import encode_entry
-from cluster.state.memory_store import MemoryStore
 from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND, Entry
+from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -18,9 +18,9 @@ from cluster.primitives.objects import (
 )
 from cluster.state.errors import CorruptState
 from cluster.state.garbage import ROWS_PER_ENTRY, Garbage
-from cluster.state.memory_store import MemoryStore
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS, TIMERS_PER_ENTRY, Timers
+from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable

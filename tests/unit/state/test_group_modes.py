@@ -22,7 +22,7 @@ from cluster.primitives.group.lease import (
 from cluster.state.commands import EMPTY, GROUP_LOCKED
 from cluster.state.store import Table
 from flo.wire.status import Reason
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import NAMESPACE
 from tests.unit.state.stream_kit import Bounds, Settings, StreamBench

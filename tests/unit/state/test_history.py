@@ -14,10 +14,10 @@ from cluster.primitives.kv.kept import RING
 from cluster.primitives.table import RULES
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.errors import CorruptState, StoreFull
-from cluster.state.memory_store import MemoryStore
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import (
     NAMESPACE,
     START_MS,

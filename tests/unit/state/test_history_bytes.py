@@ -12,7 +12,7 @@ from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table
 from flo.wire.status import Reason
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 from tests.unit.state.helpers import Bench, delete, put, set_history
 
 LARGE = 10_000

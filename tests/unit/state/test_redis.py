@@ -10,11 +10,11 @@ from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
 from cluster.primitives.redis.running import ENTRY_WORK_MAX
 from cluster.primitives.table import new_machine
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.state.memory_store import MemoryStore
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from flo.wire.redis_messages import ATOMIC
 from flo.wire.status import Reason
+from tests.support.memory_store import MemoryStore
 from tests.unit.state import helpers as kv
 from tests.unit.state.redis_bench import DATABASE, RedisBench, multi, native, redis, zadd
 

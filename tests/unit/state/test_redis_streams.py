@@ -15,7 +15,7 @@ from flo._export_documents import to_document, to_row
 from flo.wire.export_messages import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
 from flo.wire.redis_messages import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 from tests.unit.state import helpers
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of

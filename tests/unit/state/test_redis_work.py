@@ -14,7 +14,7 @@ from cluster.state.packing import pack
 from cluster.state.store import Table
 from flo.wire.redis_messages import REDIS_READ, TAGGED
 from flo.wire.resp import decode_reply
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
 from tests.unit.state.redis_bench import DATABASE, PREFIX, RedisBench, multi, redis, words_of
 from tests.unit.state.test_script_store import in_round
 

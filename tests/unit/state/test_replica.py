@@ -11,12 +11,12 @@ from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
 from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
-from cluster.state.memory_store import MemoryStore
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from cluster.storage.records import Entry
 from flo.wire.queue_messages import DELIVERY_CONSUME
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import (
     START_MS,
     Bench,

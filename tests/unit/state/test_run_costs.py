@@ -4,13 +4,13 @@ from cluster.primitives.runs import record, rows
 from cluster.primitives.table import REQUESTS
 from cluster.state import overlay
 from cluster.state.checksum import seal
-from cluster.state.memory_store import MemoryStore
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from flo.wire import run_messages as wire
 from flo.wire.run_ids import new_id
 from flo.wire.run_terms import Next, RunState
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
+from tests.support.memory_store import MemoryStore
 from tests.unit.node.run_kit import NS, call
 from tests.unit.state.helpers import NO_SESSION, Bench
 

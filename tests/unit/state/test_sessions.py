@@ -6,7 +6,6 @@ import pytest
 
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN, Result
 from cluster.state.errors import CorruptState
-from cluster.state.memory_store import MemoryStore
 from cluster.state.overlay import Overlay
 from cluster.state.sessions import (
     PURGE_ROWS_MAX,
@@ -17,7 +16,8 @@ from cluster.state.sessions import (
 from cluster.state.store import Table
 from flo.wire.queue_messages import DELIVERY_CONSUME
 from flo.wire.status import Reason
-from tests.builds import interpreted_only
+from tests.support.builds import interpreted_only
+from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import Bench, Triple, incr, open_session, put, within
 from tests.unit.state.queue_bench import configure, dequeue, enqueue
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.state.memory_store import MemoryStore
 from cluster.state.overlay import Overlay
 from cluster.state.store import KEY_BYTES_MAX, Table
 from cluster.storage.lmdb_store import LmdbStore
+from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator

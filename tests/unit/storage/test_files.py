@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.storage.conformance import check_storage
 from cluster.storage.files import DirectoryInUse, DiskStorage
-from cluster.storage.memory_files import MemoryStorage
+from tests.support.conformance import check_storage
+from tests.support.memory_files import MemoryStorage
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cluster.storage.group_entries import ENTRY_OVERHEAD_BYTES
-from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
+from tests.support.memory_files import Crash, MemoryStorage
 from tests.unit.storage.wal_kit import SMALL, append, in_memory, indexes, sync
 
 if TYPE_CHECKING:

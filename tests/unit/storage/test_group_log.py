@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cluster.storage.group_entries import ENTRY_OVERHEAD_BYTES
-from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.records import Entry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalDamaged
+from tests.support.memory_files import Crash, MemoryStorage
 from tests.unit.storage.wal_kit import ONE, SMALL, append, image, in_memory, layout, sync
 
 if TYPE_CHECKING:

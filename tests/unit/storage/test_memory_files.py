@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from cluster.storage.memory_files import Crash, MemoryStorage, Operation
+from tests.support.memory_files import Crash, MemoryStorage, Operation
 
 
 def _durable_file(storage: MemoryStorage, data: bytes) -> None:

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from cluster.storage.files import SyncFailed, sync_path
-from cluster.storage.memory_files import MemoryStorage, Operation
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalFailed, WalFull
+from tests.support.memory_files import MemoryStorage, Operation
 from tests.unit.storage.wal_kit import SMALL, append
 
 

@@ -9,7 +9,6 @@ from zlib import crc32
 import pytest
 
 from cluster.storage.files import DiskStorage
-from cluster.storage.memory_files import Crash, MemoryStorage, Operation
 from cluster.storage.records import ENTRY, HEAD
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
@@ -22,6 +21,7 @@ from cluster.storage.wal_format import (
     pack_segment_header,
     unpack_batch_header,
 )
+from tests.support.memory_files import Crash, MemoryStorage, Operation
 from tests.unit.storage.wal_kit import (
     ONE,
     SMALL,

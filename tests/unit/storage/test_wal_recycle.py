@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cluster.storage.files import DiskStorage
-from cluster.storage.memory_files import Crash, MemoryStorage, Operation
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 from cluster.storage.wal_format import BATCH_MAGIC, SEGMENT_HEADER, segment_name
+from tests.support.memory_files import Crash, MemoryStorage, Operation
 from tests.unit.storage.wal_kit import (
     SMALL,
     append,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
-from cluster.storage.memory_files import Crash, MemoryStorage
 from cluster.storage.wal import Wal
 from cluster.storage.wal_format import segment_name
+from tests.support.memory_files import Crash, MemoryStorage
 from tests.unit.storage.wal_kit import (
     SMALL,
     append,

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.storage.memory_files import Crash, MemoryStorage, Operation
 from cluster.storage.records import GroupHead, HardState, decode_records
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged, WalFailed, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, segment_name
+from tests.support.memory_files import Crash, MemoryStorage, Operation
 from tests.unit.storage.wal_kit import (
     ONE,
     SMALL,

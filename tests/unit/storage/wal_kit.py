@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from cluster.storage.memory_files import MemoryStorage
 from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -14,6 +13,7 @@ from cluster.storage.wal_format import (
     segment_name,
     unpack_batch_header,
 )
+from tests.support.memory_files import MemoryStorage
 
 if TYPE_CHECKING:
     from cluster.storage.files import Storage

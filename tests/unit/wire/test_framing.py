@@ -9,7 +9,7 @@ import pytest
 
 from flo.wire import ClientConnection, KvGet, KvPut, Rejected, Request, ServerConnection
 from flo.wire.frames import CRC_AT, CRC_END, HEADER_BYTES, checksum
-from tests.cases import for_each
+from tests.support.cases import for_each
 from tests.unit.wire.vectors import OWN, REQUESTS, RESPONSES, SERVED_REQUESTS
 
 if TYPE_CHECKING:

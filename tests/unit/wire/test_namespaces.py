@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 from flo.wire import Body, Rejected, Request, ServerConnection, encode_request
 from flo.wire.registry import OP_OF_REQUEST, OPS
 from flo.wire.status import Ran, Reason
-from tests.cases import for_each
+from tests.support.cases import for_each
 from tests.unit.wire.vectors import OWN_REQUESTS, SERVED_REQUESTS, request_of
 
 if TYPE_CHECKING:

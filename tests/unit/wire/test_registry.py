@@ -8,7 +8,7 @@ from typing import get_args
 from flo.wire import OP_OF_REQUEST, OPS, Op
 from flo.wire.op import Routing
 from flo.wire.registry import V2_TABLE_CODES
-from tests.cases import for_each
+from tests.support.cases import for_each
 from tests.unit.wire.vectors import (
     OTHER_REQUESTS,
     OWN_REQUESTS,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from flo.wire import OPS, Reason, Rejected, Request, ServerConnection, encode_request
 from flo.wire.frames import REQUEST_HEADER
-from tests.cases import for_each
+from tests.support.cases import for_each
 from tests.unit.wire.vectors import (
     OTHER_REQUESTS,
     OWN_REQUESTS,

@@ -29,7 +29,7 @@ from flo.wire import (
 )
 from flo.wire.answers import Call, decode_answer
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
-from tests.cases import for_each
+from tests.support.cases import for_each
 from tests.unit.wire.vectors import (
     OWN_RESPONSES,
     RESPONSES,

@@ -9,7 +9,7 @@ from playwright.async_api import Browser
 
 from cluster.testing import EmbeddedCluster
 from flo import FloClient
-from tests.browser import chromium
+from tests.support.browser import chromium
 from tests.web.console.console import PATIENCE_MS, Console, opened
 
 _numbers = count()

@@ -2,9 +2,7 @@
 
 import asyncio
 import json
-import os
 import re
-import shutil
 import socket
 import sys
 from collections.abc import AsyncIterator
@@ -23,6 +21,7 @@ from flo import FloClient
 from flo.cli import cluster_calls
 from flo.web import create_app
 from flo.wire.member_messages import DRAIN, SET, UNDRAIN, MembersChange
+from tests.support.prerequisites import require_program
 from tests.web.console.console import HOSTILE, ODD_NAME, Console, opened
 from tests.web.console.shop import Shop
 
@@ -165,8 +164,7 @@ async def snippet(console: Console, language: str) -> str:
 async def run_text(text: str, language: str) -> str:
     """Runs a snippet as somebody would who has copied it, and returns what it prints."""
     for program in ("curl", "node", "redis-cli"):
-        if not shutil.which(program) and not os.environ.get("CI"):
-            pytest.skip(f"needs {program}")
+        require_program(program)
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         *RUNNERS[language], stdin=pipe, stdout=pipe, stderr=pipe

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.state.overlay import Overlay
-from tests.builds import IS_COMPILED
+from tests.support.builds import IS_COMPILED
 
 if TYPE_CHECKING:
     import pytest

@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 
 from bench.local_cluster import LocalCluster
+from tests.support.prerequisites import require
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 COMMIT = "5df20b33356324895dd9b36efe207b498bbcf47b"
 BEFORE_RUNS = "42237c4d4787e929fd71502b44a48222fdd58b80"
 BEFORE_MEMBERS = "3af10cbe81c5737d238818c907957013fea2f596"
@@ -125,7 +126,4 @@ def _shared(commit: str, tmp_path_factory: pytest.TempPathFactory, worker_id: st
         try:
             return OldRelease(source) if source.is_dir() else unpack(commit, source)
         except NoSuchCommitError as error:
-            reason = f"the release {commit[:7]} is not in this copy of the repository: {error}"
-    if os.environ.get("CI"):
-        pytest.fail(f"{reason}\nCI needs the whole history: git fetch --unshallow")
-    pytest.skip(reason)
+            require(False, f"the commit {commit[:7]} (git fetch --unshallow): {error}")

@@ -8,8 +8,8 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from cluster.state.machine import read_applied_index, read_level
-from cluster.state.memory_store import MemoryStore
 from cluster.storage.snapshots import SnapshotDamaged, SnapshotInfo, ignore_level
+from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -1,7 +1,6 @@
 """A real Redis, to compare with and to import from."""
 
 import os
-import shutil
 import socket
 import subprocess
 import time
@@ -10,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import pytest
+from tests.support.prerequisites import require_program
 
 START_SECONDS_MAX = 60
 ATTEMPTS_MAX = 5
@@ -23,11 +22,7 @@ def redis_server(*options: str) -> Iterator[int]:
     `options` are those of `redis-server`, as `"--requirepass", "secret"`. Without the program the
     test is skipped, except in CI.
     """
-    program = shutil.which("redis-server")
-    if program is None:
-        if os.environ.get("CI"):
-            pytest.fail("redis-server is not installed")
-        pytest.skip("needs redis-server")
+    program = require_program("redis-server")
     environment = os.environ | {"LC_ALL": "C"}  # SORT ALPHA follows the locale.
     # Redis cannot choose a port itself, and another process may take a free one first.
     for _ in range(ATTEMPTS_MAX):

@@ -1,12 +1,11 @@
 """A real browser: the system's Chromium, driven by Playwright."""
 
-import os
-import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import pytest
 from playwright.async_api import Browser, async_playwright
+
+from tests.support.prerequisites import require_program
 
 PROGRAMS = ("chromium", "chromium-browser")
 START_MS_MAX = 120_000
@@ -28,11 +27,7 @@ async def chromium(*flags: str) -> AsyncIterator[Browser]:
     Without the program the test is skipped, except in CI. Playwright's blocking API would leave a
     running event loop behind, which fails the asynchronous tests that come later.
     """
-    program = next(filter(None, map(shutil.which, PROGRAMS)), None)
-    if program is None:
-        if os.environ.get("CI"):
-            pytest.fail("chromium is not installed")
-        pytest.skip("needs chromium")
+    program = require_program(*PROGRAMS)
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(
             executable_path=program,
