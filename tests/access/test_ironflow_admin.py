@@ -35,7 +35,6 @@ def deeds(closed, key):
     return [each[2:4] + each[5:8] for each in found if each.who == name_of(key)]
 
 
-@pytest.mark.row(236, 237, 238, 247)
 def test_the_life_of_a_key(closed):
     boss, name, env = closed.key("admin"), fresh(), fresh()
     admin = sdk(closed, boss)
@@ -84,7 +83,6 @@ def test_a_key_gets_the_answer_to_its_own_rotation_and_deletion(closed):
 
 
 @inline
-@pytest.mark.row(236)
 def test_roles_and_the_spelling_of_javascript(closed):
     with closed.http(ROOT_KEY) as client:
         for roles, right in (
@@ -138,7 +136,6 @@ def test_of_racing_rotations_one_key_is_left(closed):
 
 
 @inline
-@pytest.mark.row(245, 246, 248)
 def test_a_key_of_one_environment_sees_only_that(closed):
     boss, own, other = closed.key("admin"), fresh(), fresh()
     admin, projects = sdk(closed, boss), []
@@ -185,7 +182,6 @@ async def test_the_node_itself_checks_who_orders(tmp_path):
             assert await code(action, is_local=True) == "unauthenticated"
 
 
-@pytest.mark.row(236, 238)
 async def test_the_first_key_closes_all_nodes_and_a_rotation_holds_on_all(tmp_path):
     async with AsyncExitStack() as stack:
         ports = stack.enter_context(HeldPorts(3)).numbers

@@ -143,7 +143,6 @@ def test_each_served_call_has_one_right_and_reads_are_named_so():
     assert [name for name, right in needs.RIGHTS.items() if not right] == [HEALTH]
 
 
-@pytest.mark.row(247, 258)
 def test_without_a_key_only_the_probes_answer(closed):
     for name in CALLS:
         expected = 200 if name in needs.PROBES else 404 if name == needs.INGEST else 401
@@ -158,7 +157,6 @@ def test_without_a_key_only_the_probes_answer(closed):
     assert "flo key create" in answer.json()["error"]
 
 
-@pytest.mark.row(247, 248, 259)
 def test_each_call_needs_its_right_in_its_environment(closed):
     own, other = fresh(), fresh()
     for right, level in wire.RIGHTS.items():
@@ -200,7 +198,6 @@ def test_a_withdrawn_key_is_refused_everywhere_and_told_to_slow_down(closed):
     assert closed.status(HEALTH, kept, source=source) == 200
 
 
-@pytest.mark.row(248)
 @pytest.mark.parametrize("closed", ["inline"], indirect=True)
 def test_a_key_of_one_namespace_stays_there_whatever_a_call_names(closed):
     own, other = f"env_{fresh()}", fresh()
@@ -298,7 +295,6 @@ def test_any_host_is_served_but_no_foreign_page(closed):
         assert get(headers={"origin": "https://other.example"}).status_code == 403
 
 
-@pytest.mark.row(247, 258, 259)
 async def test_the_sdk_works_with_its_api_key(closed):
     env = fresh()
     key, reader = [await asyncio.to_thread(closed.key, each, env) for each in ("write", "read")]

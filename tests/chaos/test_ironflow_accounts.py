@@ -15,7 +15,6 @@ NAMES = ("kill an engine", "kill a node")
 KILLS = (*NAMES, "kill all engines")
 
 
-@pytest.mark.row(58, 84, 95, 290, 291, 292, 293)
 @pytest.mark.early
 @pytest.mark.timeout(900)
 async def test_one_kill_of_each_kind(tmp_path: Path) -> None:

@@ -27,7 +27,6 @@ def names(client, **query):
     return [each["name"] for each in client.environments_list(**query)]
 
 
-@pytest.mark.row(245)
 def test_the_life_of_a_project(client, env):
     made = client.projects_create({"name": env, "description": "Läden"})
     assert made.keys() == {"id", "name", "description", "org_id", "created_at", "updated_at"}
@@ -48,7 +47,6 @@ def test_the_life_of_a_project(client, env):
     refused(412, "default", client.projects_delete, "proj_default")
 
 
-@pytest.mark.row(246)
 def test_the_life_of_an_environment(client, http, rpc, env):
     project = client.projects_create({"name": env})["id"]
     assert env not in names(client)
@@ -70,7 +68,6 @@ def test_the_life_of_an_environment(client, http, rpc, env):
     refused(412, "default", client.environments_delete, "env_default")
 
 
-@pytest.mark.row(246)
 def test_the_methods_work_on_the_same_records(http, client, env):
     made = http.post(f"{SERVICE}/CreateEnvironment", json={"name": env}).json()
     assert made.keys() == {"id", "name", "createdAt", "updatedAt"}

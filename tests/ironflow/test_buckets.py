@@ -30,7 +30,6 @@ def history(http, key):
     return [value_of(each) if each["operation"] == "put" else None for each in entries]
 
 
-@pytest.mark.row(169, 170, 174, 175)
 def test_buckets_are_created_listed_and_counted(client):
     settings = {"name": "b", "description": "é", "ttl_seconds": 3600, "history": 3}
     made = client.kv_buckets(settings)
@@ -50,7 +49,6 @@ def test_buckets_are_created_listed_and_counted(client):
     assert (listed["count"], listed["buckets"][1]) == (6, info)
 
 
-@pytest.mark.row(176, 177, 178)
 def test_a_key_has_its_bytes_and_revisions_rise_over_the_bucket(client, http):
     client.kv_buckets({"name": "b"})
     revisions = [put(client, key, {"of": key}) for key in ("x", "é y", "x")]
@@ -69,7 +67,6 @@ def test_a_key_has_its_bytes_and_revisions_rise_over_the_bucket(client, http):
         client.kv_update_buckets_keys("other", "x", 1)
 
 
-@pytest.mark.row(179, 180, 181)
 @pytest.mark.parametrize("settings", [{}, {"history": 2, "max_bytes": 1000}])
 def test_conditions(client, settings):
     client.kv_buckets({"name": "b", **settings})
@@ -92,7 +89,6 @@ def test_conditions(client, settings):
     assert put(client, "k", 6, if_none_match="*") > second
 
 
-@pytest.mark.row(294)
 def test_one_writer_wins_a_revision(client):
     client.kv_buckets({"name": "b"})
     revision = str(put(client, "k", -1))
@@ -109,7 +105,6 @@ def test_one_writer_wins_a_revision(client):
     assert (entry["revision"], value_of(entry)) == winner
 
 
-@pytest.mark.row(181, 182)
 def test_a_delete_keeps_the_history_and_a_purge_does_not(client, http):
     client.kv_buckets({"name": "b", "history": 3})
     put(client, "k1", "neighbour")
@@ -124,7 +119,6 @@ def test_a_delete_keeps_the_history_and_a_purge_does_not(client, http):
     assert client.kv_get_buckets("b")["bytes"] == len('k1"neighbour"')
 
 
-@pytest.mark.row(183)
 def test_keys_are_listed_by_both_kinds_of_wildcards(client):
     client.kv_buckets({"name": "b"})
     names = ["other.a", "user", "user-1", "user-2.x", "user.a", "user.a.b"]
@@ -154,7 +148,6 @@ def test_patterns(pattern, fitting):
     assert all(name.startswith(Pattern(pattern).prefix) for name in found)
 
 
-@pytest.mark.row(171)
 def test_a_key_expires_after_its_last_write_and_frees_its_bytes(client, http):
     client.kv_buckets({"name": "b", "ttl_seconds": 1, "max_bytes": 10})
     put(client, "k", 123456789)
@@ -167,7 +160,6 @@ def test_a_key_expires_after_its_last_write_and_frees_its_bytes(client, http):
     until(lambda: http.put(f"{BUCKETS}/b/keys/n", content=b"123456789").status_code == 200)
 
 
-@pytest.mark.row(172)
 def test_limits_of_values_and_bytes(client):
     client.kv_buckets({"name": "b", "max_value_size": 4, "max_bytes": 10})
     with refused(413, "5 bytes: at most 4"):
@@ -196,7 +188,6 @@ def rows_of_lives(endpoint, env):
     return [each for each in exported(endpoint, env) if each.get("name", "").startswith("in/")]
 
 
-@pytest.mark.row(173)
 def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     client, endpoint, env, monkeypatch
 ):
@@ -254,7 +245,6 @@ def test_command_dedup(client):
     assert dedup.try_claim("order/1", {}) is None
 
 
-@pytest.mark.row(248)
 def test_environments_have_their_own_buckets(client, url, env):
     other = BoundClient(url, env + "-other")
     client.kv_buckets({"name": "b"})

@@ -50,7 +50,6 @@ def test_each_route_is_in_the_catalog_once_and_has_its_messages():
     assert sorted(methods) == sorted(METHODS)
 
 
-@pytest.mark.row(263)
 def test_each_call_without_a_handler_answers_with_its_name(http):
     for call, area in catalog.missing(ROUTES).items():
         verb, _, path = call.replace("*", "GET", 1).partition(" ")
@@ -73,7 +72,6 @@ def test_the_sdk_tells_what_is_not_served(client, rpc):
     assert caught.value.code == "unimplemented"
 
 
-@pytest.mark.row(239, 240, 241, 242, 243, 244, 260)
 def test_calls_of_the_enterprise_edition_answer_402_and_name_the_way_of_flo(client, rpc):
     for call in (
         lambda: client.orgs_create({"name": "a"}),

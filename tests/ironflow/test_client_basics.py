@@ -14,7 +14,6 @@ from tests.ironflow.conftest import TIMEOUT_S, BoundClient
 SERVICE = "/ironflow.v1.IronflowService"
 
 
-@pytest.mark.row(96, 102, 258, 268)
 def test_the_probes_answer_with_any_key_or_none(url, http):
     for key in (None, "ifkey_any"):
         client = ironflow.IronflowClient(url, api_key=key, timeout=TIMEOUT_S)
@@ -26,7 +25,6 @@ def test_the_probes_answer_with_any_key_or_none(url, http):
     assert {"call": "GET /health", "status": "200"} in [each.labels for each in calls.samples]
 
 
-@pytest.mark.row(98, 99, 100, 249, 256)
 def test_a_hook_sees_each_error_before_it_is_raised(url, env):
     seen = []
 
@@ -48,7 +46,6 @@ def test_a_hook_sees_each_error_before_it_is_raised(url, env):
     ]
 
 
-@pytest.mark.row(248)
 def test_environments_do_not_see_each_other(url, env, client):
     other = BoundClient(url, f"{env}-b")
     for path, body, listing, name in (
@@ -62,7 +59,6 @@ def test_environments_do_not_see_each_other(url, env, client):
         assert list(map(len, found)) == [1, 0], name
 
 
-@pytest.mark.row(253, 257, 261, 262, 266, 270)
 async def test_a_worker_from_variables_and_how_its_runs_end(url, env, http, monkeypatch):
     monkeypatch.setenv("IRONFLOW_SERVER_URL", url)
     monkeypatch.setenv("IRONFLOW_ENV", env)

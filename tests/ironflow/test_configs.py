@@ -2,14 +2,11 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
-
 from flo.engine.ironflow import configs
 from tests.ironflow.conftest import BoundClient
 from tests.ironflow.stores_kit import refused
 
 
-@pytest.mark.row(185, 186, 187, 188, 189)
 def test_a_document_is_set_patched_listed_and_deleted(client):
     first = client.config_create("app", {"gone": 1})
     second = client.config_create("app", {"a": {"x": 1}, "b": "é"})
@@ -46,14 +43,12 @@ def test_conditions(client):
     assert client.config_list()["configs"] == []
 
 
-@pytest.mark.row(187)
 def test_concurrent_patches_lose_no_field(client):
     with ThreadPoolExecutor(6) as pool:
         list(pool.map(lambda n: client.config_patch("app", {str(n): n}), range(12)))
     assert client.config_get("app")["data"] == {str(n): n for n in range(12)}
 
 
-@pytest.mark.row(184, 248)
 def test_environments_have_their_own_documents(client, url, env):
     other = BoundClient(url, env + "-other")
     client.config_create("app", {"a": 1})

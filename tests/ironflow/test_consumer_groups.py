@@ -122,7 +122,6 @@ def test_groups_are_created_listed_updated_and_deleted(rpc, url, env):
     refusal("not_found", "create it first", delete, rpc)
 
 
-@pytest.mark.row(207)
 def test_members_that_create_a_group_at_once_share_its_events(rpc, url, endpoint, env):
     with line_to(url, env) as one, line_to(url, env) as two, ThreadPoolExecutor(2) as pool:
         joining = [
@@ -146,7 +145,6 @@ def test_members_that_create_a_group_at_once_share_its_events(rpc, url, endpoint
     until(lambda: get(rpc).member_count == 0)
 
 
-@pytest.mark.row(208, 209, 210)
 def test_ack_nak_and_term(rpc, anywhere):
     create(rpc, max_inflight=1, max_redeliveries=1, **MANUAL)
     fill(rpc, 5)
@@ -171,7 +169,6 @@ def test_ack_nak_and_term(rpc, anywhere):
         assert seen(next(events)) == (4, 2)
 
 
-@pytest.mark.row(208)
 def test_acks_of_a_subscription_without_a_group(rpc, anywhere, monkeypatch):
     monkeypatch.setattr(groups, "WAIT_MS_DEFAULT", LONG_MS)
     fill(rpc, 2)
@@ -182,7 +179,6 @@ def test_acks_of_a_subscription_without_a_group(rpc, anywhere, monkeypatch):
         assert seen(next(events)) == (1, 2)
 
 
-@pytest.mark.row(208)
 def test_an_event_comes_again_after_the_ack_wait_and_ends_as_a_dead_letter(rpc, endpoint, env):
     create(rpc, ack_mode="ACK_MODE_MANUAL", redeliver_delay_ms=150, max_redeliveries=2)
     fill(rpc, 1)
@@ -249,7 +245,6 @@ def test_an_import_brings_a_group_with_its_position(rpc, endpoint, env, tmp_path
             assert seen(next(events))[0] == 1
 
 
-@pytest.mark.row(207, 208)
 async def test_a_stream_that_goes_both_ways(rpc, url, env, monkeypatch):
     create(rpc, max_inflight=1, **MANUAL)
     fill(rpc, 2)

@@ -40,7 +40,6 @@ async def test_a_rest_handler_gets_decoded_parts_and_an_inflated_body(door):
     assert answer.json() == {"in": "env_default", "bytes": 300_000, **parts}
 
 
-@pytest.mark.row(248)
 async def test_an_environment_has_three_places_and_two_spellings(door):
     async def named(query="", **headers):
         headers = {f"x-ironflow-{k}".replace("_", "-"): v for k, v in headers.items()}
@@ -130,7 +129,6 @@ async def test_errors_become_answers(door, caplog):
     assert (await door.http.get("/do/fail")).json()["error"] == "STALE"
 
 
-@pytest.mark.row(259)
 async def test_pages_of_other_sites_are_kept_away(door):
     for headers in ({"origin": "https://other.example"}, {"host": "other.example"}):
         assert (await door.http.get("/do/x", headers=headers)).status_code == 403
@@ -277,7 +275,6 @@ async def test_not_ready_names_the_partition(door):
     assert (answer.status_code, answer.json()["issues"]) == (503, ["partition 1: no leader"])
 
 
-@pytest.mark.row(97, 251)
 async def test_a_client_that_gives_up_ends_its_call(door):
     client = ironflow.IronflowClient(door.url, timeout=0.05, max_attempts=1)
     with pytest.raises(ironflow.IronflowError, match="timed out") as caught:

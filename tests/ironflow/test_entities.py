@@ -38,7 +38,6 @@ def versions(rpc, entity="o1", **fields):
     return [each.entity_version for each in read(rpc, entity, **fields).events]
 
 
-@pytest.mark.row(138, 141, 144, 145)
 def test_an_append_is_read_back_whole(rpc, env):
     fields = {"data": {"total": 3}, "metadata": {"by": "me"}, "idempotency_key": "k", "version": 2}
     first = rpc.streams.append_event(appending(name="placed", **fields))
@@ -73,7 +72,6 @@ def test_an_append_is_read_back_whole(rpc, env):
     }
 
 
-@pytest.mark.row(145)
 def test_an_unknown_stream_and_that_of_another_environment(rpc, http):
     fill(rpc, 1)
     http.headers["X-Ironflow-Environment-ID"] += "-other"
@@ -83,7 +81,6 @@ def test_an_unknown_stream_and_that_of_another_environment(rpc, http):
     assert http.get("/api/v1/streams").json()["streams"] == []
 
 
-@pytest.mark.row(139)
 def test_the_expected_version(rpc, http):
     for version in range(2):
         rpc.streams.append_event(appending(expected_version=version))
@@ -106,7 +103,6 @@ async def test_the_memory_of_an_agent_appends_more_than_once(url, env, rpc):
     assert versions(rpc, "notes") == [1, 2]
 
 
-@pytest.mark.row(140)
 async def test_a_key_gives_the_first_result(sdk, rpc):
     given = appending(expected_version=0, idempotency_key="k")
     first, *others = await asyncio.gather(*[sdk.rpc.streams.append_event(given) for _ in range(4)])
@@ -116,7 +112,6 @@ async def test_a_key_gives_the_first_result(sdk, rpc):
     assert rpc.streams.append_event(appending("o2", idempotency_key="k")) != first
 
 
-@pytest.mark.row(150, 294)
 async def test_one_writer_wins_each_version(sdk, rpc):
     async def race(**fields):
         calls = [sdk.rpc.streams.append_event(appending(**fields)) for _ in range(16)]
@@ -128,7 +123,6 @@ async def test_one_writer_wins_each_version(sdk, rpc):
     assert versions(rpc) == list(range(1, 18))
 
 
-@pytest.mark.row(143)
 def test_reads_in_both_directions(rpc):
     fill(rpc, 5)
     assert versions(rpc) == versions(rpc, from_version=1) == [1, 2, 3, 4, 5]
@@ -139,7 +133,6 @@ def test_reads_in_both_directions(rpc):
     assert (versions(rpc, from_version=6), read(rpc, limit=1).total_count) == ([], 5)
 
 
-@pytest.mark.row(143)
 @pytest.mark.parametrize(
     ("bound", "most"), [("REPLY_BYTES_MAX", 400), ("EVENTS_MAX", 2), ("VALUES_MAX", 2)]
 )
@@ -150,7 +143,6 @@ def test_a_read_beyond_the_bound_of_a_reply_is_refused(rpc, http, monkeypatch, b
     assert versions(rpc, from_version=2) == [2, 3]
 
 
-@pytest.mark.row(151)
 def test_old_data_is_lifted_by_its_schema_version(rpc):
     rpc.streams.append_event(appending(data={"name": "a"}))
     rpc.streams.append_event(appending(data={"title": "b"}, version=2))
@@ -161,7 +153,6 @@ def test_old_data_is_lifted_by_its_schema_version(rpc):
     assert lifted == [{"title": "a"}, {"title": "b"}]
 
 
-@pytest.mark.row(142, 149)
 async def test_an_append_starts_functions_and_ends_waits(sdk, rpc, client):
     @function(id="f", triggers=[{"event": "placed", "expression": "data.n > 0"}])
     async def follow(ctx):
@@ -192,7 +183,6 @@ async def test_an_append_starts_functions_and_ends_waits(sdk, rpc, client):
     assert client.runs_list_streams(run) == {"entity_ids": ["o1"]}
 
 
-@pytest.mark.row(142)
 def test_a_job_knows_its_entity_and_a_run_those_that_it_appends_to(rpc, http):
     call(http, "RegisterFunction", id="f", triggers=[{"event": "changed"}])
     fill(rpc, 1)
@@ -206,7 +196,6 @@ def test_a_job_knows_its_entity_and_a_run_those_that_it_appends_to(rpc, http):
     assert http.get("/api/v1/runs/none/streams").status_code == 404
 
 
-@pytest.mark.row(149)
 def test_the_history_flat_and_in_pages(rpc, http):
     fill(rpc, 3, "a/ü")
     flat = http.get(f"/api/v1/streams/{quote('a/ü', safe='')}/history").json()["events"]
@@ -226,7 +215,6 @@ def test_the_history_flat_and_in_pages(rpc, http):
     assert page(from_timestamp="2080-01-01T00:00:00Z") == ([], 0)
 
 
-@pytest.mark.row(146, 147)
 def test_the_newest_snapshot_at_or_below_a_version(rpc, http):
     def get(**fields):
         return plain(rpc.streams.get_snapshot(v1.GetSnapshotRequest(entity_id="o1", **fields)))
@@ -250,7 +238,6 @@ def test_the_newest_snapshot_at_or_below_a_version(rpc, http):
     streams(http, "GetSnapshot", 404, entity_id="o1", before_version=1)
 
 
-@pytest.mark.row(148)
 def test_the_listing(rpc, http):
     def listed(**fields):
         found = rpc.streams.list_streams(v1.ListStreamsRequest(**fields))

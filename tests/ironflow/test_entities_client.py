@@ -102,7 +102,6 @@ async def test_an_append_starts_a_function(own):
         await working
 
 
-@pytest.mark.row(150, 294)
 @pytest.mark.parametrize("client_count", [4, 32])
 async def test_many_writers_of_one_entity_take_turns(own, endpoint, env, client_count, monkeypatch):
     commit, tries = _system.commit, []

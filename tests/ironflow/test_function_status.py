@@ -61,7 +61,6 @@ def test_changes_at_once_lose_nothing(http):
     assert (found["version"], found["status"]) == (5, calls[4].result()["status"])
 
 
-@pytest.mark.row(214)
 async def test_each_change_of_a_function_is_announced_once(http, native):
     for fields in ({}, {}, {"name": "Nice"}):
         call(http, "RegisterFunction", id="a.b *", **fields)
@@ -85,7 +84,6 @@ async def test_each_change_of_a_function_is_announced_once(http, native):
     ]
 
 
-@pytest.mark.row(19)
 async def test_a_paused_run_releases_its_slot(sdk, http, native):
     rules = {"concurrency": {"limit": 1}, "pauseBehavior": "release"}
     call(http, "RegisterFunction", id="f", triggers=GO, **rules)
@@ -100,7 +98,6 @@ async def test_a_paused_run_releases_its_slot(sdk, http, native):
     assert poller.job()["run_id"] == first
 
 
-@pytest.mark.row(14)
 async def test_an_actor_stays_with_its_worker(sdk, http):
     call(http, "RegisterFunction", id="f", triggers=GO, actorKey="data.who")
     own, other = Poller(http, "f"), Poller(http, "f", name="w2")

@@ -18,7 +18,6 @@ from tests.ironflow.kit import QUICK, Official, Poller, call
 GO = [{"event": "go"}]
 
 
-@pytest.mark.row(1, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 78, 79, 80, 91, 104, 105, 107)
 async def test_a_handler_sees_its_event_and_run(sdk, caplog):
     @function(id="look", triggers=GO)
     async def look(ctx):
@@ -52,7 +51,6 @@ def test_data_arrives_as_it_was_emitted(http, data):
     assert (event["name"], event["data"]) == ("go", data)
 
 
-@pytest.mark.row(3, 4, 18, 103, 125)
 async def test_a_definition_is_replaced_and_counted(sdk, http):
     first = call(http, "RegisterFunction", id="f", triggers=GO)
     same = call(http, "RegisterFunction", id="f", triggers=GO, description="")
@@ -74,7 +72,6 @@ async def test_a_definition_is_replaced_and_counted(sdk, http):
     assert "function not found" in call(http, "GetFunction", 404, id="f")["message"]
 
 
-@pytest.mark.row(5, 6, 7)
 async def test_patterns_and_filters_choose_the_runs(sdk, http, endpoint, env):
     urgent = {"event": "order.*", "expression": "event.data.priority > 5"}
     call(
@@ -104,7 +101,6 @@ def test_a_node_without_the_library_of_filters_says_so(http, monkeypatch):
     assert "flo-cluster[cel]" in refusal["message"]
 
 
-@pytest.mark.row(8)
 async def test_cron_triggers_become_a_schedule(http, endpoint, env):
     triggers = [{"cron": rule, "event": "tick"} for rule in ("0 9 * * *", "30 17 * * 5")]
     call(http, "RegisterFunction", id="f", triggers=triggers)
@@ -118,7 +114,6 @@ async def test_cron_triggers_become_a_schedule(http, endpoint, env):
         assert await client.schedules.list() == []
 
 
-@pytest.mark.row(9, 35, 290)
 async def test_a_retry_keeps_the_completed_steps(sdk):
     ran = []
 
@@ -149,7 +144,6 @@ async def test_a_retry_keeps_the_completed_steps(sdk):
     ]
 
 
-@pytest.mark.row(9)
 def test_pauses_between_attempts():
     retry = {"initial_delay_ms": 1000, "backoff_factor": 3.0, "max_delay_ms": 20_000}
     pauses = [pause_ms(retry, attempt, None) for attempt in (1, 2, 3, 4, 5000)]
@@ -157,7 +151,6 @@ def test_pauses_between_attempts():
     assert [pause_ms(retry, 1, asked) for asked in (5, 10**400, -1, "x")] == [5, 20_000, 1000, 1000]
 
 
-@pytest.mark.row(9)
 async def test_a_failed_attempt_waits_for_its_pause(http, endpoint, env):
     retry = {"initialDelayMs": 3_600_000, "maxDelayMs": 7_200_000}
     call(http, "RegisterFunction", id="f", triggers=GO, retry=retry)
@@ -169,7 +162,6 @@ async def test_a_failed_attempt_waits_for_its_pause(http, endpoint, env):
     assert 3_600_000 <= status.due_ms - status.taken_ms < 3_900_000
 
 
-@pytest.mark.row(9, 117, 122)
 async def test_spent_attempts_may_pause_the_run(sdk):
     attempts = []
 
@@ -200,7 +192,6 @@ def test_a_run_may_be_paused_and_resumed_any_number_of_times(http):
     assert job["completed_steps"] == call(http, "GetRunSteps", runId=job["run_id"])["steps"] == []
 
 
-@pytest.mark.row(10, 292)
 def test_a_dead_worker_does_not_fail_a_function_with_a_short_timeout(http):
     call(http, "RegisterFunction", id="f", triggers=GO, timeoutMs=100)
     call(http, "Trigger", event="go")
@@ -208,7 +199,6 @@ def test_a_dead_worker_does_not_fail_a_function_with_a_short_timeout(http):
     assert Poller(http, "f", name="w2").take()["run_id"] == first["run_id"]
 
 
-@pytest.mark.row(10)
 async def test_an_execution_that_takes_too_long_fails_its_run(sdk):
     begun = []
 
@@ -222,7 +212,6 @@ async def test_an_execution_that_takes_too_long_fails_its_run(sdk):
     assert begun in ([1, 1], [1], [])  # Fewer if the machine has stalled before they began.
 
 
-@pytest.mark.row(11, 12, 14, 19, 117)
 @pytest.mark.parametrize(
     ("rule", "admitted"),
     [
@@ -253,7 +242,6 @@ async def test_a_debounce_keeps_the_last_event(sdk, http):
     assert [(await sdk.run(each))["status"] for each in runs[1:]] == ["waiting", "waiting"]
 
 
-@pytest.mark.row(15, 253, 257)
 async def test_errors_that_are_not_retried(sdk):
     @function(id="f", triggers=GO, schema=lambda data: int(data["n"]))
     async def strict(ctx):
@@ -268,7 +256,6 @@ async def test_errors_that_are_not_retried(sdk):
     assert runs[1]["error"]["message"] == "7 is too many"
 
 
-@pytest.mark.row(16, 31, 191, 192)
 async def test_a_handler_gets_the_secrets_that_it_declares(sdk, http):
     for name in ("A", "B"):
         http.post("/api/v1/secrets", json={"name": name, "value": name * 3}).raise_for_status()
@@ -280,7 +267,6 @@ async def test_a_handler_gets_the_secrets_that_it_declares(sdk, http):
     assert (await sdk.once(tell))["output"] == {"A": "AAA"}
 
 
-@pytest.mark.row(20, 248, 295)
 async def test_an_event_cancels_matching_runs_of_its_environment(sdk, url, env):
     @function(id="f", triggers=GO, cancel_on=[{"event": "stop", "match": "data.id"}])
     async def patient(ctx):
@@ -354,7 +340,6 @@ def test_paths_lead_into_the_input(text, path):
     assert path_into("key", text) == path
 
 
-@pytest.mark.row(19, 252)
 @pytest.mark.parametrize(
     ("fields", "status", "words"),
     [

@@ -59,7 +59,6 @@ def paused(http, *steps):
     return job["run_id"]
 
 
-@pytest.mark.row(126, 127, 128, 129, 136)
 async def test_a_worker_stops_at_its_next_step_and_replays_with_the_injected_output(sdk):
     began, go_on, stopped, ran = asyncio.Event(), asyncio.Event(), asyncio.Event(), []
 
@@ -122,7 +121,6 @@ async def test_a_worker_stops_at_its_next_step_and_replays_with_the_injected_out
     assert (await sdk.steps(run))[0]["originalOutput"] == {"cents": 100}
 
 
-@pytest.mark.row(127, 128, 129)
 async def test_a_run_without_attempts_goes_on_with_an_output_for_its_failed_step(sdk, http):
     def down():
         raise ConnectionError("down")
@@ -148,7 +146,6 @@ async def test_a_run_without_attempts_goes_on_with_an_output_for_its_failed_step
     ]
 
 
-@pytest.mark.row(130)
 @pytest.mark.parametrize(
     ("behavior", "status"), [("hold", "waiting_for_capacity"), ("release", "waiting")]
 )
@@ -161,7 +158,6 @@ async def test_a_paused_run_holds_its_slot_or_releases_it(sdk, http, behavior, s
     assert (await sdk.run(second))["status"] == status
 
 
-@pytest.mark.row(128)
 def test_injections_at_once_each_get_the_output_that_they_replace(http):
     run = paused(http, "a")
 
@@ -182,7 +178,6 @@ def test_injections_at_once_each_get_the_output_that_they_replace(http):
     assert "PatchStep" in inject(0, 400)["message"]
 
 
-@pytest.mark.row(124, 131, 132, 133, 136, 137)
 async def test_state_and_outputs_before_and_after_a_patch(sdk, http):
     def refuse():
         raise NonRetryableError("no card")
@@ -250,7 +245,6 @@ async def test_state_and_outputs_before_and_after_a_patch(sdk, http):
     assert "did not exist at that time" in early["message"]
 
 
-@pytest.mark.row(121, 131, 134)
 async def test_steps_that_a_retry_has_dropped_stay_in_the_history(sdk, http):
     ran = []
 
@@ -285,7 +279,6 @@ async def test_steps_that_a_retry_has_dropped_stay_in_the_history(sdk, http):
     assert (then["status"], base64.b64decode(then["steps"][0]["output"])) == ("failed", b"1")
 
 
-@pytest.mark.row(134, 136)
 def test_a_trail_has_filters_and_pages(http, env):
     run = worked(http, *"abc", status="failed")["run_id"]
     body = {"step_id": f"{run}:b:0", "output": "x" * 100_000, "reason": "\x01" * 5000}
@@ -314,7 +307,6 @@ def test_a_trail_has_filters_and_pages(http, env):
     trail(http, run, 404)
 
 
-@pytest.mark.row(134)
 def test_the_audit_of_an_environment_goes_through_all_runs(http, client, monkeypatch):
     runs = [worked(http, "a", name=name)["run_id"] for name in "fgfgf"]
     whole = client.audit_list()
@@ -343,7 +335,6 @@ def test_the_audit_of_an_environment_goes_through_all_runs(http, client, monkeyp
     assert settings.keys() == ironflow.models.AuditSettingsResponse.__annotations__.keys()
 
 
-@pytest.mark.row(135)
 async def test_a_history_is_kept_as_long_as_its_run(http, client, endpoint, env):
     for name, days in ("30d", 30), ("forever", 0):
         run = worked(http, name=name, recordingRetention=name)["run_id"]

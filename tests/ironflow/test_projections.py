@@ -108,7 +108,6 @@ def frames(parts):
             data = data[size:]
 
 
-@pytest.mark.row(90, 153, 154, 156, 158, 160, 163, 164, 165)
 async def test_a_managed_projection_has_earlier_and_later_events_once(sdk):
     await emit(sdk, 1, 2, 3)
     await emit(sdk, 99, name="user.created")
@@ -123,7 +122,6 @@ async def test_a_managed_projection_has_earlier_and_later_events_once(sdk):
     assert (info.events, info.last_event_seq > status.last_event_seq) == (["order.*"], True)
 
 
-@pytest.mark.row(162)
 async def test_the_runner_polls_where_it_cannot_stream(sdk, monkeypatch):
     async def refuse(*_):
         raise ApiError("unimplemented", "as a proxy without streams would say")
@@ -133,7 +131,6 @@ async def test_the_runner_polls_where_it_cannot_stream(sdk, monkeypatch):
         assert await state_after(sdk, await emit(sdk, 1, 2, 3)) == [1, 2, 3]
 
 
-@pytest.mark.row(159)
 async def test_each_partition_has_its_state(sdk, client):
     async with sdk.worker(projections=[total(partition_key="$.data.who")]):
         for n, who in enumerate(["ada", 7, "a/b", "ada", None, 7.0]):
@@ -144,7 +141,6 @@ async def test_each_partition_has_its_state(sdk, client):
     assert listed == {"partitions": ["__global__", "a/b"], "returned": 2}
 
 
-@pytest.mark.row(155, 157)
 async def test_an_external_projection_gets_a_failed_event_again(sdk):
     seen = []
 
@@ -159,7 +155,6 @@ async def test_an_external_projection_gets_a_failed_event_again(sdk):
     assert seen == [1, 2, 2, 3]
 
 
-@pytest.mark.row(166)
 async def test_a_rebuild_applies_all_events_to_a_fresh_state(sdk, http):
     projections = sdk.rpc.projections
     async with sdk.worker(projections=[total()]), sdk.worker(projections=[total()]):
@@ -250,7 +245,6 @@ def test_a_repeated_save_does_nothing_and_a_different_one_ends_the_lease(http):
     assert runner.state("ada") == {"seen": [1]}
 
 
-@pytest.mark.row(161)
 def test_a_runner_without_a_lease_saves_its_partitions_in_any_order(http):
     runner = Plain(http, partitionKey="$.data.who")
     runner.emit(1, who="ada")

@@ -125,7 +125,6 @@ def story(told):
     return [double, order, trip]
 
 
-@pytest.mark.row(13, 64, 74, 76, 296)
 @pytest.mark.parametrize("mode", ["pushed", "polled"])
 async def test_an_endpoint_and_a_worker_give_the_same_results(shop, mode):
     told = []
@@ -141,8 +140,6 @@ async def test_an_endpoint_and_a_worker_give_the_same_results(shop, mode):
     assert told == ["reserve", "charge", "charge", "flight", "hotel", "undo hotel", "undo flight"]
 
 
-@pytest.mark.row(67, 77, 267)
-@pytest.mark.row(254)
 async def test_a_missing_or_wrong_key_names_the_remedy(shop, monkeypatch):
     monkeypatch.setenv("IRONFLOW_SIGNING_KEY", KEY)
     async with shop.pushed([echo(retry=ONCE)]):
@@ -155,7 +152,6 @@ async def test_a_missing_or_wrong_key_names_the_remedy(shop, monkeypatch):
         assert await (await shop.emit("echo", {"a": 1})).result(PATIENCE_S) == {"a": 1}
 
 
-@pytest.mark.row(67, 74)
 async def test_one_header_satisfies_both_sdks(shop):
     calls = []
 
@@ -174,14 +170,12 @@ async def test_one_header_satisfies_both_sdks(shop):
     assert json.loads(body).items() >= expected.items()
 
 
-@pytest.mark.row(66, 77)
 async def test_a_function_that_the_endpoint_lacks_fails_with_its_name(shop):
     async with shop.pushed([echo(retry=ONCE)], serve([], **shop.place)):
         error = await error_of(await shop.emit("echo"))
     assert "404 (FUNCTION_NOT_FOUND: function not found: echo)" in error
 
 
-@pytest.mark.row(68, 70, 71, 72, 73)
 async def test_a_mounted_endpoint_takes_webhooks_and_upcasts(shop, env):
     results = asyncio.Queue()
 
@@ -224,7 +218,6 @@ async def test_a_call_without_a_timeout_has_that_of_the_dialect(shop, monkeypatc
         assert "did not answer within 0.05 s" in await error_of(await shop.emit("echo"))
 
 
-@pytest.mark.row(13, 76)
 async def test_the_endpoint_goes_with_the_mode_or_the_function(shop):
     gateway, app = shop.flo.runs._gateway, App()
     app.function(name="echo")(lambda: None)

@@ -9,7 +9,6 @@ from tests.ironflow.kit import Poller, call, plain, request
 GO = [{"event": "go"}]
 
 
-@pytest.mark.row(106, 108)
 async def test_a_key_makes_one_event_by_every_way_to_emit(sdk, http):
     call(http, "RegisterFunction", id="f", triggers=GO)
     given = {"event": "go", "idempotency_key": "k"}
@@ -41,7 +40,6 @@ def test_a_wrong_event_is_refused(http, fields, status, words):
     assert words in call(http, "Trigger", status, **{"event": "go"} | fields)["message"]
 
 
-@pytest.mark.row(109, 110, 261, 262)
 async def test_a_call_waits_for_the_end_of_its_runs(sdk, http):
     @function(id="f", triggers=GO, cancel_on=[{"event": "stop", "match": "data.do"}])
     async def moody(ctx):
@@ -92,7 +90,6 @@ async def test_an_invocation_with_a_key_is_one_run(sdk, http):
     assert "function not found" in call(http, "InvokeFunction", 404, functionId="g")["message"]
 
 
-@pytest.mark.row(116, 117, 119, 256)
 async def test_a_run_is_read_and_cancelled(sdk, http):
     call(http, "RegisterFunction", id="f", triggers=GO)
     sent = await sdk.emit("go", {"a": "b"})
@@ -111,7 +108,6 @@ async def test_a_run_is_read_and_cancelled(sdk, http):
         assert call(http, "GetRun", 404, id=unknown)["code"] == "not_found"
 
 
-@pytest.mark.row(118)
 async def test_pages_of_runs_miss_and_repeat_none_while_new_ones_come(sdk, http):
     for name in "abc":
         call(http, "RegisterFunction", id=name, triggers=GO)
@@ -150,7 +146,6 @@ async def test_pages_of_runs_miss_and_repeat_none_while_new_ones_come(sdk, http)
     assert call(http, "Info")["functionCount"] == 3
 
 
-@pytest.mark.row(120, 121, 122, 123, 124)
 async def test_a_failed_run_is_retried_patched_and_resumed(sdk, http):
     ran = []
 
@@ -197,7 +192,6 @@ async def test_a_failed_run_is_retried_patched_and_resumed(sdk, http):
         assert (await sdk.output(run), ran) == (["A", "b", {"x": "y"}], [])
 
 
-@pytest.mark.row(124)
 async def test_a_patch_opens_no_wait_twice_and_may_end_one(sdk, http):
     @function(id="f", triggers=GO)
     async def waiter(ctx):

@@ -32,7 +32,6 @@ def posted(http, schema, **fields):
     return http.post(SCHEMAS, json={"event_name": "a", "version": 1, "schema_json": text} | fields)
 
 
-@pytest.mark.row(231, 232, 233, 234)
 def test_the_sdk_keeps_versions(rpc):
     def get(name, version=0):
         return schemas.get(v1.GetSchemaRequest(event_name=name, version=version))
@@ -59,7 +58,6 @@ def test_the_sdk_keeps_versions(rpc):
         get("ord")
 
 
-@pytest.mark.row(231, 232, 233, 234, 235)
 def test_the_routes_of_javascript(http, env):
     with ThreadPoolExecutor(3) as pool:
         answers = list(pool.map(lambda _: posted(http, ORDER, event_name="a/b"), range(3)))
@@ -75,7 +73,6 @@ def test_the_routes_of_javascript(http, env):
     assert deletions == [400, 400, 204, 404]
 
 
-@pytest.mark.row(235)
 def test_an_upcast_is_tried(rpc):
     def tried(first, last):
         fields = {"event_name": "a", "from_version": first, "to_version": last, "data": {"n": 1}}
@@ -176,7 +173,6 @@ async def test_the_limits_of_an_environment_and_of_a_report(sdk, endpoint, env, 
         assert await traffic.versions_of(gateway, {"a"}, gateway.now_ms() + 1000) == ({}, False)
 
 
-@pytest.mark.row(89, 225, 226, 227, 228, 229, 230)
 async def test_a_worker_lifts_each_version_to_the_newest(sdk):
     upcasters = UpcasterRegistry()
     upcasters.register("go", 2, 3, lambda data: {"cents": 100 * data["euros"]})

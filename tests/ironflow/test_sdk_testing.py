@@ -16,7 +16,6 @@ async def ship(ctx):
     return await ctx.step.invoke("label", [ctx.event.data, price, paid.data])
 
 
-@pytest.mark.row(278, 279, 280, 281, 282, 283, 284, 285, 286, 287, 288, 289)
 async def test_the_test_client_of_the_sdk_needs_no_server(monkeypatch):
     monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("it has connected"))
     client = TestClient([ship])

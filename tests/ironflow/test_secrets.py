@@ -3,8 +3,6 @@
 import json
 import time
 
-import pytest
-
 import flo.sync
 from flo.functions._secrets import reveal
 from flo.functions._topics import TOPICS
@@ -18,7 +16,6 @@ async def revealed(endpoint, env, *names):
         return await reveal(own.secrets._gateway, names)
 
 
-@pytest.mark.row(194)
 async def test_the_sdk_manages_secrets_and_sees_no_value(client, endpoint, env):
     here = {"x_ironflow_environment_id": env}
     made = client.secrets_create({"name": "A", "value": "hidden 1", "description": "why"}, **here)
@@ -60,7 +57,6 @@ def test_wrong_calls_are_refused_and_repeat_no_value(http):
     ]
 
 
-@pytest.mark.row(195)
 def test_each_change_is_announced_once_without_the_value(http, endpoint, env):
     http.post(SECRETS, json={"name": "A", "value": "hidden"})
     http.put(f"{SECRETS}/A", json={"value": "hidden too"})

@@ -17,7 +17,6 @@ from tests.ironflow.sql_kit import ADD, TABLE, add, ask, create, rows, status
 from tests.ironflow.stores_kit import until
 
 
-@pytest.mark.row(167, 168)
 def test_the_sdk_creates_a_table_from_entities_and_queries_it(rpc):
     def append(issue, name, **data):
         fields = {"entity_id": issue, "entity_type": "issue", "expected_version": -1}
@@ -60,7 +59,6 @@ def test_the_sdk_creates_a_table_from_entities_and_queries_it(rpc):
     assert [each.to_python() for each in found.rows[0].typed_values] == ["i4", None, "open"]
 
 
-@pytest.mark.row(167, 168)
 def test_values_keep_their_types_and_the_time_is_that_of_the_event(http):
     columns = {
         "whole TEXT": (":data.whole", "7", "7"),

@@ -7,7 +7,6 @@ import sys
 from contextlib import ExitStack, closing, contextmanager
 
 import httpx
-import pytest
 
 from flo.engine.ironflow.sql import follower
 from tests.ironflow.conftest import TIMEOUT_S, running_node
@@ -32,7 +31,6 @@ def files_in(directory):
     return sorted((directory / "engine" / "sql").glob("*"))
 
 
-@pytest.mark.row(167, 168)
 def test_all_nodes_give_the_same_rows_whichever_gets_a_change(three):
     with ExitStack() as stack:
         one, two, last = nodes = [stack.enter_context(client_of(url)) for url in three[1].values()]

@@ -13,7 +13,6 @@ from tests.ironflow.kit import QUICK
 GO = [{"event": "go"}]
 
 
-@pytest.mark.row(32, 34, 36, 37, 54, 55, 290)
 async def test_steps_run_once_and_the_code_between_them_again(sdk):
     ran, begun = [], []
 
@@ -32,7 +31,6 @@ async def test_steps_run_once_and_the_code_between_them_again(sdk):
     assert ids == [r":a\:b\\:0", r":a\:b\\:1", r":na\:p:0", ":date:0"]
 
 
-@pytest.mark.row(17, 33, 250, 251)
 @pytest.mark.parametrize("own", [None, "20ms"])
 async def test_a_step_times_out(sdk, own):
     default = "1h" if own else "20ms"
@@ -49,7 +47,6 @@ async def test_a_step_times_out(sdk, own):
     )
 
 
-@pytest.mark.row(38, 39)
 async def test_a_wait_ends_with_the_first_later_event_that_matches(sdk):
     @function(id="f", triggers=GO)
     async def waiter(ctx):
@@ -73,7 +70,6 @@ async def test_a_wait_ends_with_the_first_later_event_that_matches(sdk):
     assert output == [right.event_id, "paid", {"order": 7, "when": "now"}, {"m": "x"}, "right"]
 
 
-@pytest.mark.row(40, 122)
 async def test_a_wait_that_times_out_fails_the_run_and_can_be_resumed(sdk):
     timeouts = ["1h", "10ms"]
 
@@ -104,7 +100,6 @@ async def test_a_wait_that_could_never_end_fails_the_run_at_once(sdk):
     assert [each["status"] for each in await sdk.steps(run["id"])] == ["completed"]
 
 
-@pytest.mark.row(41, 42, 45, 46)
 async def test_branches_have_their_own_steps_and_sleeps(sdk):
     ran = []
 
@@ -122,7 +117,6 @@ async def test_branches_have_their_own_steps_and_sleeps(sdk):
     assert sorted(ran) == [1, 2, 3, 4, 5]
 
 
-@pytest.mark.row(43, 44)
 @pytest.mark.parametrize(("on_error", "last"), [("fail_fast", 1), ("collect", 2)])
 async def test_a_failing_branch(sdk, on_error, last):
     ran = []
@@ -146,7 +140,6 @@ async def test_a_failing_branch(sdk, on_error, last):
     assert run.get("output") == (["0", "bad", "2"] if on_error == "collect" else None)
 
 
-@pytest.mark.row(48, 49, 50, 51, 52, 255, 293)
 async def test_invoke_and_publish_have_their_effect_once(sdk):
     children = []
 
@@ -194,7 +187,6 @@ async def test_invoke_and_publish_have_their_effect_once(sdk):
     assert (stats.message_count, stats.last_seq) == (1, sequence)
 
 
-@pytest.mark.row(47, 56, 57, 59, 60, 61, 62, 63)
 @pytest.mark.parametrize(("error", "attempts"), [(NonRetryableError, 1), (OSError, 3)])
 async def test_a_terminal_failure_compensates_in_reverse(sdk, error, attempts):
     ran = []

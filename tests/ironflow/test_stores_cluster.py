@@ -38,7 +38,6 @@ async def leader_of(nodes, env, home):
             return leader
 
 
-@pytest.mark.row(294)
 async def test_writers_at_all_nodes_and_a_watch_through_a_change_of_leader(three, env):
     nodes, urls = three
     clients = {n: BoundClient(url, env) for n, url in urls.items()}

@@ -38,7 +38,6 @@ def streaming(monkeypatch):
     monkeypatch.setattr(seats, "TICK_S", 0.1)
 
 
-@pytest.mark.row(86, 94, 296)
 @pytest.mark.parametrize(
     ("scenario", "arguments"),
     [
@@ -139,7 +138,6 @@ async def announced(endpoint, env, count):
     return [(each["name"], each["data"]["transport"]) for each in found]
 
 
-@pytest.mark.row(86, 94)
 async def test_it_is_listed_keeps_to_its_seats_and_is_drained(sdk, client, endpoint, env):
     inside, gate = [], asyncio.Event()
     client.secrets_create({"name": "A", "value": "hidden"}, x_ironflow_environment_id=env)
@@ -227,7 +225,6 @@ async def test_a_refused_job_comes_again_and_so_does_one_that_a_heartbeat_lacks(
     assert (await sdk.run(run))["output"] == "new"
 
 
-@pytest.mark.row(95)
 async def test_after_a_lost_stream_an_end_counts_and_steps_behind_a_gap_do_not(sdk, connect):
     async with connect() as stream:
         await sdk.start("go")
@@ -313,7 +310,6 @@ async def test_a_wrong_message_or_silence_ends_the_stream(connect, monkeypatch):
         assert "no heartbeat" in (await stream.get("error"))["message"]
 
 
-@pytest.mark.row(95)
 async def test_no_stored_step_runs_again_when_the_engine_is_killed(tmp_path):
     ran, gate = [], asyncio.Event()
 

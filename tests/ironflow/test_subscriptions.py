@@ -40,7 +40,6 @@ def emit(http, name, data=None):
     return call(http, "Emit", event=name, data=data or {})["eventId"]
 
 
-@pytest.mark.row(197, 200, 201, 202, 203, 216)
 def test_one_connection_carries_several_subscriptions(line, http, rpc, url, env):
     one, rest = line.subscribe("order.*"), line.subscribe("events:order.eu.>")
     topic = line.subscribe("topic:order.*")
@@ -67,7 +66,6 @@ def test_one_connection_carries_several_subscriptions(line, http, rpc, url, env)
     assert line.data(2) == [1, 2]
 
 
-@pytest.mark.row(198, 205)
 def test_a_reconnect_keeps_the_id_and_resumes_at_a_sequence(rpc, url, env):
     sent = [publish(rpc, "a", n) for n in range(3)]
     with line_to(url, env) as line:
@@ -83,7 +81,6 @@ def test_a_reconnect_keeps_the_id_and_resumes_at_a_sequence(rpc, url, env):
             assert line.data(1) == [2]
 
 
-@pytest.mark.row(204)
 def test_replays_beside_a_writer_have_no_hole_and_no_double(rpc, url, env):
     def follow(_):
         with line_to(url, env) as line:
@@ -104,7 +101,6 @@ def test_replays_beside_a_writer_have_no_hole_and_no_double(rpc, url, env):
             assert seen == list(range(int(seen[0]), 100))
 
 
-@pytest.mark.row(206)
 def test_a_filter_chooses_also_what_is_replayed(line, http, rpc):
     for total in (500, 300, 1, "text", 2):
         emit(http, "order.placed", {"total": total})
@@ -120,7 +116,6 @@ def test_a_filter_chooses_also_what_is_replayed(line, http, rpc):
     assert [each.data.to_python()["total"] for each in found] == [500, 300, 101]
 
 
-@pytest.mark.row(152)
 def test_appends_have_topics_of_their_entity(line, http, rpc):
     emit(http, "placed", {"entity": {"id": "o.1", "type": "order"}})
     rpc.streams.append_event(appending("o2", "placed"))
@@ -141,7 +136,6 @@ def test_appends_have_topics_of_their_entity(line, http, rpc):
     }
 
 
-@pytest.mark.row(213, 214, 215)
 def test_system_topics(line, http):
     line.subscribe("system.function.f.>")
     call(http, "RegisterFunction", id="f", triggers=[{"event": "go"}], preferredMode="pull")
@@ -196,7 +190,6 @@ async def test_a_partition_that_is_down_joins_in_later(flo, endpoint, env, monke
             pass
 
 
-@pytest.mark.row(208, 209, 210)
 def test_manual_acks_without_a_group(line, rpc, monkeypatch):
     monkeypatch.setattr(groups, "WAIT_MS_DEFAULT", 1000 * TIMEOUT_S)
     monkeypatch.setattr(groups, "INFLIGHT_DEFAULT", 3)
@@ -230,7 +223,6 @@ def test_an_ack_counts_for_one_of_two_subscriptions(line, rpc, monkeypatch):
     assert line.next() == one
 
 
-@pytest.mark.row(212)
 def test_mistakes_are_told_and_the_connection_goes_on(line, monkeypatch):
     for text, pattern, options in [
         ("only be last", "a.>.b", {}),

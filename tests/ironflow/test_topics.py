@@ -50,7 +50,6 @@ def ids(messages):
     return [(each.event_id, each.sequence) for each in messages]
 
 
-@pytest.mark.row(111)
 def test_a_message_goes_to_subscribers_and_is_no_event(rpc, http, endpoint, env):
     sent = [publish(rpc, "order.paid", {"n": 1}), publish(rpc, "order.sent", [1, "é"], "key")]
     plain = http.post(PUBLISH, json={"topic": "order.lost", "data": "text"}).json()
@@ -63,7 +62,6 @@ def test_a_message_goes_to_subscribers_and_is_no_event(rpc, http, endpoint, env)
     assert [(each["stream"], each["max_age_ms"]) for each in streams] == [("@topics", 604_800_000)]
 
 
-@pytest.mark.row(112, 293)
 def test_a_key_publishes_once_for_each_topic(rpc):
     with ThreadPoolExecutor(4) as pool:
         answers = list(pool.map(lambda n: publish(rpc, "a", n, "key"), range(4)))
@@ -75,7 +73,6 @@ def test_a_key_publishes_once_for_each_topic(rpc):
     assert (counts(rpc), other.duplicate) == ([("a", 1), ("b", 1)], False)
 
 
-@pytest.mark.row(113, 114)
 def test_counts_follow_new_messages_and_retention(rpc, endpoint, env, monkeypatch):
     monkeypatch.setattr(topic_counts, "SPAN_RECORDS", 2)
     assert counts(rpc) == []
@@ -93,7 +90,6 @@ def test_counts_follow_new_messages_and_retention(rpc, endpoint, env, monkeypatc
     assert (stats(rpc, "a").first_seq, stats(rpc, "c").message_count) == (sent[3].sequence, 0)
 
 
-@pytest.mark.row(113, 114)
 def test_subscribers_are_counted_with_what_they_have_not_got(rpc, monkeypatch):
     sent = [publish(rpc, topic) for topic in ("a.x", "a.x", "b", "a.x")]
     # Its first position is then the only one that a subscriber tells.
@@ -174,7 +170,6 @@ def test_the_sdk_decodes_data_up_to_the_documented_depth(rpc, http):
         first(rpc, "topic:deep.60", 1, replay=1)
 
 
-@pytest.mark.row(248)
 def test_environments_have_their_own_topics_and_keys(rpc, url, env):
     publish(rpc, "a", 1, "key")
     with IronflowRPC(url, timeout=TIMEOUT_S, environment=env + "-other") as other:
@@ -184,7 +179,6 @@ def test_environments_have_their_own_topics_and_keys(rpc, url, env):
         assert ids(first(other, "topic:>", 1, start_after_sequence=0)) == ids([own])
 
 
-@pytest.mark.row(112, 115)
 def test_bad_messages_are_refused(http):
     reserved = ("events:a", "system.a", "entity:a", "public.a", "topic:a")
     for text, request in [

@@ -20,7 +20,6 @@ def seen(events):
     return [(each.key, each.value, each.revision) for each in events]
 
 
-@pytest.mark.row(248)
 @pytest.mark.parametrize("history", [1, 3])
 async def test_a_watch_has_the_present_values_and_then_every_change(client, url, env, history):
     other = BoundClient(url, env + "-other")
@@ -100,7 +99,6 @@ async def test_watches_share_a_feed_and_skip_foreign_records(client, endpoint, e
         assert seen(await take(staying, 1)) == [("k", b"1", revision)]
 
 
-@pytest.mark.row(190)
 async def test_a_config_watch_follows_one_document(client):
     client.config_create("app2", {})
     first = client.config_create("app", {"a": 1})["revision"]

@@ -29,7 +29,6 @@ from tests.ironflow.webhooks_kit import PLAIN, SECRET, Hook, call, events_in, in
 FORM = {"content-type": "application/x-www-form-urlencoded"}
 
 
-@pytest.mark.row(222, 223, 224)
 def test_the_sdk_manages_sources(rpc, http):
     hooks, fields = rpc.webhooks, {"verify_config": kit.STRIPE, "metadata": {"team": "pay"}}
     given = request(v1.CreateWebhookSourceRequest, name="a", event_prefix="stripe", **fields)
@@ -58,7 +57,6 @@ def test_the_sdk_manages_sources(rpc, http):
     assert [each["id"] for each in call(http, "ListWebhookSources")["sources"]] == [made.id]
 
 
-@pytest.mark.row(222)
 async def test_a_post_starts_the_functions_whose_filters_hold(sdk, http):
     @function(id="f", triggers=[{"event": "p.paid", "expression": "data.cents > 5"}])
     async def paid(ctx):
@@ -97,7 +95,6 @@ def test_the_styles_of_providers(http, endpoint, env, config, sign, name):
     assert hook.log("external_id", "signature_key", status="accepted") == [("d1", "current")]
 
 
-@pytest.mark.row(224)
 def test_rotations_and_what_the_log_says_of_them(http):
     hook = Hook(http, **PLAIN)
     assert hook.call("RotateWebhookSecret", verify_secret="new")["verify_secret_prev_set"]
@@ -352,7 +349,6 @@ def test_random_headers_and_bodies_never_verify_or_raise():
         assert " " not in scheme.type_of(post)
 
 
-@pytest.mark.row(72, 217, 218, 219, 220, 221)
 async def test_a_webhook_of_the_sdks_handler(url, endpoint, env):
     async def verify(post):
         if post.headers.get("x-sig") != in_hex(post.body.decode()):

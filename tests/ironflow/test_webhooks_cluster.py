@@ -24,7 +24,6 @@ def client_of(url, env):
     return httpx.Client(base_url=url, headers={ENVIRONMENT_HEADER: env}, **options)
 
 
-@pytest.mark.row(221, 222)
 def test_a_provider_that_repeats_makes_one_event_through_kills(tmp_path, env):
     answered = []
 

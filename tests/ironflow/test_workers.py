@@ -32,7 +32,6 @@ def names_of(http, job):
     return [each["stepId"].split(":")[1] for each in found]
 
 
-@pytest.mark.row(81, 82, 85, 86, 87, 88, 92, 93, 103)
 async def test_a_worker_is_listed_keeps_to_its_seats_and_drains(sdk, client, endpoint, env):
     inside, most, gate = set(), [], asyncio.Event()
 
@@ -68,7 +67,6 @@ async def test_a_worker_is_listed_keeps_to_its_seats_and_drains(sdk, client, end
     assert (max(most), len(most)) == (2, 6)
 
 
-@pytest.mark.row(89)
 async def test_upcasters_get_the_version_of_the_event(sdk):
     upcasters = UpcasterRegistry()
     upcasters.register("go", 1, 2, lambda data: {"new": data["old"]})
@@ -101,7 +99,6 @@ def test_a_poll_without_a_wait_gets_what_is_ready(http, poller):
     assert len(answer.json()["jobs"]) == 2
 
 
-@pytest.mark.row(58, 83, 95, 292)
 def test_a_silent_worker_loses_its_job_and_the_next_gets_its_steps(http, poller, monkeypatch):
     first = poller.job()
     steps = [done(first, "a", 1), done(first, "compensate:a")]
@@ -127,7 +124,6 @@ def test_a_silent_worker_loses_its_job_and_the_next_gets_its_steps(http, poller,
     assert call(http, "GetRun", id=first["run_id"])["outputValue"] == "new"
 
 
-@pytest.mark.row(290, 293)
 @pytest.mark.parametrize("seed", range(3))
 def test_reports_that_are_repeated_and_overlap_store_each_step_once(http, poller, seed):
     """The SDK sends steps again, and more of them, when it has had no answer."""
@@ -214,7 +210,6 @@ async def test_a_lease_fits_the_heartbeats(beats, lease_s):
     assert feed.lease_ms == 1000 * lease_s
 
 
-@pytest.mark.row(119)
 def test_the_worker_of_a_cancelled_run_hears_of_it(http, poller):
     job = poller.job()
     call(http, "CancelRun", id=job["run_id"])

@@ -12,7 +12,6 @@ from tests.integration.functions import doomed_saga
 from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, seen
 
 
-@pytest.mark.row(57, 58)
 async def test_a_rollback_goes_on_where_its_worker_was_killed(node, client, tmp_path):
     effects = tmp_path / "effects"
     run = await client.start(doomed_saga.trip, str(effects))

@@ -81,7 +81,6 @@ def keys_leave(directory, *, left):
     return eventually("former keys leave the file", have_left)
 
 
-@pytest.mark.row(194, 196)
 async def test_no_value_is_on_a_disk_and_two_changes_lose_none(started, tmp_path, caplog):
     caplog.set_level(logging.DEBUG)
     async with started(count=3, secret=A) as clients:

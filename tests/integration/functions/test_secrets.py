@@ -14,7 +14,6 @@ from flo.functions._secrets import reveal
 from tests.integration.functions.kit import PATIENCE_S
 
 
-@pytest.mark.row(16, 191)
 async def test_each_task_reads_the_declared_secrets_anew(node, client, app):
     seen = []
 
@@ -40,7 +39,6 @@ async def test_each_task_reads_the_declared_secrets_anew(node, client, app):
     assert (seen[0], seen[-1]) == ({"A": "first"}, {"A": "second"})
 
 
-@pytest.mark.row(31, 192, 193)
 def test_the_mapping_names_what_is_wrong_and_shows_no_value(app):
     @app.function(secrets=["A", "UNSET"], attempts=1)
     async def read(ctx: Context, name: str) -> list:

@@ -39,7 +39,6 @@ def agency():
     return Agency()
 
 
-@pytest.mark.row(47, 56, 57, 60, 61, 63)
 def test_undos_run_in_reverse_and_the_run_fails_with_its_error(agency):
     @App().function
     async def trip(ctx: Context, parts: list[str]) -> None:
@@ -55,7 +54,6 @@ def test_undos_run_in_reverse_and_the_run_fails_with_its_error(agency):
     assert ended.compensations == ["cancel", "cancel"]
 
 
-@pytest.mark.row(59)
 @pytest.mark.parametrize("attempts", [1, 2, 3])
 @pytest.mark.parametrize("sleeps", [False, True])
 def test_only_the_last_attempt_rolls_back(agency, attempts, sleeps):
@@ -88,7 +86,6 @@ def test_a_caught_failure_undoes_nothing(agency):
     assert agency.log == ["+flight"]
 
 
-@pytest.mark.row(62)
 def test_a_failing_undo_has_its_own_attempts_and_the_rest_still_run(agency, caplog):
     def broken():
         agency.log.append("try")

@@ -37,7 +37,6 @@ async def ship(ctx: Context, order: int) -> Parcel:
 SCANS = [("scanned", "a"), ("scanned", "b")]
 
 
-@pytest.mark.row(278, 279, 280, 282, 284, 285, 286, 288, 289)
 def test_a_record_has_the_steps_in_order():
     mails = []
     calls = {taxed: lambda amount: 2 * amount, "mail": mails.append}
@@ -55,7 +54,6 @@ def test_a_record_has_the_steps_in_order():
         ended.output_of("pack")
 
 
-@pytest.mark.row(284, 285, 287)
 async def test_a_record_of_a_failed_run_has_its_error_and_undos():
     undone = []
     ended = await record(ship, 7, steps={price: 5, print: undone.append})
@@ -64,7 +62,6 @@ async def test_a_record_of_a_failed_run_has_its_error_and_undos():
     assert (ended.compensations, undone) == (["print"], ["refund"])
 
 
-@pytest.mark.row(281)
 def test_a_call_by_name_needs_a_mock():
     @App().function
     async def caller(ctx: Context) -> int:
