@@ -20,6 +20,7 @@ ROOT = Path(__file__).parents[2]
 COMMIT = "5df20b33356324895dd9b36efe207b498bbcf47b"
 BEFORE_RUNS = "42237c4d4787e929fd71502b44a48222fdd58b80"
 BEFORE_MEMBERS = "3af10cbe81c5737d238818c907957013fea2f596"
+RELEASE_0_12 = "bd2eafb440cffacb80f888b6ab9a8f5b18b9b933"
 _PATIENCE_S = 60
 
 
@@ -111,6 +112,12 @@ def before_runs(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Old
 def before_members(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
     """0.11.0, the last release whose nodes are fixed."""
     return _shared(BEFORE_MEMBERS, tmp_path_factory, worker_id)
+
+
+@pytest.fixture(scope="session")
+def release_0_12(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
+    """0.12.0."""
+    return _shared(RELEASE_0_12, tmp_path_factory, worker_id)
 
 
 def _shared(commit: str, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> OldRelease:
