@@ -80,8 +80,9 @@ class Successor(Protocol):
 
 
 def address_of(transport: asyncio.Transport, end: str = "peername") -> str:
-    name = cast("tuple[object, ...] | None", transport.get_extra_info(end))
-    return f"{name[0]}:{name[1]}" if name else "unknown"
+    # The name of a Unix socket, such as the engine's, is a string. A reset socket has None.
+    name: object = transport.get_extra_info(end)
+    return f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unknown"
 
 
 def enter(gate: Gate, transport: asyncio.Transport, on_withdrawn: Callable[[], None]) -> Caller:

@@ -93,8 +93,8 @@ class Link(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # Both asyncio and uvloop set TCP_NODELAY on every connection.
         self._transport = cast("asyncio.Transport", transport)
-        peer = cast("tuple[object, ...] | None", transport.get_extra_info("peername"))
-        self.host = str(peer[0]) if peer else ""
+        peer: object = transport.get_extra_info("peername")
+        self.host = str(peer[0]) if isinstance(peer, tuple) else ""
         objection = self._events.link_opened(self)
         if objection is not None:
             self.drop(objection)
