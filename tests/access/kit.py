@@ -94,9 +94,3 @@ def has_new_votes(node):
         return False
     known = parts._topology.configurations
     return all(each.group.members.own in known[at].voters for at, each in parts.groups.items())
-
-
-async def until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)

@@ -9,9 +9,9 @@ import pytest
 from cluster import Node, NodeConfig, StartError, TlsConfig, certificates
 from cluster.certificates import LOOK_S, SETTLE_S, Certificates
 from tests.access.certificates import Authority, serial_of, write
-from tests.access.kit import until
 from tests.access.tls_kit import answer_to, resp, served
 from tests.integration.monitor.watched import SetClock
+from tests.support.waiting import until
 
 DAY_S = 86_400
 

@@ -17,7 +17,8 @@ from flo.cli.settings import Settings
 from flo.wire.access_messages import AuditPage, AuditRead, AuditRow, Auth, KeyRemove, KeysChanged
 from flo.wire.messages import Done
 from tests.access.certificates import Authority
-from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running
+from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeCluster
 
 

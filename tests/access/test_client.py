@@ -15,7 +15,8 @@ from flo import _pool_node as pool_node
 from flo.jobs import create_runner, define_jobs, flo_driver, job
 from flo.wire import messages as wire
 from flo.wire.access_messages import Auth, KeyCreate, KeyList, KeyPage, KeyRow
-from tests.access.kit import PATIENCE_S, ROOT_KEY, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, running
+from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeCluster, Lose, Park
 
 PATIENT = {"timeout_ms": PATIENCE_S * 1000}

@@ -7,7 +7,8 @@ import pytest
 from flo import FloClient, FloError, RetryPolicy, ValidationError
 from flo._connection import TcpConnector
 from tests.access.certificates import Authority
-from tests.access.kit import PATIENCE_S, ROOT_KEY, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, running
+from tests.support.waiting import until
 
 PATIENT = {"timeout_ms": PATIENCE_S * 1000}
 

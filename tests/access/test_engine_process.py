@@ -24,8 +24,9 @@ from flo import FloClient
 from flo._keys import digest_of
 from flo.wire.access_messages import KEYS_MAX, READ
 from tests.access.certificates import Authority, serial_of
-from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running
 from tests.integration.kit import eventually
+from tests.support.waiting import until
 
 REVIEW = """
 kind: Workflow

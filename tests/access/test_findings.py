@@ -20,10 +20,11 @@ from flo._keys import new_key
 from flo.cli import main
 from flo.wire.messages import KvGet
 from tests.access.certificates import Authority, write
-from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running
 from tests.access.tls_kit import plain_address, served
 from tests.integration.monitor.watched import Scrape, SetClock
 from tests.support.prerequisites import require, require_program
+from tests.support.waiting import until
 
 OUTER = "192.0.2.1:9000"
 """Tests listen on loopback, and make a node believe that it listens here."""

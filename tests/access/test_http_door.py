@@ -23,9 +23,10 @@ from flo.wire.run_terms import Next, StepKind, StepStatus
 from flo.wire.status import Status
 from flo.wire.stream_messages import StreamRead
 from flo.wire.subscriptions import Subscribe
-from tests.access.kit import PATIENCE_S, ROOT_KEY, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.access.web import bearer, http_client, rest_of, sent
 from tests.client_port.test_websocket import Socket
+from tests.support.waiting import until
 from tests.web.support import ok, refused
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -19,7 +19,7 @@ from flo.wire import access_messages as wire
 from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running
 from tests.access.test_ironflow_keys import HEALTH, closed, fresh, name_of  # noqa: F401
 from tests.ironflow.conftest import no_discovery  # noqa: F401
-from tests.ironflow.test_port import until
+from tests.support.waiting import until_sync
 
 # ruff: noqa: F811
 KEYS = "/api/v1/apikeys"
@@ -123,7 +123,7 @@ def test_mistakes_make_no_key_and_repeat_none(closed):
         assert closed.gate.table.version == before
 
         short = client.post(KEYS, json={"name": "k" * 64, "expires_in": "1ms"}).json()
-        until(lambda: closed.status(HEALTH, short["key"]) != 200)
+        until_sync(lambda: closed.status(HEALTH, short["key"]) != 200)
         assert "has expired" in client.post(f"{KEYS}/{short['id']}/rotate").json()["error"]
 
 
@@ -155,7 +155,7 @@ def test_a_key_of_one_environment_sees_only_that(closed):
         admin.environments_delete(own)
     admin.environments_delete(other)
     admin.projects_delete(projects[1])
-    until(lambda: len(deeds(closed, boss)) == 8)
+    until_sync(lambda: len(deeds(closed, boss)) == 8)
     assert [each[2:] for each in deeds(closed, boss)[-2:]] == [
         ("environment_delete", other, ""),
         ("project_delete", "", projects[1]),

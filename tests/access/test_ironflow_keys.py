@@ -31,7 +31,7 @@ from flo.wire.messages import CallContext
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET
 from tests.ironflow.conftest import no_discovery, running_node  # noqa: F401
 from tests.ironflow.kit import Poller, call
-from tests.ironflow.test_port import until
+from tests.support.waiting import until_sync
 
 CALLS = [catalog.call_of(route) for route in ROUTES]
 GUARDED = [each for each in CALLS if each not in needs.PUBLIC]
@@ -74,7 +74,7 @@ class Closed:
 
     def change(self, body):
         """On a stalled host the first answer may come before the engine has confirmed."""
-        until(lambda: self.ask(body) == wire.KeysChanged(True))
+        until_sync(lambda: self.ask(body) == wire.KeysChanged(True))
 
     def http(self, key=None, env=None):
         options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
@@ -230,7 +230,7 @@ def test_calls_that_wait_end_when_their_key_is_withdrawn(closed):
         for name in ("idle", "slow"):
             call(client, "RegisterFunction", id=name, triggers=[{"event": name}])
         Poller(client, "idle", name="x")
-        until(lambda: closed.under_way() == 0)
+        until_sync(lambda: closed.under_way() == 0)
         waits = {"event": "slow", "timeoutMs": 3_600_000}
         with (
             closed.sent("IronflowService/TriggerSync", key, body=waits) as sync,
@@ -239,7 +239,7 @@ def test_calls_that_wait_end_when_their_key_is_withdrawn(closed):
             closed.watch(f"/api/v1/config/c/watch?token={kept}") as stays,
             closed.sent("GET /api/v1/workers/x/jobs", key, query="?wait=25") as poll,
         ):
-            until(lambda: closed.under_way() == 5 or select([poll.sock], [], [], 0)[0])
+            until_sync(lambda: closed.under_way() == 5 or select([poll.sock], [], [], 0)[0])
             closed.remove(key)
             call(client, "Trigger", event="idle")
             client.post("/api/v1/config/c", json={"a": 1}).raise_for_status()
@@ -276,16 +276,16 @@ def test_the_node_learns_of_uses_refusals_and_deleted_buckets(closed):
         found = closed.ask(wire.AuditRead()).records
         return [each[1:-1] for each in found if each.who == name_of(key)]
 
-    until(records)
+    until_sync(records)
     assert records() == [(name_of(key), HOST, "ironflow", 1, "bucket_delete", env, "b")]
-    until(lambda: closed.gate.refused > refused)
+    until_sync(lambda: closed.gate.refused > refused)
     access = closed.served.node._core._parts.access
 
     def was_used():
         access._tell_at = 0.0  # The node looks at its own gate only every few seconds.
         return digest_of(key.encode()) in access.used_ms
 
-    until(was_used)
+    until_sync(was_used)
 
 
 def test_any_host_is_served_but_no_foreign_page(closed):
@@ -305,7 +305,7 @@ async def test_the_sdk_works_with_its_api_key(closed):
 
     worker = Worker(functions=[greet], server_url=closed.url, api_key=key)
     serving = asyncio.create_task(worker.start())
-    await asyncio.to_thread(until, lambda: worker.state == "connected")
+    await asyncio.to_thread(until_sync, lambda: worker.state == "connected")
     async with ironflow.AsyncIronflowRPC(closed.url, api_key=key, timeout=PATIENCE_S) as rpc:
         (result,) = (await rpc.runs.trigger_sync(v1.TriggerSyncRequest(event="go"))).results
         assert result.status == v1.RunStatus.COMPLETED

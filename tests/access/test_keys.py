@@ -20,8 +20,9 @@ from flo._keys import digest_of, new_key
 from flo.wire import access_messages as wire
 from flo.wire.messages import CallContext
 from flo.wire.status import Reason
-from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, has_new_votes, running, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, has_new_votes, running
 from tests.support.builds import interpreted_only
+from tests.support.waiting import until
 
 SOON = Limits(takeover_wait_s=0.1)
 PATIENT = CallContext(deadline_ms=PATIENCE_S * 1000)

@@ -19,7 +19,7 @@ from cluster.peers.packing import pack_message
 from cluster.peers.timers import ManualTimers
 from cluster.peers.tls import Tls, TlsError
 from cluster.peers.troubles import UNPROVEN_LINES_MAX
-from tests.access.kit import until
+from tests.support.waiting import until
 from tests.unit.peers.kit import (
     NOWHERE,
     PATIENCE_S,

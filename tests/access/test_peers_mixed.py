@@ -12,10 +12,11 @@ import pytest
 from cluster.levels import ACCESS
 from flo import FloClient
 from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
-from tests.access.kit import PATIENCE_S, Nodes, until
+from tests.access.kit import PATIENCE_S, Nodes
 from tests.integration.kit import ask
 from tests.integration.monitor.watched import Scrape
 from tests.support.old_release import _shared
+from tests.support.waiting import until
 
 BEFORE_TLS = "08904ca157e3a20748853aeaf5179207424b3a95"
 SECRET = BOM_UTF8 + b"a" * 32 + b"\r\n" + b"b" * 32

@@ -19,7 +19,8 @@ from cluster.peers.secret import load_secret
 from flo import FloClient
 from flo._keys import secret_lines
 from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
-from tests.access.kit import PATIENCE_S, has_new_votes, running, until
+from tests.access.kit import PATIENCE_S, has_new_votes, running
+from tests.support.waiting import until
 
 A, B = b"a" * 32, b"b" * 32
 STEPS = (A + b"\n" + B, B + b"\n" + A, B)

@@ -16,8 +16,9 @@ from cluster.testing import HOST
 from flo import DequeueOptions, FloClient, FloError
 from flo.wire.client import ClientConnection
 from flo.wire.queue_messages import QueueDequeue
-from tests.access.kit import PATIENCE_S, ROOT_KEY, until
+from tests.access.kit import PATIENCE_S, ROOT_KEY
 from tests.access.tls_kit import answer_to, connected, on_both_loops, resp, served
+from tests.support.waiting import until
 
 GET = b"GET /v1/kv/%s HTTP/1.1\r\nhost: localhost\r\n%s\r\n"
 LAST = b"connection: close\r\n"

@@ -27,7 +27,7 @@ from flo._backup.source import Source
 from flo._backup.target import Target
 from flo._endpoints import parse_endpoints
 from flo.cli import connecting, main
-from tests.access.kit import until
+from tests.support.waiting import until
 
 PATIENCE_MS = 60_000
 DAY_MS = 86_400_000

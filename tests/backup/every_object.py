@@ -14,9 +14,10 @@ from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from flo import App, Context, FloClient, StreamGroupCreateOptions, WorkflowStartOptions
 from flo.cli import main
 from flo.wire.status import Ran, Reason, Refusal
-from tests.access.kit import running, until
+from tests.access.kit import running
 from tests.integration.kit import eventually
 from tests.releases.kept import HERE
+from tests.support.waiting import until
 
 RELEASE = runpy.run_path(str(HERE / "0.8.0" / "write.py"))
 SHOP, TICKING, SPARE = "shop", "ticking", "spare"

@@ -16,10 +16,11 @@ from flo._backup.sets import choose, entries_of
 from flo._caller import Caller
 from flo.wire.backup_messages import CutDigest, CutMake, LogRead, SnapshotRead, SnapshotTake
 from tests.access.certificates import Authority
-from tests.access.kit import ROOT_KEY, SECRET, until
+from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import checked, cluster_of, flo, has, once, some, tapped
 from tests.releases.kept import HERE, HeldClock, Kept, running
 from tests.support.old_release import MixedCluster
+from tests.support.waiting import until
 
 VALUES = some("key")
 

@@ -16,8 +16,8 @@ from flo._backup.target import Target
 from flo._display import moment, now_ms
 from flo.wire.backup_messages import RECORD_HEAD
 from flo.wire.crc import crc32
-from tests.access.kit import until
 from tests.backup.client_kit import checked, cluster_of, flo, following
+from tests.support.waiting import until
 
 IN_SNAPSHOT, IN_LOG = b"a value in the snapshot", b"a value in the log"
 

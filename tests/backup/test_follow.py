@@ -21,7 +21,7 @@ from flo.cli.backup import shared
 from flo.cli.progress import Progress
 from flo.exceptions import InternalServerError, UnauthorizedError
 from flo.wire.backup_messages import BackupNote, SnapshotRead, SnapshotTake
-from tests.access.kit import ROOT_KEY, SECRET, until
+from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import (
     DAY_MS,
     PATIENCE_MS,
@@ -32,6 +32,7 @@ from tests.backup.client_kit import (
     some,
     tapped,
 )
+from tests.support.waiting import until
 
 
 @pytest.fixture

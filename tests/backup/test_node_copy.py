@@ -24,7 +24,7 @@ from flo.wire.messages import KvIncr
 from flo.wire.routing import partition_of
 from flo.wire.run_messages import Commit
 from flo.wire.run_ops import SYSTEM_COMMIT
-from tests.access.kit import SECRET, running, until
+from tests.access.kit import SECRET, running
 from tests.backup.restore_kit import (
     APART,
     client_of,
@@ -38,6 +38,7 @@ from tests.backup.restore_kit import (
     restored,
 )
 from tests.integration.nodes_here import all_level, check_written, nodes_here, write
+from tests.support.waiting import until
 
 NS = b"default"
 COUNTERS = [

@@ -20,7 +20,7 @@ from flo.wire.routing import partition_of
 from flo.wire.run_ids import new_id
 from flo.wire.run_terms import Next
 from flo.wire.status import Reason, Refusal
-from tests.access.kit import PATIENCE_S, running, until
+from tests.access.kit import PATIENCE_S, running
 from tests.backup.restore_kit import (
     APART,
     back_up,
@@ -34,6 +34,7 @@ from tests.backup.restore_kit import (
     refusal,
     restored,
 )
+from tests.support.waiting import until
 
 NS = b"default"
 RUNS = [new_id(1, 0, number) for number in range(2)]

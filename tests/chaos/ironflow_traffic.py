@@ -18,6 +18,7 @@ from tests.chaos.ironflow_app import PAID, PLACED, TOPIC, WAITS
 from tests.chaos.ironflow_ledger import Ledger
 from tests.histories.ironflow import MODES, Order, Run, Swap
 from tests.ironflow.kit import ENDS, plain, request
+from tests.support import waiting
 
 PATIENCE_S = 240.0
 """Twice the longest lease, which a job gets from an engine that has not seen two heartbeats."""
@@ -28,10 +29,7 @@ _OUTAGES = ("unavailable", "deadline_exceeded", "canceled", "resource_exhausted"
 
 
 async def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline, f"did not happen: {what}"
-        await asyncio.sleep(0.05)
+    await waiting.until(condition, what, timeout_s=PATIENCE_S, pause_s=0.05)
 
 
 class Calls:

@@ -23,7 +23,8 @@ from bench.local_cluster import LocalCluster
 from flo import FloClient
 from flo.cli import main
 from tests.access.certificates import Authority
-from tests.access.kit import ROOT_KEY, running, until
+from tests.access.kit import ROOT_KEY, running
+from tests.support.waiting import until
 
 # The test starts the nodes, so that they stay its children; it reaps one only when asked to start
 # it, and so no other process can have an id from these files.

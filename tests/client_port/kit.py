@@ -13,6 +13,7 @@ from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
 from flo.wire.payload import join_payload
 from flo.wire.stream import READ_V1
 from flo.wire.subscriptions import WEBSOCKET_OPS
+from tests.support.waiting import until
 
 PATIENCE_S = 60
 HANDSHAKE = {
@@ -45,12 +46,6 @@ async def one_node(directory, **settings):
 
 def gateway_of(node):
     return node._core._gateway
-
-
-async def until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
 
 
 async def until_blocked(node, count=1):

@@ -8,7 +8,8 @@ import pytest
 from cluster import HttpConfig, Limits
 from cluster.doors.http import connection, server
 from flo import FloClient
-from tests.client_port.kit import gateway_of, one_node, raw, request, until, until_blocked
+from tests.client_port.kit import gateway_of, one_node, raw, request, until_blocked
+from tests.support.waiting import until
 
 CHUNKED = {"Transfer-Encoding": "chunked"}
 MIB = 1 << 20

@@ -23,9 +23,9 @@ from tests.client_port.kit import (
     one_node,
     raw,
     request,
-    until,
     until_blocked,
 )
+from tests.support.waiting import until
 
 NS = b"default"
 TAIL = StreamRead(NS, b"events", tail=True)

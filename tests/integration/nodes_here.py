@@ -4,7 +4,7 @@ are needed all the time."""
 import asyncio
 import json
 import shutil
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,6 +17,7 @@ from cluster.testing import HeldPorts
 from flo import FloClient
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import eventually
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from cluster.errors import NodeFailedError
@@ -180,13 +181,6 @@ async def check_written(nodes: NodesHere, count: int, *, tag: str = "key", keys:
             assert int(written) % keys == number
 
 
-async def until(what: str, condition: Callable[[], object]) -> None:
-    async def holds() -> bool:
-        return bool(condition())
-
-    await eventually(what, holds)
-
-
 async def plan_reached(nodes: NodesHere) -> None:
     """All running nodes agree on plan and voters, and have their planned replicas."""
 
@@ -208,7 +202,7 @@ async def plan_reached(nodes: NodesHere) -> None:
                 return False
         return True
 
-    await until("the plan is reached", is_reached)
+    await until(is_reached, "the plan is reached")
 
 
 async def all_level(nodes: NodesHere) -> None:

@@ -21,7 +21,8 @@ from flo.wire.access_messages import AuditRead
 from flo.wire.engine_messages import SystemChange, SystemCommit
 from flo.wire.messages import CallContext
 from flo.wire.status import Reason, Refusal
-from tests.access.kit import PATIENCE_S, SECRET, until
+from tests.access.kit import PATIENCE_S, SECRET
+from tests.support.waiting import until
 
 PARTITIONS = 4
 CONTEXT = CallContext(deadline_ms=PATIENCE_S * 1000)

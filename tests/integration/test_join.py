@@ -26,10 +26,10 @@ from tests.integration.nodes_here import (
     check_written,
     nodes_here,
     plan_reached,
-    until,
     write,
 )
 from tests.support.builds import interpreted_only
+from tests.support.waiting import until
 from tests.unit.peers.kit import Recorder, network
 
 SECRET = b"s" * 32
@@ -70,17 +70,17 @@ async def test_one_node_grows_to_three_and_each_restarts_or_loses_its_disk(tmp_p
             assert (config.node_id, config.partition_count) == (node, PARTITIONS)
             assert config.replication == 3
         moved = ("c", nodes.peers[7])
-        await until("node 3 has moved", lambda: document(nodes).nodes[3][1:3] == moved)
+        await until(lambda: document(nodes).nodes[3][1:3] == moved, "node 3 has moved")
 
         await nodes.lose_disk(2)
-        await until("node 2 is missed", lambda: not nodes.running[1]._network.connected(2))
+        await until(lambda: not nodes.running[1]._network.connected(2), "node 2 is missed")
         await nodes.start(2, join=nodes.peers[1])
         assert nodes.running[2].config.node_id == 2, "it has the address of that member"
         await plan_reached(nodes)
 
         await nodes.lose_disk(1)
         await nodes.start(1)
-        await until("node 1 gives way", lambda: not nodes.running[1]._data.directory.is_founder)
+        await until(lambda: not nodes.running[1]._data.directory.is_founder, "node 1 gives way")
         await plan_reached(nodes)
         await all_level(nodes)
         await check_written(nodes, 20)
@@ -109,7 +109,7 @@ async def test_a_removed_node_never_counts_again(tmp_path):
         await nodes.stop(3)
         await change(nodes, partial(changes.remove, node_id=3))
         await until(
-            "it is removed", lambda: all(document(nodes, n).is_removed(3) for n in (1, 2, 4))
+            lambda: all(document(nodes, n).is_removed(3) for n in (1, 2, 4)), "it is removed"
         )
         assert 3 not in nodes.running[1]._network._dialers._tasks
 
@@ -151,9 +151,9 @@ async def test_a_join_waits_for_a_majority(tmp_path, caplog):
     async with nodes_here(tmp_path, 1) as nodes:
         await nodes.stop(1)
         joining = asyncio.create_task(nodes.start(4))
-        await until("it tells why it waits", lambda: "cannot connect" in caplog.text)
+        await until(lambda: "cannot connect" in caplog.text, "it tells why it waits")
         await nodes.start(1)
-        await until("it lacks a majority", lambda: "has to run on node 2" in caplog.text)
+        await until(lambda: "has to run on node 2" in caplog.text, "it lacks a majority")
         await nodes.start(2, 3)
         await asyncio.wait_for(joining, 60)
         assert nodes.running[4].config.node_id == 4
@@ -192,7 +192,7 @@ async def test_a_join_waits_while_the_first_node_cannot_store_it(tmp_path, monke
         with monkeypatch.context() as patch:
             patch.setattr(DataDirectory, "store_document", fail)
             joining = asyncio.create_task(nodes.start(2))
-            await until("it tells why it waits", lambda: "cannot store its members" in caplog.text)
+            await until(lambda: "cannot store its members" in caplog.text, "it tells why it waits")
         await asyncio.wait_for(joining, 60)
         await plan_reached(nodes)
 
@@ -200,7 +200,7 @@ async def test_a_join_waits_while_the_first_node_cannot_store_it(tmp_path, monke
 async def test_mistakes_are_named_and_add_no_member(tmp_path):
     async with nodes_here(tmp_path, founders=1) as nodes:
         await nodes.start(2)
-        await until("node 2 is linked", lambda: nodes.running[1]._network.connected(2))
+        await until(lambda: nodes.running[1]._network.connected(2), "node 2 is linked")
         first, port = nodes.peers[1], nodes.config(3).peer_listen.port
         for settings, complaint in [
             ({"secret": SECRET}, "it has another cluster secret"),
@@ -258,11 +258,11 @@ async def test_a_node_without_an_id_can_only_ask_to_join(tmp_path):
 async def test_an_address_that_a_node_has_told_survives_a_restart(tmp_path):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 1)
-        await until("level 14", lambda: nodes.running[1]._data.directory.level >= 14)
+        await until(lambda: nodes.running[1]._data.directory.level >= 14, "level 14")
         await nodes.stop(2, 3)
         moved = nodes._members.replace(nodes.peers[3], nodes.peers[7])
         await nodes.start(3, members=moved, peer_listen=nodes.peers[7])
-        await until("it is stored", (nodes.data_dir(1) / "addresses.json").exists)
+        await until((nodes.data_dir(1) / "addresses.json").exists, "it is stored")
         await nodes.stop(1, 3)
         await nodes.start(1)
         assert nodes.peers[7] in map(str, nodes.running[1]._parts._topology.addresses_of(3))

@@ -14,16 +14,16 @@ from tests.integration.nodes_here import (
     check_written,
     nodes_here,
     plan_reached,
-    until,
     write,
 )
+from tests.support.waiting import until
 
 ENOUGH = 3 * LOG_BYTES_MAX // VALUE_BYTES
 
 
 async def repaired(nodes: NodesHere, node: int) -> None:
     directory = nodes.running[node]._data.directory
-    await until(f"node {node} gives up its founding replicas", lambda: not directory.is_founder)
+    await until(lambda: not directory.is_founder, f"node {node} gives up its founding replicas")
     await plan_reached(nodes)
 
 
@@ -77,7 +77,7 @@ async def test_repair_goes_on_after_a_restart(tmp_path: Path) -> None:
         await nodes.stop(1)
         await nodes.start(3)
         await until(
-            "node 3 knows of its loss", lambda: not nodes.running[3]._data.directory.is_founder
+            lambda: not nodes.running[3]._data.directory.is_founder, "node 3 knows of its loss"
         )
         await nodes.stop(3)
         await nodes.start(3)
@@ -109,7 +109,7 @@ async def test_the_former_directory_is_kept_out_while_its_successor_runs(
         await repaired(nodes, 3)
         await write(nodes, 50, tag="after")
         await nodes.start(7, data_dir=former, node_id=3, members=nodes._members)
-        await until("it is refused", lambda: "node 3 is running with another data" in caplog.text)
+        await until(lambda: "node 3 is running with another data" in caplog.text, "it is refused")
         assert not nodes.running[7]._network.connected(1)
         await nodes.stop(7)
         # Without the successor it gets the id back, and votes only after leaders have added it.

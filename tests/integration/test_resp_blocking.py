@@ -17,6 +17,7 @@ from flo.wire.resp import decode_reply
 from tests.access.wires import resp
 from tests.integration.kit import eventually
 from tests.resp.connection import TIMEOUT_S, Connection, words
+from tests.support.waiting import until_sync
 
 
 class Client(Connection):
@@ -48,7 +49,7 @@ class Nodes:
         self.call = self.at[self.leader]
         self.call("FLUSHDB")
         for each in self.at.values():
-            until(lambda each=each: each.count("blocked_clients") == 0)
+            until_sync(lambda each=each: each.count("blocked_clients") == 0)
 
     def connect(self, node):
         return self._stack.enter_context(closing(Client(self.cluster.client_ports[node])))
@@ -59,7 +60,7 @@ class Nodes:
         client, other = self.connect(node), self.at[node]
         before = other.count("blocked_clients")
         client.start(*lines)
-        until(lambda: other.count("blocked_clients") > before)
+        until_sync(lambda: other.count("blocked_clients") > before)
         for _ in range(2):  # The first follows the opening of its session, the second its call.
             other("INCR barrier")
         return client
@@ -73,13 +74,6 @@ class Nodes:
         finally:
             for node in self.followers:
                 self.cluster.processes[node].send_signal(signal.SIGCONT)
-
-
-def until(condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
 
 
 @pytest.fixture(scope="module")
@@ -174,7 +168,7 @@ def test_an_element_passes_a_chain_of_moves(nodes):
 def test_a_client_that_is_gone_takes_nothing_and_runs_nothing(nodes, leave):
     gone, staying = nodes.block("BLPOP a 0", "SET ran 1"), nodes.block("BLPOP a 0")
     leave(gone)
-    until(lambda: nodes.at[nodes.followers[0]].count("blocked_clients") == 1)
+    until_sync(lambda: nodes.at[nodes.followers[0]].count("blocked_clients") == 1)
     nodes.call("RPUSH a x y")
     assert staying.reply() == [b"a", b"x"]
     assert nodes.call("MULTI", "LRANGE a 0 -1", "GET ran", "EXEC") == [[b"y"], None]
@@ -187,8 +181,8 @@ def test_a_client_that_leaves_behind_a_long_pipeline_takes_nothing(nodes, leave)
     gone.start(*[f"SET ran {'x' * 1000}"] * 100)
     leave(gone)
     nodes.call("RPUSH a x")
-    until(lambda: nodes.at[nodes.followers[0]].count("blocked_clients") == 0)
-    until(lambda: nodes.call("MULTI", "LRANGE a 0 -1", "GET ran", "EXEC") == [[b"x"], None])
+    until_sync(lambda: nodes.at[nodes.followers[0]].count("blocked_clients") == 0)
+    until_sync(lambda: nodes.call("MULTI", "LRANGE a 0 -1", "GET ran", "EXEC") == [[b"x"], None])
 
 
 def test_a_client_that_leaves_during_the_commit_takes_nothing(nodes):
@@ -198,9 +192,9 @@ def test_a_client_that_leaves_during_the_commit_takes_nothing(nodes):
         pusher.start("RPUSH a x y")
         connected = [nodes.call.count("connected_clients") for _ in range(3)][-1]
         waiter.reset()
-        until(lambda: nodes.call.count("connected_clients") < connected)
+        until_sync(lambda: nodes.call.count("connected_clients") < connected)
     assert pusher.reply() == 2
-    until(lambda: nodes.call("LRANGE a 0 -1") == [b"x", b"y"])
+    until_sync(lambda: nodes.call("LRANGE a 0 -1") == [b"x", b"y"])
 
 
 def test_a_killed_leader_loses_and_doubles_nothing(own_nodes):

@@ -23,12 +23,6 @@ SUBSCRIBE = "/ironflow.v1.PubSubService/Subscribe"
 SHOP = "https://shop.example"
 
 
-async def until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
-
-
 class Door:
     """Each of its handlers does what the word in its request says."""
 

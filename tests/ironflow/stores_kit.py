@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from base64 import b64decode
 from contextlib import contextmanager
 
@@ -24,13 +23,6 @@ def refused(status, text=None):
     with pytest.raises(IronflowError, match=text) as caught:
         yield
     assert caught.value.status_code == status
-
-
-def until(holds):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 async def take(watch, count):

@@ -14,7 +14,8 @@ from flo.engine.ironflow.sharing import Sharing
 from flo.functions import _system
 from flo.functions._wildcards import Pattern
 from tests.ironflow.conftest import BoundClient
-from tests.ironflow.stores_kit import BUCKETS, exported, refused, until, value_of, with_flo
+from tests.ironflow.stores_kit import BUCKETS, exported, refused, value_of, with_flo
+from tests.support.waiting import until_sync
 
 
 def put(client, key, value, **conditions):
@@ -154,10 +155,10 @@ def test_a_key_expires_after_its_last_write_and_frees_its_bytes(client, http):
     time.sleep(0.3)
     written = time.monotonic()
     put(client, "k", 123456789)
-    until(lambda: http.get(f"{BUCKETS}/b/keys/k").status_code == 404)
+    until_sync(lambda: http.get(f"{BUCKETS}/b/keys/k").status_code == 404)
     assert time.monotonic() - written > 0.9
     assert (keys(client), client.kv_get_buckets("b")["bytes"]) == ([], 0)
-    until(lambda: http.put(f"{BUCKETS}/b/keys/n", content=b"123456789").status_code == 200)
+    until_sync(lambda: http.put(f"{BUCKETS}/b/keys/n", content=b"123456789").status_code == 200)
 
 
 def test_limits_of_values_and_bytes(client):
@@ -207,7 +208,7 @@ def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     with monkeypatch.context() as patch:
         patch.setattr(_system, "commit", stopping)
         client.kv_delete_buckets("b")
-        until(lambda: len(pieces) > 1)
+        until_sync(lambda: len(pieces) > 1)
     assert set(pieces) == {5}
     assert len(rows_of_lives(endpoint, env)) == 7
     assert client.kv_list_buckets()["buckets"] == []
@@ -219,7 +220,7 @@ def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     with monkeypatch.context() as patch:
         patch.setattr(Sharing, "is_due", lambda *_: True)  # As in a new engine.
         assert keys(client) == ["old5"]
-    until(lambda: len(rows_of_lives(endpoint, env)) == 2)
+    until_sync(lambda: len(rows_of_lives(endpoint, env)) == 2)
     assert value_of(client.kv_get_buckets_keys("b", "old5")) == "new"
 
 
@@ -230,7 +231,7 @@ def test_nothing_stays_of_a_deleted_bucket_once_its_feed_has_aged(client, endpoi
     everything = StreamTrimOptions(before=StreamID(1 << 60, 0))
     with_flo(endpoint, env, lambda flo: flo.stream.trim("@bucket/b", everything))
     client.kv_delete_buckets("b")
-    until(lambda: all(each.get("expires_at_ms") for each in exported(endpoint, env)))
+    until_sync(lambda: all(each.get("expires_at_ms") for each in exported(endpoint, env)))
 
 
 def test_command_dedup(client):

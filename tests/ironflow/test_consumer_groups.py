@@ -18,11 +18,12 @@ from tests.access.kit import SECRET
 from tests.access.test_ironflow_keys import Closed
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
 from tests.ironflow.kit import request
-from tests.ironflow.stores_kit import exported, until, with_flo
+from tests.ironflow.stores_kit import exported, with_flo
 from tests.ironflow.subscriptions_kit import line_to
 from tests.ironflow.test_stores_cluster import leader_of, three  # noqa: F401
 from tests.ironflow.test_subscriptions import announced
 from tests.ironflow.test_topics import publish, subscribe
+from tests.support.waiting import until_sync
 
 LONG_MS = 3_600_000
 MANUAL = {"ack_mode": "ACK_MODE_MANUAL", "redeliver_delay_ms": LONG_MS}
@@ -142,7 +143,7 @@ def test_members_that_create_a_group_at_once_share_its_events(rpc, url, endpoint
             one.ack(each)
         two.socket.close()
         assert sorted(one.data(3)) == sorted(each["data"] for each in twos)
-    until(lambda: get(rpc).member_count == 0)
+    until_sync(lambda: get(rpc).member_count == 0)
 
 
 def test_ack_nak_and_term(rpc, anywhere):
@@ -184,7 +185,9 @@ def test_an_event_comes_again_after_the_ack_wait_and_ends_as_a_dead_letter(rpc, 
     fill(rpc, 1)
     with join(rpc) as events:
         assert list(map(seen, islice(events, 3))) == [(0, 1), (0, 2), (0, 3)]
-        until(lambda: with_flo(endpoint, env, lambda flo: flo.stream.read("@topics.dlq")).records)
+        until_sync(
+            lambda: with_flo(endpoint, env, lambda flo: flo.stream.read("@topics.dlq")).records
+        )
 
 
 def test_a_group_passes_what_it_does_not_want_and_keeps_its_position(rpc, endpoint, env):
@@ -194,7 +197,7 @@ def test_a_group_passes_what_it_does_not_want_and_keeps_its_position(rpc, endpoi
     fill(rpc, 3)
     with subscribe(rpc, "topic:a", consumer_group="g") as events:
         assert list(map(seen, islice(events, 2))) == [(0, 1), (2, 1)]
-    until(lambda: get(rpc).member_count == 0)
+    until_sync(lambda: get(rpc).member_count == 0)
     publish(rpc, "a", 3)
     with join(rpc) as events:
         assert seen(next(events)) == (3, 1)
@@ -215,7 +218,7 @@ def test_members_follow_a_pause_a_new_pattern_and_a_deletion(rpc, url, endpoint,
         delete(rpc)
         told = {"type": "subscription_error", "subscriptionId": joined, "code": "not_found"}
         assert line.next().items() >= (told | {"retrying": False}).items()
-    until(lambda: not with_flo(endpoint, env, lambda flo: flo.stream.groups("@topics")))
+    until_sync(lambda: not with_flo(endpoint, env, lambda flo: flo.stream.groups("@topics")))
 
 
 def test_runs_are_announced_for_as_long_as_a_group_wants_them(rpc, url, endpoint, env):
@@ -234,7 +237,7 @@ def test_an_import_brings_a_group_with_its_position(rpc, endpoint, env, tmp_path
     fill(rpc, 2)
     with join(rpc) as events:
         ack(rpc, next(events))
-    until(lambda: get(rpc).member_count == 0)
+    until_sync(lambda: get(rpc).member_count == 0)
     documents = exported(endpoint, env)
     with running_node(tmp_path, partition_count=3) as other:
         with_flo(other.endpoint, env, lambda flo: flo.import_objects(documents, source="old"))

@@ -16,7 +16,8 @@ from flo.engine.ironflow.calls import ApiError
 from flo.engine.ironflow.connect import frame
 from flo.wire.access_messages import ADMIN, READ, WRITE
 from flo.wire.status import Ran
-from tests.ironflow.door import PATIENCE_S, SHOP, SUBSCRIBE, SYNC, Door, keys, opened, until
+from tests.ironflow.door import PATIENCE_S, SHOP, SUBSCRIBE, SYNC, Door, keys, opened
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -21,7 +21,8 @@ from flo.engine.ironflow.calls import Duplex, Reply, Rest
 from flo.engine.ironflow.connect import frame
 from flo.wire.access_messages import ADMIN, READ
 from tests.access.certificates import Authority
-from tests.ironflow.door import PATIENCE_S, SUBSCRIBE, SYNC, Door, keys, opened, until
+from tests.ironflow.door import PATIENCE_S, SUBSCRIBE, SYNC, Door, keys, opened
+from tests.support.waiting import until
 
 BOTH_WAYS = "/ironflow.v1.WorkerService/Connect"
 FRAMED = {"content-type": "application/connect+json"}

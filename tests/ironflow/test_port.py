@@ -5,7 +5,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 
 import httpx
 import pytest
@@ -17,18 +16,12 @@ from cluster.testing import HOST, PORTS, HeldPorts
 from flo.cli.up import ports
 from tests.integration.engine.test_process import children_of
 from tests.ironflow.conftest import TIMEOUT_S, running_node
+from tests.support.waiting import until_sync
 
 
 def health(url, **options):
     options = {"timeout": TIMEOUT_S, "trust_env": False, "verify": False, **options}
     return httpx.get(f"{url}/health", **options).status_code
-
-
-def until(condition):
-    end = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.01)
 
 
 @pytest.mark.parametrize(
@@ -64,7 +57,7 @@ def test_a_node_runs_while_its_port_is_taken_and_frees_it_at_its_stop(tmp_path, 
         with running_node(tmp_path, ironflow_port=port, partition_count=1) as running:
             assert f"cannot listen for Ironflow's clients on {HOST}:{port}" in caplog.text
             other.close()
-            until(lambda: running.node._core._api.listener)
+            until_sync(lambda: running.node._core._api.listener)
             assert running.node._core.engine.running is None
             assert health(running.url) == 200
         assert ports.is_free(port)
@@ -80,10 +73,10 @@ def test_the_first_call_starts_an_engine_and_calls_wait_for_the_next(tmp_path):
         assert health(url) == 200
         (first,) = engines()
         os.kill(first, signal.SIGKILL)
-        until(lambda: first not in engines())
+        until_sync(lambda: first not in engines())
         assert health(url, headers={"host": "other.example"}) == 403
         cluster.kill(1)
-        until(lambda: ports.is_free(httpx.URL(url).port))
+        until_sync(lambda: ports.is_free(httpx.URL(url).port))
 
 
 def test_an_engine_without_clients_of_the_api_loads_none_of_it():

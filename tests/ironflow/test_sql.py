@@ -14,7 +14,7 @@ from flo.engine.ironflow.sql.statements import SqlError, clause_of, statements_o
 from flo.functions.event_types import Event
 from tests.ironflow.kit import call, request
 from tests.ironflow.sql_kit import ADD, TABLE, add, ask, create, rows, status
-from tests.ironflow.stores_kit import until
+from tests.support.waiting import until_sync
 
 
 def test_the_sdk_creates_a_table_from_entities_and_queries_it(rpc):
@@ -213,7 +213,7 @@ def test_an_event_that_fails_stops_the_projection_until_its_sql_is_corrected(
     assert reason in found["errorMessage"]
     create(http)
     assert rows(http) == {"a": 1, "now": 2, "b": 1}
-    until(lambda: status(http)["status"] == "active")
+    until_sync(lambda: status(http)["status"] == "active")
 
 
 @pytest.mark.parametrize(

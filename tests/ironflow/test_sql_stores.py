@@ -11,8 +11,8 @@ import httpx
 from flo.engine.ironflow.sql import follower
 from tests.ironflow.conftest import TIMEOUT_S, running_node
 from tests.ironflow.sql_kit import ADD, TABLE, add, ask, create, rows, status
-from tests.ironflow.stores_kit import until
 from tests.ironflow.test_stores_cluster import three
+from tests.support.waiting import until_sync
 
 __all__ = ["three"]
 
@@ -93,7 +93,7 @@ def test_files_go_when_their_projections_do(tmp_path, monkeypatch):
         with monkeypatch.context() as elsewhere:
             elsewhere.setattr("flo.engine.ironflow.sql.stores.Stores.forget", _unheard)
             ask(http, "UnregisterProjection", name="sums")
-        until(lambda: files_in(tmp_path) == [])
+        until_sync(lambda: files_in(tmp_path) == [])
         create(http)
     shutil.copy(path, path.with_stem("copy"))
     path.with_stem("garbage").write_bytes(b"no database" * 1000)
@@ -103,7 +103,7 @@ def test_files_go_when_their_projections_do(tmp_path, monkeypatch):
             elsewhere.setattr("flo.engine.ironflow.sql.stores.Stores.forget", _unheard)
             ask(http, "UnregisterProjection", name="sums")
         create(http, TABLE.replace("sums", "kept"), ADD.replace("sums", "kept"), name="kept")
-        until(lambda: len({each.stem for each in files_in(tmp_path)}) == 1)
+        until_sync(lambda: len({each.stem for each in files_in(tmp_path)}) == 1)
         assert not path.exists()
         assert rows(http, "kept") == {}
 

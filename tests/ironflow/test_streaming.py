@@ -26,8 +26,8 @@ from flo.functions._topics import TOPICS
 from tests.integration.engine.test_process import children_of
 from tests.integration.kit import PATIENCE_S, eventually
 from tests.ironflow import kit, test_steps
-from tests.ironflow.door import until
 from tests.ironflow.kit import Official, Poller, call
+from tests.support.waiting import until
 
 GO = [{"event": "go"}]
 

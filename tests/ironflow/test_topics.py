@@ -15,7 +15,8 @@ from flo.engine.ironflow import topic_counts
 from flo.functions._log import id_of, sequence_of
 from flo.wire.stream_messages import StreamId
 from tests.ironflow.conftest import TIMEOUT_S
-from tests.ironflow.stores_kit import exported, until, with_flo
+from tests.ironflow.stores_kit import exported, with_flo
+from tests.support.waiting import until_sync
 
 PUBLISH = "/ironflow.v1.PubSubService/Publish"
 
@@ -99,12 +100,12 @@ def test_subscribers_are_counted_with_what_they_have_not_got(rpc, monkeypatch):
         assert (stats(rpc, "a.x").consumer_count, stats(rpc, "a.x").lag) == (1, 2)
         topics = rpc.pubsub.list_topics(v1.ListTopicsRequest()).topics
         assert [each.consumer_count for each in topics] == [1, 0]
-    until(lambda: stats(rpc, "a.x").consumer_count == 0)
+    until_sync(lambda: stats(rpc, "a.x").consumer_count == 0)
 
     monkeypatch.setattr(topic_counts, "_PROGRESS_S", 0.02)
     with subscribe(rpc, "topic:a.*", replay=3) as events:
         next(events)
-        until(lambda: stats(rpc, "a.x").lag == 0)
+        until_sync(lambda: stats(rpc, "a.x").lag == 0)
         assert stats(rpc, "a.x").consumer_count == 1
 
 
@@ -120,7 +121,7 @@ def test_a_subscription_begins_where_it_is_told_and_goes_on(rpc):
     publish(rpc, "c")
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(first, rpc, "topic:c", 1)
-        until(lambda: stats(rpc, "c").consumer_count)
+        until_sync(lambda: stats(rpc, "c").consumer_count)
         new = publish(rpc, "c")
         assert ids(waiting.result()) == ids([new])
 

@@ -23,8 +23,9 @@ from tests.integration.kit import eventually
 from tests.ironflow import webhooks_kit as kit
 from tests.ironflow.conftest import ENVIRONMENT_HEADER
 from tests.ironflow.kit import request
-from tests.ironflow.stores_kit import exported, until
+from tests.ironflow.stores_kit import exported
 from tests.ironflow.webhooks_kit import PLAIN, SECRET, Hook, call, events_in, in_hex, refused
+from tests.support.waiting import until_sync
 
 FORM = {"content-type": "application/x-www-form-urlencoded"}
 
@@ -122,7 +123,7 @@ def test_rotations_and_what_the_log_says_of_them(http):
 def test_the_grace_ends_by_itself(http):
     hook = Hook(http, **PLAIN)
     hook.call("RotateWebhookSecret", verify_secret="new", grace_seconds=1)
-    until(lambda: not hook.call("GetWebhookSource")["verify_secret_prev_set"])
+    until_sync(lambda: not hook.call("GetWebhookSource")["verify_secret_prev_set"])
     assert [hook.signed(SECRET, "a"), hook.signed("new", "a")] == [401, 200]
 
 

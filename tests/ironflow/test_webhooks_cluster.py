@@ -13,8 +13,9 @@ from flo import FloClient, UnauthorizedError
 from flo.engine.ironflow.webhooks import sources
 from tests.integration.engine.test_process import children_of
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
-from tests.ironflow.stores_kit import exported, until, with_flo
+from tests.ironflow.stores_kit import exported, with_flo
 from tests.ironflow.webhooks_kit import PLAIN, SECRET, Hook, events_in
+from tests.support.waiting import until_sync
 
 DELIVERIES = 60
 
@@ -34,7 +35,7 @@ def test_a_provider_that_repeats_makes_one_event_through_kills(tmp_path, env):
             return False
 
     def deliver(delivery):
-        until(lambda: is_answered(delivery))
+        until_sync(lambda: is_answered(delivery))
         answered.append(delivery)
         if delivery == DELIVERIES // 3:
             os.kill(engine, signal.SIGKILL)
@@ -43,11 +44,11 @@ def test_a_provider_that_repeats_makes_one_event_through_kills(tmp_path, env):
             cluster.start(1)
 
     with LocalCluster(1, 2, tmp_path) as cluster, client_of(cluster.ironflow_urls[1], env) as http:
-        until(lambda: http.get("/ready").is_success)
+        until_sync(lambda: http.get("/ready").is_success)
         hook, (engine,) = Hook(http, **PLAIN), children_of(cluster.processes[1].pid)
         with ThreadPoolExecutor(6) as pool:
             list(pool.map(deliver, range(DELIVERIES)))
-        until(lambda: is_answered(0))
+        until_sync(lambda: is_answered(0))
         found = [each.data["id"] for each in events_in(cluster.endpoints, env)]
     assert sorted(found) == sorted(answered) == list(range(DELIVERIES))
 

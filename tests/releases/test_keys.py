@@ -6,8 +6,8 @@ import pytest
 
 from cluster.levels import ACCESS
 from flo import FloClient, UnauthorizedError
-from tests.access.kit import until
 from tests.releases.kept import HERE, HeldClock, Kept, running
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("release", ["0.1.0", "0.7.0"])

@@ -9,6 +9,7 @@ import pytest
 from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
 from tests.resp.connection import Connection, words
+from tests.support.waiting import until_sync
 
 NODES = (1, 2, 3)
 
@@ -42,8 +43,7 @@ def subscribed(client, line):
 
 def until(client, line, raw):
     """A busy machine can make a node late for a count."""
-    while client.call(line).raw != raw:
-        pass
+    until_sync(lambda: client.call(line).raw == raw, f"{line} answers {raw}")
 
 
 def messages(subscriber, count):

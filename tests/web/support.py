@@ -1,7 +1,6 @@
 """HTTP clients for tests. Every answer is compared with what /openapi.json says of it."""
 
 import asyncio
-import time
 from collections.abc import Iterator
 from functools import cache
 
@@ -86,20 +85,6 @@ def pages(api, path, field, **params) -> Iterator[list]:
         if page["cursor"] is None:
             return
         params["cursor"] = page["cursor"]
-
-
-def until(condition):
-    end = time.monotonic() + PATIENCE_S
-    while not (found := condition()):
-        assert time.monotonic() < end, "the condition never held"
-        time.sleep(0.01)
-    return found
-
-
-async def eventually(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
 
 
 def waiting(api):

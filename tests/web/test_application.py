@@ -13,7 +13,8 @@ from flo import FloClient
 from flo import exceptions as errors
 from flo.types import Ran, Reason
 from flo.web import _events, create_app
-from tests.web.support import PATIENCE_S, Exchange, events, eventually, ok, refused
+from tests.support.waiting import until
+from tests.web.support import PATIENCE_S, Exchange, events, ok, refused
 
 SHOP = "https://shop.example"
 
@@ -75,9 +76,9 @@ def test_wrong_settings_are_refused(given):
 async def test_requests_at_once_are_limited_without_those_that_wait(client):
     app = create_app(client, requests_max=2, address_requests_max=1)
     waits = [Exchange(app, "GET /v1/kv/a?wait=5m") for _ in range(3)]
-    await eventually(lambda: all(each.reads for each in waits))
+    await until(lambda: all(each.reads for each in waits))
     follows = Exchange(app, "GET /v1/streams/s/follow")
-    await eventually(lambda: follows.sent)
+    await until(lambda: follows.sent)
     first = Exchange(app, "PUT /v1/kv/a", parts=())
     same = await Exchange(app, "GET /v1/kv/a").response()
     second = Exchange(app, "PUT /v1/kv/b", address="10.0.0.2", parts=())
@@ -109,18 +110,18 @@ async def test_a_slow_reader_is_read_for_slowly_and_a_quiet_one_kept_awake(clien
     tasks, reads, read = asyncio.all_tasks(), [], client.stream.read
     monkeypatch.setattr(client.stream, "read", lambda *given: reads.append(1) or read(*given))
     follows = Exchange(create_app(client), "GET /v1/streams/s/follow")
-    await eventually(lambda: b"\n:\n\n" in follows.body)
+    await until(lambda: b"\n:\n\n" in follows.body)
     follows.may_send.clear()
     count = len(follows.sent)
-    await eventually(lambda: len(follows.sent) > count)
+    await until(lambda: len(follows.sent) > count)
     before = len(reads)
     await client.stream.append_batch("s", [b"x"] * 250)
     assert len(reads) == before
     follows.may_send.set()
-    await eventually(lambda: len(list(events([follows.body]))) == 250)
+    await until(lambda: len(list(events([follows.body]))) == 250)
     follows.hang_up()
     await follows.task
-    await eventually(lambda: asyncio.all_tasks() <= tasks)
+    await until(lambda: asyncio.all_tasks() <= tasks)
 
 
 async def test_following_outlasts_an_outage_and_ends_with_a_refusal(client, monkeypatch):
@@ -229,7 +230,7 @@ async def test_under_uvicorn(web_cluster, client, flo_namespace):
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         serving = asyncio.create_task(server.serve([listener]))
         try:
-            await eventually(lambda: server.started)
+            await until(lambda: server.started)
             assert own.is_connected
             async with httpx.AsyncClient(base_url=url, timeout=PATIENCE_S, trust_env=False) as http:
                 ok(await http.put("/v1/kv/%FF", content=bytes(500_000)))

@@ -5,7 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from flo import PutOptions
-from tests.web.support import events, ok, pages, refused, until, waiting
+from tests.support.waiting import until_sync
+from tests.web.support import events, ok, pages, refused, waiting
 
 EVENTS = {"Accept": "text/event-stream"}
 
@@ -18,7 +19,7 @@ def test_a_value_is_stored_read_and_deleted(api, sdk):
     assert found.headers["content-type"] == "application/octet-stream"
     assert stored.headers["etag"] == found.headers["etag"]
     assert sdk.kv.get("a").value == b"\x00\xff"
-    until(lambda: api.get("/v1/kv/a?stale=true").content == b"\x00\xff")
+    until_sync(lambda: api.get("/v1/kv/a?stale=true").content == b"\x00\xff")
     refused(api.get("/v1/kv/a?namespace=other"), 404, "not_found")
     assert [ok(api.delete("/v1/kv/a"))["existed"] for _ in range(2)] == [True, False]
     refused(api.get("/v1/kv/a"), 404, "not_found")
@@ -99,10 +100,10 @@ def test_conditional_reads(api):
 
 def test_a_read_waits_for_a_key_its_change_and_its_end(api, sdk):
     def waited(change, headers):
-        until(lambda: not waiting(api))
+        until_sync(lambda: not waiting(api))
         with ThreadPoolExecutor() as threads:
             answer = threads.submit(api.get, "/v1/kv/a?wait=5m", headers=headers)
-            until(lambda: waiting(api))
+            until_sync(lambda: waiting(api))
             change()
             return answer.result()
 

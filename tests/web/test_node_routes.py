@@ -6,12 +6,13 @@ import pytest
 
 from flo._version import __version__
 from flo.web._files import FOLDER
-from tests.web.support import DOCUMENT, ok, refused, until
+from tests.support.waiting import until_sync
+from tests.web.support import DOCUMENT, ok, refused
 
 
 def test_health_readiness_and_status(api, sdk, flo_namespace):
     assert ok(api.get("/health"))["version"] == __version__
-    until(lambda: api.get("/ready").json() == {"status": "ready", "issues": []})
+    until_sync(lambda: api.get("/ready").json() == {"status": "ready", "issues": []})
     status = ok(api.get("/v1/cluster"))
     assert (status["hosted"], len(status["nodes"])) == (True, 3)
     assert "flo_" in api.get("/metrics").text
@@ -32,7 +33,7 @@ def test_a_client_is_ended(api):
         def listed():
             return [it for it in ok(api.get("/v1/clients"))["clients"] if it["address"] == address]
 
-        number = until(listed)[0]["id"]
+        number = until_sync(listed)[0]["id"]
         ok(api.delete(f"/v1/clients/{number}"))
         try:
             assert connection.recv(1) == b""
@@ -98,5 +99,5 @@ def test_leadership_is_handed_over(api):
         status = ok(api.get("/v1/cluster"))
         return [row for row in status["partitions"] if row["leader"] == status["node_id"]]
 
-    until(lambda: ok(api.post("/v1/cluster/hand-over")) == {"still_led": []} and not led())
+    until_sync(lambda: ok(api.post("/v1/cluster/hand-over")) == {"still_led": []} and not led())
     ok(api.put("/v1/kv/a"))

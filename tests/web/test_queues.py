@@ -2,7 +2,8 @@
 
 import socket
 
-from tests.web.support import ok, pages, refused, until, waiting
+from tests.support.waiting import until_sync
+from tests.web.support import ok, pages, refused, waiting
 
 AT = "/v1/queues/a%2Fb"
 
@@ -89,11 +90,11 @@ def test_purge_and_delete(api, sdk):
 
 
 def test_a_client_that_hangs_up_takes_nothing(api, sdk, flo_namespace):
-    until(lambda: not waiting(api))
+    until_sync(lambda: not waiting(api))
     with socket.create_connection((api.base_url.host, api.base_url.port)) as connection:
         target = f"{AT}/dequeue?wait=5m&visibility=1h&namespace={flo_namespace}"
         connection.sendall(f"POST {target} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
-        until(lambda: waiting(api))
-    until(lambda: not waiting(api))
+        until_sync(lambda: waiting(api))
+    until_sync(lambda: not waiting(api))
     sdk.queue.enqueue("a/b", b"x")
     assert [each["payload"] for each in take(api, "?wait=50s")] == ["x"]

@@ -5,7 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from flo import App, Context, NonRetryableError
-from tests.web.support import ok, pages, refused, until
+from tests.support.waiting import until_sync
+from tests.web.support import ok, pages, refused
 
 
 @pytest.fixture
@@ -26,7 +27,7 @@ def _worker(sdk, api):
     with ThreadPoolExecutor() as threads:
         working = threads.submit(worker.start)
         try:
-            until(lambda: ok(api.get("/v1/functions"))["functions"])
+            until_sync(lambda: ok(api.get("/v1/functions"))["functions"])
             yield
         finally:
             worker.stop()
@@ -34,7 +35,7 @@ def _worker(sdk, api):
 
 
 def shown(api, run, state):
-    return until(lambda: (it := ok(api.get(f"/v1/runs/{run}")))["state"] == state and it)
+    return until_sync(lambda: (it := ok(api.get(f"/v1/runs/{run}")))["state"] == state and it)
 
 
 @pytest.mark.usefixtures("_worker")
@@ -56,7 +57,7 @@ def test_a_run_from_its_start_to_its_result(api):
     assert shown(api, run, "completed")["output"] == "42"
     refused(api.post(f"/v1/runs/{run}/messages/approval"), 409)
     assert ok(api.get("/v1/functions"))["functions"][0]["counts"]["completed"] == 1
-    (worker,) = until(lambda: ok(api.get("/v1/workers"))["workers"])
+    (worker,) = until_sync(lambda: ok(api.get("/v1/workers"))["workers"])
     assert (worker["worker"], worker["functions"], worker["labels"]) == (
         "w1",
         ["order"],

@@ -5,7 +5,8 @@ from base64 import b64decode
 from itertools import islice
 
 from flo import StreamCreateOptions, StreamGroupCreateOptions
-from tests.web.support import events, ok, pages, refused, until
+from tests.support.waiting import until_sync
+from tests.web.support import events, ok, pages, refused
 
 AT = "/v1/streams/s"
 GROUP = f"{AT}/groups/g"
@@ -130,7 +131,7 @@ def test_a_claim_takes_only_what_it_names(api, sdk):
     def claim(**body):
         return ids_of(api.post(f"{GROUP}/claim", json=body))
 
-    assert until(lambda: claim(consumer="b", ids=[ids[0], ids[2], "0"])) == [ids[2]]
+    assert until_sync(lambda: claim(consumer="b", ids=[ids[0], ids[2], "0"])) == [ids[2]]
     assert claim(consumer="c", ids=ids, idle="1d") == claim(consumer="c", idle="1d") == []
     assert claim(consumer="c", count=1) == [ids[1]]
     assert [each.consumer for each in sdk.stream.group_pending("s", "g")] == ["c", "b", "a"]

@@ -5,7 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from flo import App
-from tests.web.support import ok, pages, refused, until
+from tests.support.waiting import until_sync
+from tests.web.support import ok, pages, refused
 
 APPROVAL = b"""# caf\xc3\xa9
 kind: Workflow
@@ -26,7 +27,9 @@ def _approval(api):
 
 
 def shown(api, run, status):
-    return until(lambda: (it := ok(api.get(f"/v1/workflow-runs/{run}")))["status"] == status and it)
+    return until_sync(
+        lambda: (it := ok(api.get(f"/v1/workflow-runs/{run}")))["status"] == status and it
+    )
 
 
 @pytest.mark.usefixtures("_approval")
@@ -107,7 +110,7 @@ def test_an_event_starts_the_functions_that_listen(api, sdk):
     with ThreadPoolExecutor() as threads:
         working = threads.submit(worker.start)
         try:
-            until(lambda: ok(api.post("/v1/events/order.test", json={"id": 0}))["runs"])
+            until_sync(lambda: ok(api.post("/v1/events/order.test", json={"id": 0}))["runs"])
             event = ok(api.post("/v1/events/order.placed?key=7", json={"id": 7}))
             assert sdk.runs.get(event["runs"][0]["id"]).result(60) == 7
         finally:

@@ -15,6 +15,7 @@ import pytest
 from flo.cli import output
 from tests.integration.cli.conftest import Live
 from tests.support.ports import free_base_port
+from tests.support.waiting import until_sync
 
 PATIENCE_S = 60
 SHOP = r"""
@@ -44,19 +45,12 @@ def slow():
 """
 
 
-def until(holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 class Program(NamedTuple):
     process: subprocess.Popen[bytes]
     log: Path
 
     def says(self, text: str) -> None:
-        until(lambda: text in self.log.read_text() or self.process.poll() is not None)
+        until_sync(lambda: text in self.log.read_text() or self.process.poll() is not None)
         assert text in self.log.read_text()
 
     def end(self) -> int:
@@ -91,7 +85,7 @@ def spawn(live: Live, tmp_path: Path) -> Iterator[Spawn]:
 def worker(live: Live, spawn: Spawn) -> Program:
     started = spawn("worker", "--id", "w1", "shop:app", "--concurrency", "7", "--label", "gpu=true")
     started.says("worker w1 serves echo (version 1), broken")
-    until(lambda: live.text("action", "ls").count("\n") == 4 and live.text("worker", "ls"))
+    until_sync(lambda: live.text("action", "ls").count("\n") == 4 and live.text("worker", "ls"))
     return started
 
 

@@ -1,6 +1,5 @@
 """Functions of the engine whose handlers the tests bring."""
 
-import asyncio
 from os import urandom
 
 from flo.engine import handlers
@@ -22,13 +21,6 @@ def loader_of(handler):
 
 def inject(monkeypatch, handler):
     monkeypatch.setitem(handlers.LOADERS, KIND, loader_of(handler))
-
-
-async def until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not (found := condition()):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-    return found
 
 
 class Runs:

@@ -7,9 +7,10 @@ import pytest
 from cluster.engine.inline import InlineEngine
 from flo.engine import handlers
 from flo.wire.run_terms import Next, RunState
-from tests.integration.engine.loop_kit import Runs, inject, loader_of, until
+from tests.integration.engine.loop_kit import Runs, inject, loader_of
 from tests.integration.monitor.watched import ACTING, Watched
 from tests.integration.nodes_here import PARTITIONS
+from tests.support.waiting import until
 
 
 @pytest.fixture

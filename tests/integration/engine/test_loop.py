@@ -10,7 +10,8 @@ from flo.engine import handlers
 from flo.exceptions import UnavailableError
 from flo.wire import run_messages as wire
 from flo.wire.run_terms import DATA_BYTES_MAX, Next, Order, RunState, StepKind, StepStatus
-from tests.integration.engine.loop_kit import Runs, inject, loader_of, until
+from tests.integration.engine.loop_kit import Runs, inject, loader_of
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -7,7 +7,8 @@ from flo import App, Context
 from flo.functions._schedules import Schedule, set_schedule
 from tests.integration.engine.loop_kit import PATIENCE_S
 from tests.integration.kit import eventually
-from tests.integration.monitor.watched import Watched, until
+from tests.integration.monitor.watched import Watched
+from tests.support.waiting import until
 
 
 async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> None:
@@ -35,11 +36,11 @@ async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> N
             worker = asyncio.create_task(client.new_worker(app).start())
             try:
                 run = await client.start(waits)
-                await until("the run has begun", lambda: steps)
+                await until(lambda: steps, "the run has begun")
 
                 await nodes.start(2, engine=InlineEngine, secret="the secret of this cluster")
                 pool = client._link._router.pool
-                await until("the client knows node 2", lambda: len(pool._nodes) > 1)
+                await until(lambda: len(pool._nodes) > 1, "the client knows node 2")
                 await nodes.order("cluster", "set", "replication=1")
                 await nodes.order("cluster", "remove", "1", "--wait")
                 await nodes.stop(1)

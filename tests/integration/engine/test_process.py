@@ -18,8 +18,9 @@ from flo import FloClient
 from flo.cli.up.children import node_program
 from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import RunState
-from tests.integration.engine.loop_kit import PATIENCE_S, Runs, until
+from tests.integration.engine.loop_kit import PATIENCE_S, Runs
 from tests.integration.monitor.watched import Watched
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 

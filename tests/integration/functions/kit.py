@@ -9,12 +9,6 @@ from flo import Run, RunDetails, RunFailedError
 PATIENCE_S = 30
 
 
-async def eventually(holds: Callable[[], object]) -> None:
-    async with asyncio.timeout(PATIENCE_S):
-        while not holds():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-
-
 async def seen(run: Run, holds: Callable[[RunDetails], object]) -> RunDetails:
     async with asyncio.timeout(PATIENCE_S), aclosing(run.follow()) as changes:
         async for details in changes:

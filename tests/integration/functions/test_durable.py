@@ -8,7 +8,8 @@ import pytest
 from flo import App, Context, RequestTimeoutError, StepError, WaitTimeoutError
 from flo.functions._gateway import Gateway
 from flo.wire.run_messages import RunReport
-from tests.integration.functions.kit import error_of, eventually, in_state, seen
+from tests.integration.functions.kit import error_of, in_state, seen
+from tests.support.waiting import until
 
 
 async def same(value):
@@ -191,7 +192,7 @@ async def test_a_task_ends_between_steps(node, client, app, how):
 
     worker = node.serve(app)
     run = await client.start(flow)
-    await eventually(lambda: calls)
+    await until(lambda: calls)
     worker.stop() if how == "stop" else await run.pause()
     go.set()
     await in_state(run, "ready")

@@ -12,7 +12,8 @@ import flo.sync
 import flo.testing
 from flo import App, Context, RunFailedError, StepError
 from flo.functions._branches import Tree
-from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, in_state
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
+from tests.support.waiting import until
 
 
 async def same(number: int) -> int:
@@ -75,7 +76,7 @@ async def test_a_replay_is_freed_without_the_cycle_collector(node, client, app):
     gc.disable()
     try:
         await client.call(flow)
-        await eventually(lambda: not parts)
+        await until(lambda: not parts)
     finally:
         gc.enable()
 
@@ -174,7 +175,7 @@ async def test_a_loop_that_catches_everything_does_not_spin(node, client, caplog
     node.serve(app)
     try:
         await client.start(app.functions[name])
-        await eventually(lambda: "catches CancelledError" in caplog.text or not rounds)
+        await until(lambda: "catches CancelledError" in caplog.text or not rounds)
         assert await client.call(job, 1) == 1
         assert len(rounds) > 100_000
     finally:

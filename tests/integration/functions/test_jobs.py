@@ -19,7 +19,8 @@ from flo import (
     ValidationError,
 )
 from flo.functions import _crew, _presence
-from tests.integration.functions.kit import error_of, eventually, in_state
+from tests.integration.functions.kit import error_of, in_state
+from tests.support.waiting import until
 
 
 @dataclass
@@ -207,7 +208,7 @@ async def test_a_worker_warns_once_of_each_outage(node, app, caplog, monkeypatch
     monkeypatch.setattr(_presence.Presence, "_send", failing)
     app.function(double)
     node.serve(app)
-    await eventually(lambda: not outage)
+    await until(lambda: not outage)
     assert caplog.text.count("no heartbeat") == 2
 
 
@@ -226,7 +227,7 @@ async def test_a_worker_says_once_what_its_code_lacks(node, client, app, caplog,
     ]
     await client.start(App("foreign").function(name="foreign")(lambda: None))
     node.serve(app)
-    await eventually(lambda: "version 2 of 'job'" in caplog.text and "'other'" in caplog.text)
+    await until(lambda: "version 2 of 'job'" in caplog.text and "'other'" in caplog.text)
     await node.clock.advance("1h")
     assert caplog.text.count("runs need") == 2
     node.serve(new)

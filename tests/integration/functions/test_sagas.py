@@ -9,7 +9,8 @@ import pytest
 
 from flo import Context, NonRetryableError
 from tests.integration.functions import doomed_saga
-from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, seen
+from tests.integration.functions.kit import PATIENCE_S, error_of, seen
+from tests.support.waiting import until
 
 
 async def test_a_rollback_goes_on_where_its_worker_was_killed(node, client, tmp_path):
@@ -136,7 +137,7 @@ async def test_a_paused_rollback_ends_its_undo_and_begins_no_other(node, client,
 
     node.serve(app)
     run = await client.start(trip)
-    await eventually(lambda: log)
+    await until(lambda: log)
     await run.pause()
     paused.set()
     await seen(run, lambda details: details.status.state == "ready")

@@ -23,8 +23,9 @@ from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
 from tests.integration.monitor import test_backups as of_backups
 from tests.integration.monitor import test_members as of_members
-from tests.integration.monitor.watched import ACTING, Watched, repeating, until
+from tests.integration.monitor.watched import ACTING, Watched, repeating
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
+from tests.support.waiting import until
 
 
 def test_every_row_has_its_test() -> None:
@@ -76,10 +77,10 @@ async def test_no_spare_voter(three: Watched) -> None:
 async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> None:
     await three.stop(2, 3)
     async with three.finding("no_leader", "partitions 0 and 1: no leader: nodes 2 and 3") as found:
-        await until("/ready says the same", lambda: three.issues(1) == [found["sentence"]])
+        await until(lambda: three.issues(1) == [found["sentence"]], "/ready says the same")
         await until(
-            "the log has its code",
             lambda: "no_leader" in [getattr(e, "fields", {}).get("code") for e in caplog.records],
+            "the log has its code",
         )
         assert found["advice"] == (
             "start node 2 or 3; if they are lost for good, stop the other nodes and make a new"
@@ -289,9 +290,9 @@ async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -
         await client.kv.put("key", value)
     await eventually("the replica stops for good", has_stopped)
     async with one.finding("replica_stopped", "has stopped: CorruptState") as found:
-        await until("/ready says the same", lambda: found["sentence"] in one.issues(1))
+        await until(lambda: found["sentence"] in one.issues(1), "/ready says the same")
         assert found["advice"] == "the log of node 1 names the file, and the commands that help"
-        await until("the log has the command", lambda: "\n  mv " in caplog.text)
+        await until(lambda: "\n  mv " in caplog.text, "the log has the command")
         await one.stop(1)
         command = re.findall(r"^  (mv .*)$", caplog.text, re.MULTILINE)[0]
         await asyncio.to_thread(subprocess.run, ["sh", "-c", command], check=True)
@@ -322,7 +323,7 @@ async def test_replica_behind(three: Watched, monkeypatch: pytest.MonkeyPatch) -
     try:
         async with three.client() as client, repeating(lambda: client.kv.put("k", b"v")):
             async with three.finding("replica_behind", "node 3 does not catch up") as found:
-                await until("it is not ready", lambda: "not catch up" in str(three.issues(3)))
+                await until(lambda: "not catch up" in str(three.issues(3)), "it is not ready")
                 assert found["advice"].endswith("check its disk and network")
                 works.set()
             # Under load, too.

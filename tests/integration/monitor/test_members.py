@@ -15,9 +15,10 @@ from cluster.data import NodeData
 from cluster.levels import LEVELS, MEMBERS
 from cluster.routing.registry import Change
 from tests.integration.kit import eventually
-from tests.integration.monitor.watched import Watched, until
+from tests.integration.monitor.watched import Watched
 from tests.integration.nodes_here import check_written, write
 from tests.support.builds import interpreted_only
+from tests.support.waiting import until
 
 BEFORE_MEMBERS = next(each for each in LEVELS if each.number == MEMBERS - 1)
 
@@ -53,7 +54,7 @@ async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, 
         await three.carry_out(found["advice"])
     await three.order("cluster", "wait")
     await _is_healthy(three)
-    await until("node 1 knows", lambda: not three.running[1]._parts.describe.plan().moving)
+    await until(lambda: not three.running[1]._parts.describe.plan().moving, "node 1 knows")
     scrape = await three.scrape()
     assert {each.labels["node"] for each in scrape.of("flo_peer_connected")} == {"2", "4"}
     assert not [each for each in scrape.samples if each.labels.get("node") == "3"]
@@ -62,7 +63,7 @@ async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, 
     for row in table.partitions:
         assert sorted(row.replicas) == sorted(three.endpoints.split(","))
     for line in ("node 4 was added", "node 3 was removed", "has caught up", "plan is reached"):
-        await until(line, lambda line=line: line in caplog.text)
+        await until(lambda line=line: line in caplog.text, line)
 
 
 async def test_a_copy_without_a_vote_and_a_drained_node_are_no_trouble(three: Watched) -> None:
@@ -74,13 +75,13 @@ async def test_a_copy_without_a_vote_and_a_drained_node_are_no_trouble(three: Wa
     await three.order("cluster", "drain", "3", "--undo")
     await three.order("cluster", "set", "replication=2", "--wait")
     await _is_healthy(three)
-    await until("all are deleted", lambda: _replicas(three) == 4)
+    await until(lambda: _replicas(three) == 4, "all are deleted")
     spare = [
         e.value for n in three.running for e in (await three.scrape(n)).of("flo_raft_spare_voters")
     ]
     assert spare == [0] * 4
     await three.order("cluster", "set", "replication=1", "--wait")
-    await until("all are deleted", lambda: _replicas(three) == 2)
+    await until(lambda: _replicas(three) == 2, "all are deleted")
     (idle,) = [node for node, core in three.running.items() if not core.partitions]
     assert not (await three.scrape(idle)).of("flo_raft_term")
     await three.stop(idle)
@@ -119,11 +120,11 @@ async def test_a_copy_that_stands_still_holds_up_a_removal(three: Watched, monke
 @interpreted_only("it patches the server")
 async def test_later_copies_leave_a_node_ready(three: Watched, monkeypatch) -> None:
     await three.order("cluster", "set", "replication=1", "--wait")
-    await until("all are deleted", lambda: _replicas(three) == 2)
+    await until(lambda: _replicas(three) == 2, "all are deleted")
     _refuse_replicas(monkeypatch)
     await three.order("cluster", "set", "replication=3")
     for core in three.running.values():
-        await until("it has tried", lambda core=core: core._parts.members.hosting.failure)
+        await until(lambda core=core: core._parts.members.hosting.failure, "it has tried")
     await three.ready()
 
 
@@ -152,7 +153,7 @@ async def test_no_control_leader(three: Watched) -> None:
 
 async def test_the_best_replica_is_named_when_a_majority_is_lost(three: Watched, tmp_path) -> None:
     await write(three, 6)
-    await until("node 1 has all", lambda: _are_level(three))
+    await until(lambda: _are_level(three), "node 1 has all")
     await three.stop(2, 3)
     for node in (2, 3):
         shutil.rmtree(three.data_dir(node))

@@ -17,9 +17,10 @@ from cluster.monitor.monitor import OPENMETRICS, TEXT
 from cluster.monitor.table import METRICS
 from flo import App, DequeueOptions, FloClient, FloError, StreamGroupReadOptions
 from tests.integration.kit import eventually
-from tests.integration.monitor.watched import Scrape, Watched, repeating, until
+from tests.integration.monitor.watched import Scrape, Watched, repeating
 from tests.integration.nodes_here import LIMITS
 from tests.support.promtool import promtool
+from tests.support.waiting import until
 
 ODD_NAMES = ['a"b', "a\nb", "a\\nb", "a\udcffb", "a\\xffb", "größe", "x" * 250, "x" * 251]
 
@@ -225,7 +226,7 @@ async def test_rates_are_those_of_all_nodes(three: Watched, monkeypatch) -> None
         Redis(host="127.0.0.1", port=three.ports[2]) as redis,
         repeating(lambda: redis.get("key")),
     ):
-        await until("node 1 knows", lambda: any(each["p99_ms"] for each in monitor.rates()))
+        await until(lambda: any(each["p99_ms"] for each in monitor.rates()), "node 1 knows")
     assert not outcomes(await three.scrape(1), "resp")
     sample = next(each for each in monitor.rates() if each["p99_ms"])
     assert sample["requests_per_s"] > 0
@@ -246,10 +247,10 @@ async def test_leaderships_that_were_handed_over_come_back_later(
         return sum(preferred in each._parts.leadership.resting for each in three.running.values())
 
     await eventually("it has handed over", leads_nothing)
-    await until("the others know that it rests", lambda: who_knows() == 2)
+    await until(lambda: who_knows() == 2, "the others know that it rests")
     three.clocks[preferred].skipped_s += 60
     three.clocks[preferred].wall_ahead_s -= 60
-    await until("it leads again", lambda: not who_knows() and 0 in three.leads(preferred))
+    await until(lambda: not who_knows() and 0 in three.leads(preferred), "it leads again")
 
 
 def test_a_node_that_is_not_scraped_does_not_load_the_library() -> None:

@@ -21,6 +21,7 @@ from flo import FloClient, FloError
 from flo.cli import main
 from tests.integration.kit import eventually
 from tests.integration.nodes_here import LIMITS, PARTITIONS, WAL
+from tests.support.waiting import until
 
 ACTING: ContextVar[int] = ContextVar("acting", default=0)
 """The node whose task or callback runs."""
@@ -118,7 +119,7 @@ class Watched:
             core._parts._handler._places._wait_s = 3600.0
 
     async def ready(self) -> None:
-        await until("all are ready", lambda: not any(map(self.issues, self.running)))
+        await until(lambda: not any(map(self.issues, self.running)), "all are ready")
 
     def issues(self, node: int) -> list[str]:
         return self.running[node].monitor.issues()
@@ -172,13 +173,6 @@ class Watched:
         await eventually(f"{code} is found: {words}", is_told)
         yield found[0]
         await eventually(f"{code} is gone", is_gone)
-
-
-async def until(what: str, condition: Callable[[], object]) -> None:
-    async def holds() -> bool:
-        return bool(condition())
-
-    await eventually(what, holds)
 
 
 @asynccontextmanager

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import uvicorn
 from starlette.requests import Request
 
-from tests.integration.functions.kit import eventually
+from tests.support.waiting import until
 
 KEY = "the signing key"
 
@@ -40,7 +40,7 @@ class Port:
             await asyncio.gather(*state.tasks, return_exceptions=True)
             for connection in list(state.connections):
                 connection.transport.abort()
-            await eventually(lambda: not state.connections)
+            await until(lambda: not state.connections)
             await server.lifespan.shutdown()
 
 

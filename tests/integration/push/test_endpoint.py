@@ -10,8 +10,9 @@ from fastapi import FastAPI
 
 from flo import App, Context, FloClient
 from flo.functions import _pushing, _secrets
-from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, in_state, seen
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.push.kit import KEY
+from tests.support.waiting import until
 
 
 def set_key(client, key=KEY):
@@ -101,9 +102,9 @@ async def test_failures_timeouts_and_cancels_are_as_on_a_worker(client, app, por
     async with port.serving(client.new_endpoint(app, url=port.url, unsigned=True), lifespan="on"):
         assert "ValueError: no stock" in await error_of(await client.start(broken))
         run = await client.start("hang")
-        await eventually(lambda: "began" in told)
+        await until(lambda: "began" in told)
         await run.cancel()
-        await eventually(lambda: "ended" in told)
+        await until(lambda: "ended" in told)
         assert told == ["broken", "broken", "began", "ended"]
         assert "timeout" in await error_of(await client.start("limited"))
 
@@ -134,7 +135,7 @@ async def test_only_a_signed_call_for_a_present_task_runs_code(client, app, port
     http = httpx.AsyncClient(transport=httpx.ASGITransport(endpoint), base_url=port.url)
     async with endpoint.lifespan(), port.serving(noting), http:
         run = await client.start(job)
-        await eventually(lambda: calls)
+        await until(lambda: calls)
         body = b"".join(bodies)
         assert await status_of(body) == 409
         go.set()

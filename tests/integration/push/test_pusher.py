@@ -13,8 +13,9 @@ from flo.engine.push import pusher
 from flo.functions import _pushing
 from flo.functions._endpoints import endpoint_of
 from flo.wire.run_messages import RunTake
-from tests.integration.functions.kit import PATIENCE_S, error_of, eventually, in_state, seen
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.push.kit import answering
+from tests.support.waiting import until
 
 
 def app_of(*names, **options):
@@ -62,7 +63,7 @@ async def test_calls_are_bounded_and_endpoints_that_hang_hold_up_no_other(
     async with port.serving(endpoint, lifespan="on"):
         for name, bound in bounds.items():
             runs += await asyncio.gather(*[client.start(name, name) for _ in range(6)])
-            await eventually(lambda: calls[name] >= bound)  # noqa: B023
+            await until(lambda: calls[name] >= bound)  # noqa: B023
         assert await client.call("quick", timeout=PATIENCE_S) == "done"
         assert calls == bounds
         go.set()
@@ -85,11 +86,11 @@ async def test_the_engine_renews_the_lease_and_hangs_up_on_a_cancelled_run(
     await client.new_endpoint(app_of("job"), url=port.url, unsigned=True).announce()
     async with port.serving(answering(handle)):
         run = await client.start("job")
-        await eventually(lambda: calls)
+        await until(lambda: calls)
         for _ in range(3):
             await node.clock.jump("1m")
         await run.cancel()
-        await eventually(lambda: len(calls) > 1)
+        await until(lambda: len(calls) > 1)
     assert calls == ["began", "http.disconnect"]
     assert (await run.status()).attempt == 1
 
@@ -107,7 +108,7 @@ async def test_idle_functions_of_a_partition_share_a_take(client, port, monkeypa
 
     monkeypatch.setattr(type(gateway), "ask", noting)
     await client.new_endpoint(app_of(*"abcdefghijkl"), url=port.url, unsigned=True).announce()
-    await eventually(lambda: sum(takes.values()) == 12)
+    await until(lambda: sum(takes.values()) == 12)
 
 
 async def test_an_import_carries_the_endpoint(client, port):
@@ -157,7 +158,7 @@ async def test_a_task_outlasts_its_engine(engines, node, client, app, port, monk
 
     async with port.serving(client.new_endpoint(app, url=port.url, unsigned=True), lifespan="on"):
         run = await client.start(slow)
-        await eventually(lambda: calls)
+        await until(lambda: calls)
         await engines[0]._pusher.stop(0.01)
         for _ in range(3):
             await node.clock.jump("1m")

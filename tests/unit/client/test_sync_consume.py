@@ -1,7 +1,6 @@
 """The blocking `consume`: leases are renewed while the loop's body blocks its thread."""
 
 import signal
-import time
 from collections.abc import Iterator
 from typing import cast
 
@@ -10,6 +9,7 @@ import pytest
 from flo import DequeueOptions
 from flo.sync import FloClient
 from flo.wire.outcomes import Outcome
+from tests.support.waiting import until_sync
 from tests.unit.cli.served import ServedCluster
 from tests.unit.client.fake_queue import FakeQueue
 from tests.unit.client.scripted import Scripted
@@ -28,18 +28,12 @@ def queue(served: ServedCluster) -> FakeQueue:
     return FakeQueue(Scripted(client, served.cluster.nodes[0]))  # type: ignore[arg-type]
 
 
-def until(condition: object) -> None:
-    assert callable(condition)
-    while not condition():
-        time.sleep(0.005)
-
-
 def test_a_body_that_blocks_keeps_its_message(served: ServedCluster, queue: FakeQueue) -> None:
     queue.ready = [1, 2]
     with FloClient(served.cluster.endpoints) as client:
         for message in client.queue.consume("mail", options=DequeueOptions(visibility_ms=60)):
             assert message.seq == 1
-            until(lambda: len(queue.of(Outcome.HELD)) > 2)
+            until_sync(lambda: len(queue.of(Outcome.HELD)) > 2)
             break
 
 
@@ -64,7 +58,7 @@ def test_sigterm_ends_the_program_after_its_message(
                 seen.append(message.seq)
                 if message.seq == 2:
                     signal.raise_signal(signal.SIGTERM)
-                    until(lambda: queue.of(Outcome.UNSEEN))
+                    until_sync(lambda: queue.of(Outcome.UNSEEN))
                     seen.append(-1)
 
     with pytest.raises(SystemExit) as ended:

@@ -5,6 +5,7 @@ import socket
 import struct
 from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import NamedTuple, cast
 
 from cluster.config import Limits
@@ -16,6 +17,7 @@ from flo.wire.connection import encode_request
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
 from flo.wire.messages import CallContext, KvGet, Value
 from flo.wire.registry import OPS
+from tests.support import waiting
 
 GET = OPS[0x101]
 OWN_CLIENT = CallContext(deadline_ms=1000)
@@ -139,7 +141,4 @@ async def served(limits: Limits | None = None) -> AsyncGenerator[Served]:
         await served.gateway.close()
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    """Lets the loop run until something that no callback tells has come about."""
-    while not condition():  # noqa: ASYNC110  # there is no event for it
-        await asyncio.sleep(0)
+until = partial(waiting.until, pause_s=0)

@@ -3,6 +3,7 @@
 import asyncio
 import random as _random
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import TypedDict, Unpack
 
 from cluster.addresses import Address
@@ -14,6 +15,7 @@ from cluster.peers.identity import Identity, Refused
 from cluster.peers.network import PeerNetwork
 from cluster.peers.packing import Message
 from cluster.peers.timers import Timers
+from tests.support import waiting
 
 SECRET = b"a secret of more than thirty-two bytes"
 ANY_PORT = Address("127.0.0.1", 0)
@@ -246,8 +248,4 @@ def fails(side: Handshake, data: bytes) -> str:
     return ""
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    """Let the loop run until something that no callback tells has come about."""
-    async with asyncio.timeout(PATIENCE_S):
-        while not condition():  # noqa: ASYNC110  # there is no event for it
-            await asyncio.sleep(0)
+until = partial(waiting.until, pause_s=0)
