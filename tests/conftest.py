@@ -94,7 +94,7 @@ def fresh_or_named_seed(request: pytest.FixtureRequest, only_seed: int | None) -
 @pytest.fixture
 def minutes(request: pytest.FixtureRequest) -> float:
     """How long a long run lasts."""
-    return float(cast(float, request.config.getoption("--minutes")))
+    return float(cast("float", request.config.getoption("--minutes")))
 
 
 @pytest.fixture(autouse=True, scope="module")

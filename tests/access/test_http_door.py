@@ -25,7 +25,7 @@ from flo.wire.stream_messages import StreamRead
 from flo.wire.subscriptions import Subscribe
 from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.access.web import bearer, http_client, rest_of, sent
-from tests.client_port.test_websocket import Socket
+from tests.client_port.kit import Socket
 from tests.support.waiting import until
 from tests.web.support import ok, refused
 

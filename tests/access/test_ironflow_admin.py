@@ -17,8 +17,8 @@ from flo.engine.porter import KeyOrder
 from flo.sync import FloClient
 from flo.wire import access_messages as wire
 from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running
-from tests.access.test_ironflow_keys import HEALTH, closed, fresh, name_of  # noqa: F401
 from tests.ironflow.conftest import no_discovery  # noqa: F401
+from tests.ironflow.keys_kit import HEALTH, closed, fresh, name_of  # noqa: F401
 from tests.support.waiting import until_sync
 
 # ruff: noqa: F811

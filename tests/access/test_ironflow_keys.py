@@ -1,138 +1,45 @@
 """Keys at Ironflow's API, served by an engine inside the node and by one in its own process."""
 
 import asyncio
-import http.client
 import json
 import re
 import sys
-import uuid
-from contextlib import aclosing, closing, contextmanager
+from contextlib import aclosing
 from functools import partial
 from select import select
 
-import httpx
 import ironflow
 import pytest
 from ironflow.rpc import v1
 from ironflow.worker import Worker, WorkerAuthError, function
 from websockets.exceptions import ConnectionClosed, InvalidStatus
-from websockets.sync.client import connect
 
-from cluster.engine.child import ChildEngine
 from cluster.testing import HOST
-from flo._keys import digest_of, new_key
+from flo._keys import digest_of
 from flo.engine.ironflow import catalog, needs
-from flo.engine.ironflow.calls import Duplex, ServerStream
-from flo.engine.ironflow.connect import frame
 from flo.engine.ironflow.routes import ROUTES
 from flo.engine.ironflow.routing import CONNECT_PREFIX
 from flo.wire import access_messages as wire
-from flo.wire.messages import CallContext
-from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET
-from tests.ironflow.conftest import no_discovery, running_node  # noqa: F401
+from tests.access.kit import PATIENCE_S, ROOT_KEY
+from tests.ironflow.conftest import no_discovery
+from tests.ironflow.keys_kit import (
+    HEALTH,
+    closed,
+    fresh,
+    name_of,
+)
 from tests.ironflow.kit import Poller, call
 from tests.support.waiting import until_sync
 
+__all__ = ["closed", "no_discovery"]
+
 CALLS = [catalog.call_of(route) for route in ROUTES]
 GUARDED = [each for each in CALLS if each not in needs.PUBLIC]
-STREAMS = {each.method for each in ROUTES if isinstance(each, ServerStream | Duplex)}
-HEALTH = "IronflowService/Health"
 SUBSCRIBE = "PubSubService/Subscribe"
 _READS = re.compile(
     r"GET (?!.*/jobs)|WebSocket |POST .*/(catchup/batch|wait-for-event|upcast)$"
     r"|\w+/(Get|List|Read|Query|Wait|Check|Info|TestUpcast|Subscribe$)"
 )
-_HANDSHAKE = {
-    "connection": "upgrade",
-    "upgrade": "websocket",
-    "sec-websocket-version": "13",
-    "sec-websocket-key": "AAAAAAAAAAAAAAAAAAAAAA==",
-}
-
-
-class Closed:
-    """A node that needs keys."""
-
-    def __init__(self, served):
-        self.served = served
-        self.url = served.url
-        self.port = served.node.config.ironflow_port
-        self.gate = served.node._core.router.admission.gate
-
-    def ask(self, body):
-        work = self.served.node._connector.ask(body, CallContext(deadline_ms=PATIENCE_S * 1000))
-        return asyncio.run_coroutine_threadsafe(work, self.served.loop).result(2 * PATIENCE_S)
-
-    def key(self, right, namespace="", **more):
-        key = new_key()
-        fields = name_of(key).encode(), digest_of(key.encode()), wire.RIGHTS[right]
-        self.change(wire.KeyCreate(*fields, namespace.encode(), **more))
-        return key
-
-    def remove(self, key):
-        self.change(wire.KeyRemove(name_of(key).encode()))
-
-    def change(self, body):
-        """On a stalled host the first answer may come before the engine has confirmed."""
-        until_sync(lambda: self.ask(body) == wire.KeysChanged(True))
-
-    def http(self, key=None, env=None):
-        options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
-        return httpx.Client(base_url=self.url, headers=headers_of(key, env), **options)
-
-    @contextmanager
-    def sent(self, name, key, env=None, *, body=None, query="", source=HOST):
-        """The connection of a call of the catalog, with "x" for the parts of its path."""
-        verb, _, path = name.partition(" ")
-        headers, data = headers_of(key, env), json.dumps(body or {}).encode()
-        headers["content-type"] = "application/json"
-        if not path:
-            verb, path = "POST", CONNECT_PREFIX + name
-        if name in STREAMS:
-            headers["content-type"], data = "application/connect+json", frame(data)
-        if verb == catalog.WEBSOCKET:
-            verb, headers = "GET", headers | _HANDSHAKE
-        path = re.sub(r"\{.*?\}", "x", path) + query
-        line = http.client.HTTPConnection(HOST, self.port, PATIENCE_S, (source, 0))
-        with closing(line):
-            line.request(verb, path, None if verb == "GET" else data, headers)
-            yield line
-
-    def status(self, *given, **options):
-        with self.sent(*given, **options) as line, line.getresponse() as answer:
-            return answer.status
-
-    def under_way(self):
-        with self.http() as client:
-            return int(client.get("/metrics").text.split()[-1]) - 1
-
-    def watch(self, path):
-        return connect(f"ws://{HOST}:{self.port}{path}", proxy=None, open_timeout=PATIENCE_S)
-
-
-def name_of(key):
-    return "k" + digest_of(key.encode()).hex()[:16]
-
-
-def headers_of(key, env):
-    given = {"authorization": key and f"Bearer {key}", "x-ironflow-environment": env}
-    return {name: value for name, value in given.items() if value}
-
-
-def fresh():
-    return f"e-{uuid.uuid4().hex[:12]}"
-
-
-@pytest.fixture(scope="module", params=["inline", "process"])
-def closed(request, tmp_path_factory):
-    directory = tmp_path_factory.mktemp("keys")
-    with pytest.MonkeyPatch.context() as patch:
-        if request.param == "process":
-            patch.setattr("cluster.engine.inline.InlineEngine", ChildEngine)
-        with running_node(directory, partition_count=2, secret=SECRET, access="required") as node:
-            found = Closed(node)
-            assert found.status(HEALTH, None) == 401
-            yield found
 
 
 def test_each_served_call_has_one_right_and_reads_are_named_so():

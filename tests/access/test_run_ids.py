@@ -9,8 +9,8 @@ from flo.wire.run_ids import derived_id
 from flo.wire.run_rules import Rules, Settings
 from flo.wire.run_terms import Next, Order, RunState
 from flo.wire.status import Reason
+from tests.unit.node.export_kit import exported, restore
 from tests.unit.node.run_kit import NS, Runs
-from tests.unit.node.test_export_runs import exported, restore
 
 OTHER = b"other"
 RUN = derived_id(1, NS, b"f", b"key")

@@ -102,3 +102,7 @@ def flip(path, offset):
     data = bytearray(path.read_bytes())
     data[offset] ^= 1
     path.write_bytes(data)
+
+
+def sources_in(report):
+    return {each["partition"]: each["node"] for each in report["copies"]}

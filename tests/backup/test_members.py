@@ -18,8 +18,7 @@ from flo._backup.sets import finished_sets
 from flo._backup.target import check_founding
 from flo.wire.backup_messages import LogRead
 from tests.backup.client_kit import SMALL, checked, cluster_of, following, has, once, some, tapped
-from tests.backup.restore_kit import client_of, flo_json, refusal, restored
-from tests.backup.test_node_copy import sources_in
+from tests.backup.restore_kit import client_of, flo_json, refusal, restored, sources_in
 from tests.support.builds import interpreted_only
 from tests.support.waiting import until
 

@@ -36,6 +36,7 @@ from tests.backup.restore_kit import (
     has_all,
     refusal,
     restored,
+    sources_in,
 )
 from tests.integration.nodes_here import all_level, check_written, nodes_here, write
 from tests.support.waiting import until
@@ -121,10 +122,6 @@ async def counted(nodes, partition):
     await until(lambda: not any(each.look(read_count) for each in partitions))
     async with client_of(nodes) as client:
         return (await client.kv.incr(COUNTERS[partition])).value - 1
-
-
-def sources_in(report):
-    return {each["partition"]: each["node"] for each in report["copies"]}
 
 
 def test_a_running_node_is_refused(original):

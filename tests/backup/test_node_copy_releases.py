@@ -10,8 +10,8 @@ from cluster.testing import free_ports
 from flo import FloClient
 from flo.wire.messages import OpenSession
 from tests.backup.restore_kit import files_of, flo_json
+from tests.releases.comparing import check_seen
 from tests.releases.kept import HERE, KEPT, HeldClock, Kept, running
-from tests.releases.test_reading import check_seen
 
 ALWAYS = [HERE / "0.1.0" / "killed", HERE / "0.5.0" / "stopped", KEPT[-1]]
 SOURCES = [pytest.param(each, marks=() if each in ALWAYS else pytest.mark.long) for each in KEPT]

@@ -6,11 +6,10 @@ from pathlib import Path
 import pytest
 
 from bench import plot
-from bench.endurance import NodeLook, Second, run_endurance
+from bench.endurance import run_endurance
 from bench.measured_cluster import MeasuredCluster
 from bench.report import PageError, endurance_table, write_between_marks
-
-LITTLE_LOG = ("FLO_WAL_SEGMENT_BYTES=8MiB", "FLO_LIMITS_LOG_BYTES_MAX=16MiB")
+from tests.bench.kit import LITTLE_LOG, RUN
 
 
 async def test_every_second_is_looked_at(tmp_path: Path) -> None:
@@ -28,31 +27,6 @@ async def test_every_second_is_looked_at(tmp_path: Path) -> None:
         assert 0 < node["heap_mib"] <= node["private_mib"]
         assert node["state_mb"] > 0
     assert log_mb > 0
-
-
-def second(at_s: float, *, puts_s: float, log_mb: float) -> Second:
-    node: NodeLook = {
-        "private_mib": 50.0,
-        "heap_mib": 40.0,
-        "log_mb": log_mb,
-        "state_mb": 9.0,
-        "snapshots_mb": 7.0,
-    }
-    other: NodeLook = {**node, "log_mb": 1.0}
-    return {
-        "at_s": at_s,
-        "puts_s": puts_s,
-        "errors": 0,
-        "p50_ms": 5.0,
-        "p99_ms": 9.0,
-        "max_ms": 30.0,
-        "snapshots": int(at_s) // 60,
-        "elections": 0,
-        "nodes": [node, other],
-    }
-
-
-RUN = [second(at, puts_s=1000 + at, log_mb=min(at, 200)) for at in range(1, 601)]
 
 
 def test_the_table_compares_the_first_minute_with_the_last() -> None:

@@ -2,7 +2,7 @@
 
 from bench import ironflow_program
 from bench.commands.ironflow import SYSTEMS
-from tests.bench.test_runs import rows_of
+from tests.bench.kit import rows_of
 
 
 def test_functions_complete_what_the_server_counts(tmp_path):

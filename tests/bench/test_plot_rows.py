@@ -10,7 +10,7 @@ from bench.__main__ import main
 from bench.results import header, save
 from bench.rows import row
 from bench.window import Sample
-from tests.bench.test_endurance import RUN
+from tests.bench.kit import RUN
 
 
 def saved(path: Path, *operations: str) -> Path:

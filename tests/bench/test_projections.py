@@ -1,7 +1,7 @@
 """`python -m bench projections`, briefly. It checks by itself that no event is lost or doubled."""
 
 from bench.commands import projections
-from tests.bench.test_runs import rows_of
+from tests.bench.kit import rows_of
 
 
 def test_each_part_gets_all_its_events(tmp_path, monkeypatch):

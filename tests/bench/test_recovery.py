@@ -12,7 +12,7 @@ from bench.links import Received
 from bench.measured_cluster import MeasuredCluster
 from bench.recovery import SCENARIOS, RecoveryPlan, run_recovery
 from bench.report import recovery_tables
-from tests.bench.test_endurance import LITTLE_LOG
+from tests.bench.kit import LITTLE_LOG
 
 PARTITIONS = 3
 PLAN = RecoveryPlan(
@@ -27,18 +27,18 @@ WINDOWS = ["before", "away", "back", "after"]
 async def test_a_node_comes_back_in_every_way(tmp_path: Path) -> None:
     with MeasuredCluster(3, PARTITIONS, tmp_path, settings=SETTINGS, keep=True) as cluster:
         rows = await run_recovery(cluster, PLAN, list(SCENARIOS))
-    by_scenario = {cast(str, row["scenario"]): row for row in rows}
+    by_scenario = {cast("str", row["scenario"]): row for row in rows}
     assert list(by_scenario) == list(SCENARIOS)
     for scenario, row in by_scenario.items():
         windows = cast("list[dict[str, object]]", row["windows"])
         assert [each["window"] for each in windows] == [name for name in WINDOWS for _ in "pg"]
         assert all(each["ops_s"] for each in windows if each["window"] == "before"), scenario
-        assert cast(float, row["ready_s"]) <= cast(float, row["level_s"])
+        assert cast("float", row["ready_s"]) <= cast("float", row["level_s"])
     # So much was missed that the log of the others no longer has it.
     assert by_scenario["missed"]["by_snapshot"] == PARTITIONS
     assert by_scenario["repair"]["by_snapshot"] == PARTITIONS
     state_mb = PLAN.keys * PLAN.value_bytes / 1_000_000
-    assert cast(float, by_scenario["repair"]["received_mb"]) > state_mb
+    assert cast("float", by_scenario["repair"]["received_mb"]) > state_mb
     assert by_scenario["restart"]["by_snapshot"] == 0
     table = recovery_tables(rows)
     assert table.count("| repair |") == 1 + 2 * len(WINDOWS)

@@ -1,6 +1,5 @@
 """`python -m bench runs` and `sleepers`, briefly and with Flo alone."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -10,15 +9,7 @@ from bench.__main__ import main
 from bench.runs import contest, figures
 from bench.runs.figures import Look
 from bench.runs.systems import SYSTEMS
-
-
-def rows_of(directory: Path, command: str) -> list[dict]:
-    path = directory / "rows.json"
-    place = ["--nodes", "1", "--partitions", "2", "--dir", str(directory), "--json", str(path)]
-    ended = CliRunner().invoke(main, [*command.split(), *place], catch_exceptions=False)
-    assert ended.exit_code == 0, ended.output
-    assert list(directory.iterdir()) == [path]
-    return json.loads(path.read_text())["rows"]
+from tests.bench.kit import rows_of
 
 
 def test_each_workload_completes_what_the_server_counts(tmp_path: Path) -> None:

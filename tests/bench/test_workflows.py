@@ -11,7 +11,7 @@ from bench.workflows.flo_program import function_name
 from bench.workflows.systems import SYSTEMS
 from flo.engine.workflows.definition import check
 from flo.wire.routing import partition_of
-from tests.bench.test_runs import rows_of
+from tests.bench.kit import rows_of
 
 
 def test_steps_and_events_complete_what_the_server_counts(tmp_path):

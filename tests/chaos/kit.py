@@ -3,7 +3,8 @@
 import sys
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.result import Result, Status
+from bench.chaos.loads.keys import Keys
+from bench.chaos.result import Check, Result, Status
 from bench.chaos.run import STATE_FILE, Run
 
 
@@ -27,3 +28,11 @@ async def good_run_of(directory, settings, *loads, **options) -> Result:
     result = await run_of(directory, settings, *loads, **options)
     assert result.verdict is Status.GOOD, [each for each in result.checks if each.detail]
     return result
+
+
+class UnderNewLeaders(Keys):
+    def judge(self, *, has_ended: bool) -> list[Check]:
+        checks = super().judge(has_ended=has_ended)
+        if has_ended:
+            self.scene.rounds.check_enough()
+        return checks

@@ -9,21 +9,12 @@ import pytest
 from bench.chaos.faults import FAULTS
 from bench.chaos.loads.keys import Keys
 from bench.chaos.member_faults import MEMBER_FAULTS
-from bench.chaos.result import Check
 from bench.chaos.rounds import Settings
-from tests.chaos.kit import good_run_of, say
+from tests.chaos.kit import UnderNewLeaders, good_run_of, say
 
 FIXED_SEED = 1
 _CALLS_PER_FAULT_MIN = 20
 _CALLS_WITHOUT_SNAPSHOT_MAX = 10_000
-
-
-class UnderNewLeaders(Keys):
-    def judge(self, *, has_ended: bool) -> list[Check]:
-        checks = super().judge(has_ended=has_ended)
-        if has_ended:
-            self.scene.rounds.check_enough()
-        return checks
 
 
 async def run_keys(directory: Path, settings: Settings) -> None:

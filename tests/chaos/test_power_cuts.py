@@ -9,8 +9,7 @@ from bench.chaos.load import Scene
 from bench.chaos.loads.keys import Keys
 from bench.chaos.result import Status
 from bench.chaos.rounds import Settings
-from tests.chaos.kit import good_run_of, run_of
-from tests.chaos.test_chaos import UnderNewLeaders
+from tests.chaos.kit import UnderNewLeaders, good_run_of, run_of
 
 FIXED_SEED = 1
 

@@ -5,6 +5,10 @@ import json
 import socket
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from websockets.exceptions import ConnectionClosed
 
 from cluster import Node, NodeConfig
 from cluster.storage.wal_config import WalConfig
@@ -134,3 +138,36 @@ class Reply:
     @property
     def records(self):
         return READ_V1.decode_result(self.data, None).records
+
+
+CLIENT = Path(__file__).with_name("browser_client.js")
+
+
+class Socket:
+    def __init__(self, connection):
+        self.connection = connection
+
+    async def send(self, request_id, body):
+        await self.connection.send(frame_of(request_id, body))
+
+    async def reply(self):
+        return Reply.of(await asyncio.wait_for(self.connection.recv(), PATIENCE_S))
+
+    async def ask(self, request_id, body):
+        await self.send(request_id, body)
+        reply = await self.reply()
+        assert reply.id == request_id
+        return reply
+
+    async def payloads(self, subscription, count):
+        found = []
+        while len(found) < count:
+            reply = await self.reply()
+            assert (reply.id, reply.status) == (subscription, 0)
+            found += [each.payload for each in reply.records]
+        return found
+
+    async def close_code(self):
+        with pytest.raises(ConnectionClosed) as closed:
+            await self.reply()
+        return closed.value.rcvd.code

@@ -2,13 +2,11 @@
 
 import asyncio
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 from cluster import HttpConfig
-from tests.client_port.kit import PATIENCE_S, one_node
+from tests.client_port.kit import CLIENT, PATIENCE_S, one_node
 from tests.support.browser import chromium
 
-CLIENT = Path(__file__).with_name("browser_client.js")
 LOOPBACK_NAMES = "--host-resolver-rules=MAP *.example 127.0.0.1"
 TRIES = """async (node) => {
   const url = `http://${node}/v1`;

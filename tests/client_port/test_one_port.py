@@ -13,7 +13,7 @@ from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.routing import partition_of
-from tests.client_port.test_browser import CLIENT
+from tests.client_port.kit import CLIENT
 from tests.compat.kit import start_program
 from tests.integration.kit import Traffic, check_account, eventually
 from tests.support.browser import chromium

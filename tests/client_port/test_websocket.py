@@ -1,11 +1,9 @@
 """Flo's frames over WebSocket, and subscriptions."""
 
-import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
 from websockets.asyncio.client import connect
-from websockets.exceptions import ConnectionClosed
 from websockets.frames import Frame, Opcode
 
 from cluster.doors.websocket import door
@@ -18,6 +16,7 @@ from tests.client_port.kit import (
     HANDSHAKE,
     PATIENCE_S,
     Reply,
+    Socket,
     frame_of,
     gateway_of,
     one_node,
@@ -35,36 +34,6 @@ TAIL = StreamRead(NS, b"events", tail=True)
 async def node(tmp_path):
     async with one_node(tmp_path) as running:
         yield running
-
-
-class Socket:
-    def __init__(self, connection):
-        self.connection = connection
-
-    async def send(self, request_id, body):
-        await self.connection.send(frame_of(request_id, body))
-
-    async def reply(self):
-        return Reply.of(await asyncio.wait_for(self.connection.recv(), PATIENCE_S))
-
-    async def ask(self, request_id, body):
-        await self.send(request_id, body)
-        reply = await self.reply()
-        assert reply.id == request_id
-        return reply
-
-    async def payloads(self, subscription, count):
-        found = []
-        while len(found) < count:
-            reply = await self.reply()
-            assert (reply.id, reply.status) == (subscription, 0)
-            found += [each.payload for each in reply.records]
-        return found
-
-    async def close_code(self):
-        with pytest.raises(ConnectionClosed) as closed:
-            await self.reply()
-        return closed.value.rcvd.code
 
 
 @asynccontextmanager

@@ -44,7 +44,7 @@ class Runs:
             kept = self.shared / f"{name}.json"
             if not kept.exists():
                 kept.write_text(json.dumps(self._run(self.own / name, scenarios, needs)))
-            return cast(BySeen, json.loads(kept.read_text()))
+            return cast("BySeen", json.loads(kept.read_text()))
 
     def _run(self, directory: Path, scenarios: Iterable[str], needs: Iterable[str]) -> BySeen:
         extra = directory / "packages"

@@ -14,6 +14,7 @@ from bench.apart import OFFICIAL_SDK
 from bench.local_cluster import LocalCluster
 from tests.compat import test_actions as actions
 from tests.compat import test_data_plane as data_plane
+from tests.compat import test_faults as faults
 from tests.compat.kit import (
     PACKAGES,
     PROGRAMS,
@@ -25,7 +26,6 @@ from tests.compat.kit import (
     run_driver,
     start_program,
 )
-from tests.compat.test_faults import FAULTS, SCRIPTED
 
 STALE = ["ConflictError", "CAS_MISMATCH", "NO"]
 CONDITION = ["ConflictError", "CONDITION_FAILED", "NO"]
@@ -232,5 +232,5 @@ def test_every_scenario_runs() -> None:
     names = re.findall(r"^async def (\w+)\((?:cluster|_): Cluster\)", text, re.MULTILINE)
     others = [*data_plane.EXPECTED, *data_plane.MIXED, data_plane.LEASE]
     others += [*actions.EXPECTED, actions.NAMES]
-    assert sorted(names) == sorted([*EXPECTED, *others, *FAULTS, *MIXED, SCRIPTED])
+    assert sorted(names) == sorted([*EXPECTED, *others, *faults.FAULTS, *MIXED, faults.SCRIPTED])
     assert set(EXPECTED) >= set(OURS_DIFFERS)

@@ -67,7 +67,7 @@ class Code:
     def __init__(self, text: str, *, filename: str, first_line: int) -> None:
         tree = ast.parse("\n" * (first_line - 1) + text, filename)
         flags = ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
-        code = cast(CodeType, compile(tree, filename, "exec", flags=flags, dont_inherit=True))
+        code = cast("CodeType", compile(tree, filename, "exec", flags=flags, dont_inherit=True))
         self._code = code
         self._printer = Printer.of(text, first_line)
         self.wanted = _free_names(code)

@@ -136,8 +136,8 @@ class OpenConnection(asyncio.Protocol):
     # asyncio.Protocol
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
-        connected = cast(socket.socket, transport.get_extra_info("socket"))
+        self._transport = cast("asyncio.Transport", transport)
+        connected = cast("socket.socket", transport.get_extra_info("socket"))
         # Else the system takes megabytes that the nodes would still have to serve at the end.
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _UNSENT_MAX)
         if not self._reads:

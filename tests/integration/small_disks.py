@@ -173,3 +173,11 @@ def rows_of(cluster: LocalCluster, node: int) -> list[Row]:
     answer = ask(cluster.client_ports[node], ClusterStatusRequest(), timeout_s=20)
     assert isinstance(answer, ClusterStatus)
     return cast("list[Row]", json.loads(answer.document)["partitions"])
+
+
+def may_mount(directory: Path) -> bool:
+    """Whether this user may make a mount namespace and mount a small file system in it."""
+    if shutil.which("unshare") is None:
+        return False
+    command = ["unshare", "--mount", "mount", "-t", "tmpfs", "tmpfs", str(directory)]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0

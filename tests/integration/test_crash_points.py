@@ -23,7 +23,7 @@ from bench.chaos.power import PowerDisk, Record, build_shim, find_compiler, read
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.snapshots import SnapshotInfo
 from tests.support.prerequisites import require
-from tests.unit.node.test_snapshot_crashes import (
+from tests.support.snapshot_crashes import (
     BOOT,
     NEW,
     NEXT_BOOT,

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -14,17 +13,10 @@ from bench.local_cluster import LocalCluster
 from flo import ConnectionFailedError, FloClient
 from tests.integration.disk_full_scenarios import CASES
 from tests.integration.kit import eventually
+from tests.integration.small_disks import may_mount
 from tests.support.prerequisites import require
 
 _TIMEOUT_S = 120
-
-
-def may_mount(directory: Path) -> bool:
-    """Whether this user may make a mount namespace and mount a small file system in it."""
-    if shutil.which("unshare") is None:
-        return False
-    command = ["unshare", "--mount", "mount", "-t", "tmpfs", "tmpfs", str(directory)]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
 @pytest.mark.timeout(_TIMEOUT_S + 30)

@@ -1,14 +1,8 @@
 """Sorted sets go through a file into another cluster, and past an earlier release."""
 
-from redis import Redis
-
 from bench.local_cluster import LocalCluster
-from tests.integration.test_export_runs import flo, objects_of
+from tests.integration.export_kit import connect, flo, objects_of
 from tests.support.old_release import PRESENT
-
-
-def connect(cluster):
-    return Redis.from_url(f"redis://{cluster.endpoints}", protocol=2, socket_timeout=60)
 
 
 def test_sorted_sets_move_to_other_partitions(before_runs, tmp_path):

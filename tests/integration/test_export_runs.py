@@ -1,29 +1,16 @@
 """Functions and runs go through a file into another cluster, and past earlier releases."""
 
 import asyncio
-import json
 from contextlib import asynccontextmanager
 
 from bench.local_cluster import LocalCluster
 from flo import App, Context, FloClient
 from flo.wire import run_messages as wire
 from flo.wire.run_terms import Next, RunState
+from tests.integration.export_kit import flo, objects_of
 from tests.integration.kit import eventually
 from tests.releases.every_run import NS, Driver, write_runs
 from tests.support.old_release import PRESENT, MixedCluster
-
-
-def flo(release, cluster, *arguments, given=""):
-    return release.flo(*arguments, "--host", cluster.endpoints, given=given)
-
-
-def objects_of(ran):
-    """Without what an import changes."""
-    assert ran.returncode == 0, ran.stderr
-    found = [json.loads(line) for line in ran.stdout.splitlines()[1:-1]]
-    for each in found:
-        each.pop("version" if each["type"] == "key" else "seq", None)
-    return found
 
 
 async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_path):

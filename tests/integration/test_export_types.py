@@ -4,9 +4,8 @@ with other partitions, and past an earlier release."""
 from concurrent.futures import ThreadPoolExecutor
 
 from bench.local_cluster import LocalCluster
-from tests.integration.cli.test_import_redis import content, fill
-from tests.integration.test_export_members import connect
-from tests.integration.test_export_runs import flo
+from tests.integration.export_kit import connect, flo
+from tests.integration.redis_data import content, fill
 from tests.support.old_release import PRESENT
 
 

@@ -22,7 +22,7 @@ async def status(endpoint: str, *options: str) -> tuple[int, Document]:
     """What the command prints and ends with, while the nodes go on in this loop."""
     command = ["--host", endpoint, "--format", "json", "cluster", "status", *options]
     ran = await asyncio.to_thread(CliRunner().invoke, main, command)
-    return ran.exit_code, cast(Document, json.loads(ran.stdout))
+    return ran.exit_code, cast("Document", json.loads(ran.stdout))
 
 
 async def test_one_forwarded_port_shows_the_cluster(

@@ -12,7 +12,7 @@ import pytest
 from bench.local_cluster import LocalCluster
 from flo import FloClient, FloError
 from tests.integration.kit import eventually
-from tests.integration.test_disk_full import may_mount
+from tests.integration.small_disks import may_mount
 from tests.support.prerequisites import require
 
 _TIMEOUT_S = 120

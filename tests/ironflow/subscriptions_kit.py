@@ -1,11 +1,15 @@
 """A WebSocket that speaks as JavaScript's `SubscriptionClient` does."""
 
+import asyncio
 import json
 from contextlib import contextmanager
 
 from websockets.sync.client import connect
 
+from flo.wire.engine_messages import SystemRead
+from flo.wire.engine_terms import ANNOUNCE
 from tests.ironflow.conftest import TIMEOUT_S
+from tests.ironflow.stores_kit import with_flo
 
 
 class Line:
@@ -48,3 +52,14 @@ def line_to(url, env, query=""):
     address = f"ws{url.removeprefix('http')}/ws?env={env}{query}"
     with connect(address, proxy=None, open_timeout=TIMEOUT_S, max_queue=None) as socket:
         yield Line(socket)
+
+
+def announced(endpoint, env):
+    """The value of the key in each partition."""
+
+    async def read(flo):
+        gateway = flo.runs._gateway
+        asked = [gateway.ask(SystemRead(env.encode(), n, ANNOUNCE), n) for n in range(4)]
+        return [page.rows[0].value if page.rows else None for page in await asyncio.gather(*asked)]
+
+    return with_flo(endpoint, env, read)

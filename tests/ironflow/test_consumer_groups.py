@@ -15,14 +15,13 @@ from ironflow.rpc import v1
 
 from flo.engine.ironflow.pubsub import acks, groups, members, streams
 from tests.access.kit import SECRET
-from tests.access.test_ironflow_keys import Closed
+from tests.ironflow.cluster_kit import leader_of, three  # noqa: F401
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
+from tests.ironflow.keys_kit import Closed
 from tests.ironflow.kit import request
 from tests.ironflow.stores_kit import exported, with_flo
-from tests.ironflow.subscriptions_kit import line_to
-from tests.ironflow.test_stores_cluster import leader_of, three  # noqa: F401
-from tests.ironflow.test_subscriptions import announced
-from tests.ironflow.test_topics import publish, subscribe
+from tests.ironflow.subscriptions_kit import announced, line_to
+from tests.ironflow.topics_kit import publish, subscribe
 from tests.support.waiting import until_sync
 
 LONG_MS = 3_600_000

@@ -11,18 +11,8 @@ from ironflow.rpc import v1
 from ironflow.worker import NonRetryableError, function
 
 from flo.engine.ironflow.entities import reads
+from tests.ironflow.entities_kit import appending, streams
 from tests.ironflow.kit import Poller, call, plain, request
-
-
-def streams(http, method, status=200, /, **body):
-    answer = http.post(f"/ironflow.v1.EntityStreamService/{method}", json=body)
-    assert answer.status_code == status, answer.text
-    return answer.json()
-
-
-def appending(entity="o1", name="changed", **fields):
-    given = {"entity_type": "order", "expected_version": -1} | fields
-    return request(v1.AppendEventRequest, entity_id=entity, event_name=name, **given)
 
 
 def fill(rpc, count, entity="o1", **fields):

@@ -14,7 +14,7 @@ from flo.functions._events import Trigger
 from flo.functions._log import START, Log, event_of
 from flo.wire.engine_terms import EVENTS, system_key
 from tests.ironflow.conftest import running_node
-from tests.ironflow.test_entities import streams
+from tests.ironflow.entities_kit import streams
 
 LARGEST = "x" * ((512 << 10) - 2)
 

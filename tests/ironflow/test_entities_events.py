@@ -14,8 +14,8 @@ from flo.functions._event_search import backwards, find_event
 from flo.functions._log import START
 from flo.wire.engine_terms import EVENTS
 from flo.wire.stream_messages import StreamAppend, StreamId, StreamItem, StreamRecord
+from tests.ironflow.entities_kit import streams
 from tests.ironflow.kit import call
-from tests.ironflow.test_entities import streams
 
 NOW_MS = 1_800_000_000_000
 

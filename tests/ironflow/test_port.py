@@ -14,8 +14,8 @@ from cluster.config import ConfigError, NodeConfig
 from cluster.http_config import IRONFLOW_PORT_DISTANCE
 from cluster.testing import HOST, PORTS, HeldPorts
 from flo.cli.up import ports
-from tests.integration.engine.test_process import children_of
 from tests.ironflow.conftest import TIMEOUT_S, running_node
+from tests.support.processes import children_of
 from tests.support.waiting import until_sync
 
 

@@ -9,9 +9,9 @@ from contextlib import ExitStack, closing, contextmanager
 import httpx
 
 from flo.engine.ironflow.sql import follower
+from tests.ironflow.cluster_kit import three
 from tests.ironflow.conftest import TIMEOUT_S, running_node
 from tests.ironflow.sql_kit import ADD, TABLE, add, ask, create, rows, status
-from tests.ironflow.test_stores_cluster import three
 from tests.support.waiting import until_sync
 
 __all__ = ["three"]

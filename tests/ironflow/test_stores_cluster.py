@@ -2,40 +2,16 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, aclosing
-from dataclasses import replace
+from contextlib import aclosing
 
-import pytest
 from ironflow import IronflowRPC, PreconditionFailedError
 
-from cluster import testing
-from flo.wire.routing import partition_of
+from tests.ironflow.cluster_kit import leader_of, three
 from tests.ironflow.conftest import TIMEOUT_S, BoundClient, running_node
 from tests.ironflow.stores_kit import exported, take, value_of, with_flo
-from tests.ironflow.test_topics import counts, first, ids, publish
+from tests.ironflow.topics_kit import counts, first, ids, publish
 
-
-@pytest.fixture
-def three(monkeypatch):
-    """The cluster, and the URLs by node id."""
-    with ExitStack() as stack:
-        ports, configs = stack.enter_context(testing.HeldPorts(3)).numbers, testing._configs
-
-        def with_api(directory):
-            plain = configs(directory)
-            return {n: replace(each, ironflow_port=ports[n - 1]) for n, each in plain.items()}
-
-        monkeypatch.setattr(testing, "_configs", with_api)
-        nodes = stack.enter_context(testing.EmbeddedCluster())
-        yield nodes, {n: f"http://{testing.HOST}:{port}" for n, port in enumerate(ports, 1)}
-
-
-async def leader_of(nodes, env, home):
-    while True:
-        async with nodes.client(timeout_ms=1000 * TIMEOUT_S) as flo:
-            partitions = (await flo.cluster_status())["partitions"]
-        if leader := partitions[partition_of(env.encode(), home, len(partitions))]["leader"]:
-            return leader
+__all__ = ["three"]
 
 
 async def test_writers_at_all_nodes_and_a_watch_through_a_change_of_leader(three, env):

@@ -23,10 +23,10 @@ from flo.engine.ironflow.routes import ROUTES
 from flo.engine.ironflow.streaming import seats, session
 from flo.functions._log import Log
 from flo.functions._topics import TOPICS
-from tests.integration.engine.test_process import children_of
 from tests.integration.kit import PATIENCE_S, eventually
 from tests.ironflow import kit, test_steps
 from tests.ironflow.kit import Official, Poller, call
+from tests.support.processes import children_of
 from tests.support.waiting import until
 
 GO = [{"event": "go"}]

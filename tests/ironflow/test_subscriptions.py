@@ -15,13 +15,12 @@ from flo.functions import _subscribing
 from flo.functions._gateway import Gateway
 from flo.functions._wildcards import Pattern
 from flo.wire.engine_messages import SystemRead
-from flo.wire.engine_terms import ANNOUNCE
 from tests.ironflow.conftest import TIMEOUT_S
+from tests.ironflow.entities_kit import appending
 from tests.ironflow.kit import Poller, call
-from tests.ironflow.stores_kit import take, with_flo
-from tests.ironflow.subscriptions_kit import Line, line_to
-from tests.ironflow.test_entities import appending
-from tests.ironflow.test_topics import first, publish, subscribe
+from tests.ironflow.stores_kit import take
+from tests.ironflow.subscriptions_kit import Line, announced, line_to
+from tests.ironflow.topics_kit import first, publish, subscribe
 
 
 @pytest.fixture
@@ -151,17 +150,6 @@ def test_system_topics(line, http):
     while (event := line.next())["topic"] != f"system.run.{run}.completed":
         assert event["topic"] == f"system.run.{run}.updated"
     assert event["data"].items() >= {"id": run, "functionId": "f", "output": {"n": 1}}.items()
-
-
-def announced(endpoint, env):
-    """The value of the key in each partition."""
-
-    async def read(flo):
-        gateway = flo.runs._gateway
-        asked = [gateway.ask(SystemRead(env.encode(), n, ANNOUNCE), n) for n in range(4)]
-        return [page.rows[0].value if page.rows else None for page in await asyncio.gather(*asked)]
-
-    return with_flo(endpoint, env, read)
 
 
 def test_only_patterns_that_may_fit_runs_switch_them_on(line, endpoint, env):

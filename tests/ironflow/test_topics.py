@@ -2,13 +2,11 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from itertools import islice
 
 import pytest
 from ironflow import IronflowRPC, IronflowRPCError
 from ironflow.rpc import v1
-from protobuf.wkt import Value
 
 from flo import StreamTrimOptions
 from flo.engine.ironflow import topic_counts
@@ -16,39 +14,14 @@ from flo.functions._log import id_of, sequence_of
 from flo.wire.stream_messages import StreamId
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.stores_kit import exported, with_flo
+from tests.ironflow.topics_kit import counts, first, ids, publish, subscribe
 from tests.support.waiting import until_sync
 
 PUBLISH = "/ironflow.v1.PubSubService/Publish"
 
 
-def publish(rpc, topic, data=0, key=""):
-    request = v1.PublishRequest(
-        topic=topic, data_value=Value.from_python(data), idempotency_key=key
-    )
-    return rpc.pubsub.publish(request)
-
-
-def subscribe(rpc, pattern, **options):
-    request = v1.SubscribeRequest(pattern=pattern, options=v1.SubscribeOptions(**options))
-    return closing(rpc.pubsub.subscribe(request))
-
-
-def first(rpc, pattern, count, **options):
-    with subscribe(rpc, pattern, **options) as events:
-        return list(islice(events, count))
-
-
 def stats(rpc, topic):
     return rpc.pubsub.get_topic_stats(v1.GetTopicStatsRequest(topic=topic))
-
-
-def counts(rpc):
-    topics = rpc.pubsub.list_topics(v1.ListTopicsRequest()).topics
-    return [(each.name, each.message_count) for each in topics]
-
-
-def ids(messages):
-    return [(each.event_id, each.sequence) for each in messages]
 
 
 def test_a_message_goes_to_subscribers_and_is_no_event(rpc, http, endpoint, env):

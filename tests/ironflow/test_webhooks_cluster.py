@@ -11,10 +11,10 @@ import pytest
 from bench.local_cluster import LocalCluster
 from flo import FloClient, UnauthorizedError
 from flo.engine.ironflow.webhooks import sources
-from tests.integration.engine.test_process import children_of
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
 from tests.ironflow.stores_kit import exported, with_flo
 from tests.ironflow.webhooks_kit import PLAIN, SECRET, Hook, events_in
+from tests.support.processes import children_of
 from tests.support.waiting import until_sync
 
 DELIVERIES = 60

@@ -76,11 +76,11 @@ def _keys(was: object, now: object, _name: str) -> bool:
 
 
 def _lower(was: object, now: object, _name: str) -> bool:
-    return now is None or (was is not None and cast(float, now) <= cast(float, was))
+    return now is None or (was is not None and cast("float", now) <= cast("float", was))
 
 
 def _higher(was: object, now: object, _name: str) -> bool:
-    return now is None or (was is not None and cast(float, now) >= cast(float, was))
+    return now is None or (was is not None and cast("float", now) >= cast("float", was))
 
 
 def _type(_was: object, now: object, _name: str) -> bool:
@@ -91,7 +91,7 @@ def _type(_was: object, now: object, _name: str) -> bool:
 def _default(was: object, now: object, name: str) -> bool:
     """Defaults are promised, but for bounds, which may be wider."""
     bound = name.endswith("_max") and isinstance(was, int | float) and isinstance(now, int | float)
-    return bound and cast(float, now) >= cast(float, was)
+    return bound and cast("float", now) >= cast("float", was)
 
 
 def _dropped(_was: object, now: object, _name: str) -> bool:

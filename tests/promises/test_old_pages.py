@@ -105,7 +105,7 @@ def test_the_commands_of_a_page_print_what_stands_below_them(
     present = iter(_told(commands_of(ROOT / page)) if (ROOT / page).exists() else [])
     if all(each in present for each in _told(found)):
         pytest.skip("the present page still has them, in this order, and tests/docs runs it")
-    site = cast(Site, request.getfixturevalue("new_site"))
+    site = cast("Site", request.getfixturevalue("new_site"))
     for command in found:
         run_command(command, site, alike_or_grown)
 

@@ -20,7 +20,7 @@ FIRST = LISTS / f"{COMMIT[:7]}.json"
 
 
 def read(path: Path) -> Listing:
-    return cast(Listing, json.loads(path.read_text()))
+    return cast("Listing", json.loads(path.read_text()))
 
 
 @pytest.fixture(scope="module")

@@ -25,7 +25,7 @@ def listed(packages: Path, endpoints: str) -> Listing:
         timeout=_PATIENCE_S,
         check=True,
     )
-    return cast(Listing, json.loads(done.stdout))
+    return cast("Listing", json.loads(done.stdout))
 
 
 def as_text(listing: Listing) -> str:

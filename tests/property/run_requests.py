@@ -2,6 +2,9 @@
 
 from random import Random
 
+from bench.chaos.loads.run_audit import keys_of
+from cluster.primitives.runs.record import read_run
+from cluster.state.store import Table
 from flo.wire import run_messages as wire
 from flo.wire import run_terms as terms
 from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
@@ -161,3 +164,7 @@ class Requests(Random):
 
     def pick(self, *values):
         return self.choice(values)
+
+
+def runs_of(txn):
+    return [read_run(txn, key) for key in keys_of(txn, Table.RUNS)]

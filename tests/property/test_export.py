@@ -26,7 +26,7 @@ from flo._export_fields import Malformed
 from flo.cli.export_lines import parse_line, to_line
 from flo.wire.export import pack_place, pack_rows, unpack_place, unpack_rows
 from flo.wire.export_messages import IMPORT_FINISH, SECTIONS, WRITTEN, Kind
-from tests.property.test_state_replay import Steps, logs
+from tests.property.logs import Steps, logs
 from tests.unit.state.export_kit import (
     EVERY_LONG_ROW,
     EVERY_ROW,
@@ -46,7 +46,7 @@ OF_KEYS = (PUT, DELETE, INCR, EXPIRE, JSON_SET, JSON_DELETE, TXN_COMMIT)
 
 
 def kind_of(row: Row) -> int:
-    return cast(int, row[0])
+    return cast("int", row[0])
 
 
 def state_of(steps: Steps) -> Bench:

@@ -13,7 +13,7 @@ from cluster.state.errors import StoreFull
 from cluster.state.packing import pack, unpack
 from flo.wire.redis_messages import REDIS_READ, TAGGED
 from tests.property.mixed_commands import MixedCommands
-from tests.property.test_runs import runs_of
+from tests.property.run_requests import runs_of
 from tests.support.memory_store import MemoryStore
 from tests.unit.state import queue_bench, stream_kit
 from tests.unit.state.export_kit import bring_back, numbered, rows_of

@@ -210,8 +210,8 @@ class EveryCallIsAnswered(RuleBasedStateMachine):
     @staticmethod
     def _mark(content: tuple[object, ...]) -> bytes:
         if content[0] == PUT:
-            return cast(bytes, content[5])
-        return b"" if content[0] == OPEN_SESSION else cast(bytes, content[2])
+            return cast("bytes", content[5])
+        return b"" if content[0] == OPEN_SESSION else cast("bytes", content[2])
 
     def _note_triple(self, content: tuple[object, ...]) -> None:
         if content[0] == PUT:

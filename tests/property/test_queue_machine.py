@@ -192,8 +192,8 @@ class Model:
     def _execute(self, command: Command) -> Result:
         code = command[0]
         if code == OPEN_SESSION:
-            return self._open(cast(int, command[4]))
-        name, arguments = cast(bytes, command[5]), command[6:]
+            return self._open(cast("int", command[4]))
+        name, arguments = cast("bytes", command[5]), command[6:]
         if code == codes.DELETE:
             return self._delete(name, force=bool(arguments[0]))
         if code in (codes.ENQUEUE, codes.ENQUEUE_BATCH, codes.CONFIGURE, codes.SET_RETRIES):

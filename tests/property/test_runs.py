@@ -2,17 +2,15 @@
 
 import pytest
 
-from bench.chaos.loads.run_audit import audit, keys_of
+from bench.chaos.loads.run_audit import audit
 from cluster.levels import NEWEST
 from cluster.partition.replica import Replica
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.posts import read_batch, read_count, read_targets
-from cluster.primitives.runs.record import read_run
 from cluster.primitives.table import REQUESTS, is_command, is_read, new_machine
 from cluster.primitives.transfer.export_runs import export_runs
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from cluster.primitives.view import View
-from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.errors import ProtocolError
 from flo.wire.export import unpack_rows
@@ -21,7 +19,7 @@ from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import RunState
-from tests.property.run_requests import Requests
+from tests.property.run_requests import Requests, runs_of
 from tests.support.memory_store import MemoryStore
 from tests.unit.state.export_kit import bring_back
 from tests.unit.state.helpers import NO_SESSION, START_MS, commands_entry, level_entry
@@ -81,10 +79,6 @@ def admitted(requests, partition):
         if operation.early is None or operation.early(body) is None:
             calls.append((operation, operation.arguments(body)))
     return calls
-
-
-def runs_of(txn):
-    return [read_run(txn, key) for key in keys_of(txn, Table.RUNS)]
 
 
 def deliver(source, leaders, *, is_answered=True):

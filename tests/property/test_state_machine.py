@@ -123,8 +123,8 @@ class Model:
     def _execute(self, command: Command) -> Result:
         code = command[0]
         if code == OPEN_SESSION:
-            return self._open(cast(int, command[4]))
-        key = cast(bytes, command[5])
+            return self._open(cast("int", command[4]))
+        key = cast("bytes", command[5])
         record = self.live().get(key)
         target = _Target(key, record, record.version if record else 0)
         arguments = command[6:]
@@ -134,7 +134,7 @@ class Model:
         if code == DELETE:
             return self._delete(target, cast("int | None", arguments[0]))
         if code == INCR:
-            return self._incr(target, cast(int, arguments[0]))
+            return self._incr(target, cast("int", arguments[0]))
         if code in (JSON_SET, JSON_DELETE):
             return self._json(target, arguments)
         assert code == EXPIRE
@@ -215,7 +215,7 @@ class Model:
 
     def _json(self, target: _Target, arguments: Sequence[Item]) -> Result:
         try:
-            steps = json_path.parse_path(cast(bytes, arguments[0]))
+            steps = json_path.parse_path(cast("bytes", arguments[0]))
             if len(arguments) == 1:
                 return self._json_delete(target, steps)
             document, bytes_max = cast("tuple[bytes, int]", arguments[1:])

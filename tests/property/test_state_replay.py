@@ -9,36 +9,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.levels import NEWEST
 from cluster.partition import replica as module
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.state.errors import StoreFull
 from cluster.storage.lmdb_store import LmdbStore
+from tests.property.logs import Steps, logs
 from tests.support.cases import examples
 from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import START_MS, commands_entry, level_entry, noop_entry
-from tests.unit.state.queue_strategies import queue_steps_ms, settling_batches
-from tests.unit.state.strategies import batches, steps_ms
-from tests.unit.state.stream_strategies import stream_batches, stream_steps_ms
 
 if TYPE_CHECKING:
-    from cluster.state.commands import Command, Result
+    from cluster.state.commands import Result
     from cluster.state.store import Store
     from cluster.storage.records import Entry
-
-Steps = list[tuple[list["Command"] | int | None, int]]
-"""Commands, a level or nothing, and the time since the step before."""
-
-everything = st.tuples(batches, settling_batches, stream_batches).map(
-    lambda parts: parts[0] + parts[1] + parts[2]
-)
-others = st.sampled_from([None, NEWEST])
-mixed_logs = st.lists(
-    st.tuples(others | everything, steps_ms | queue_steps_ms), min_size=1, max_size=30
-)
-stream_logs = st.lists(st.tuples(others | stream_batches, stream_steps_ms), min_size=1, max_size=40)
-logs = mixed_logs | stream_logs
 
 
 def build_log(steps: Steps) -> list[Entry]:

@@ -75,7 +75,7 @@ class StreamMachine(RuleBasedStateMachine):
         """In a session, so that it can be sent again; opened anew when it has expired."""
         self.model.begin(START_MS + self.at_ms)
         opened, *_ = self.bench.run(open_session(7), at_ms=self.at_ms)
-        self.session = cast(int, opened[1])
+        self.session = cast("int", opened[1])
         self.sequence += 1
         floor = max(1, self.sequence - 3)
         command = within(Triple(self.session, self.sequence, floor), command)

@@ -82,7 +82,7 @@ operations: strategies.SearchStrategy[tuple[Item, ...]] = strategies.one_of(
 
 def do(state: dict[bytes, Held], operation: tuple[Item, ...], revision: int) -> int:
     """Changes `state`; a reason when the operation is refused, else 0."""
-    code, key = operation[0], cast(bytes, operation[2])
+    code, key = operation[0], cast("bytes", operation[2])
     held = state.get(key)
     version = 0 if held is None else held.version
     cas = operation[-1] if code in (PUT, DELETE, EXPIRE) else None
@@ -97,13 +97,13 @@ def do(state: dict[bytes, Held], operation: tuple[Item, ...], revision: int) -> 
         if held is not None and len(held.value) != 8:
             return Reason.WRONG_TYPE
         total = int.from_bytes(held.value, "little", signed=True) if held else 0
-        total += cast(int, operation[3])
+        total += cast("int", operation[3])
         state[key] = Held(revision, total.to_bytes(8, "little", signed=True))
         return 0
-    flag = cast(int, operation[5])
+    flag = cast("int", operation[5])
     if (flag & IF_ABSENT and held) or (flag & IF_PRESENT and not held):
         return Reason.CONDITION_FAILED
-    state[key] = Held(revision, cast(bytes, operation[3]))
+    state[key] = Held(revision, cast("bytes", operation[3]))
     return 0
 
 
@@ -135,13 +135,13 @@ class Machine(RuleBasedStateMachine):
         code, *arguments = operation
         result = self.bench.one((code, 0, 0, 0, *arguments))
         revision = result[1] if result[0] == 0 and code in (PUT, INCR) else 0
-        assert result[0] == do(self.state, operation, cast(int, revision))
+        assert result[0] == do(self.state, operation, cast("int", revision))
 
     @rule(target=txns)
     def begin(self) -> Txn:
         code, txn_id, pinned = self.call(TXN_BEGIN, 5)
         assert (code, pinned) == (0, 5)
-        self.open.append(Txn(cast(int, txn_id), []))
+        self.open.append(Txn(cast("int", txn_id), []))
         return self.open[-1]
 
     @rule(txn=txns, operation=operations)
@@ -161,7 +161,7 @@ class Machine(RuleBasedStateMachine):
         result = self.bench.one((TXN_COMMIT, 0, 0, 0, txn.txn_id, proposed))
         self.transactions.forget(txn.txn_id)
         code, *details = result
-        revision = cast(int, details[0]) if details else 0
+        revision = cast("int", details[0]) if details else 0
         after, refusal = dict(self.state), 0
         for operation in txn.operations:
             refusal = refusal or do(after, operation, revision)

@@ -7,13 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flo.wire import (
-    OP_OF_REQUEST,
     OPS,
-    Answer,
     Body,
     CallContext,
     CancelWait,
-    ClientConnection,
     ClusterStatus,
     ClusterStatusRequest,
     Counter,
@@ -45,9 +42,7 @@ from flo.wire import (
     Ran,
     Reason,
     Refusal,
-    Request,
     Result,
-    ServerConnection,
     SessionOpened,
     Stored,
     TxnBegin,
@@ -58,15 +53,11 @@ from flo.wire import (
     Value,
     ValueEntry,
     Values,
-    encode_answer,
-    encode_request,
 )
-from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows, Place
+from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
 from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
 from flo.wire.worker_messages import (
-    WorkerDeregister,
     WorkerHeartbeat,
-    WorkerProcess,
     WorkerRegister,
 )
 from tests.property import (
@@ -78,38 +69,23 @@ from tests.property import (
     wire_runs,
     wire_streams,
 )
+from tests.property.round_trips import answered, sent
+from tests.property.wire_core import (
+    BLOBS,
+    COMMON,
+    I64,
+    KEYS,
+    OPTIONAL_U64,
+    PLACES,
+    U16,
+    U32,
+    U64,
+    V1_ONLY,
+)
 
-NO_NUL = st.integers(1, 255)
-
-
-def names(size: int) -> st.SearchStrategy[bytes]:
-    return st.lists(NO_NUL, min_size=1, max_size=size).map(bytes)
-
-
-NAMESPACES = names(63)
-KEYS = names(40) | st.integers(1, 4032).map(lambda size: b"k" * size)
-BLOBS = st.binary(max_size=300)
-U64 = st.integers(0, (1 << 64) - 1)
 VERSIONS = st.integers(0, (1 << 63) - 1)
 """The highest bit marks counters, for clients that ask for details."""
 PLAIN = st.just(False)
-I64 = st.integers(-(1 << 63), (1 << 63) - 1)
-U32 = st.integers(0, (1 << 32) - 1)
-U16 = st.integers(0, 0xFFFF)
-U8 = st.integers(0, 0xFF)
-PLACES: st.SearchStrategy[Place] = st.one_of(
-    st.just(()),
-    st.tuples(st.just(2), NAMESPACES, KEYS),
-    st.tuples(st.just(4), NAMESPACES, KEYS, U64),
-    st.tuples(st.just(10), NAMESPACES, KEYS, BLOBS, st.tuples(U64, U64)),
-)
-OPTIONAL_U64 = st.none() | U64
-ROUTING_KEYS = st.none() | st.binary(max_size=255)
-# The key of a transaction, where an option would have no room for it.
-LONG_ROUTING_KEYS = st.binary(min_size=1, max_size=300) | st.just(b"r" * 4096)
-TTLS = st.integers(1, 18_446_744_073_709)
-WAITS = st.integers(0, 300_000)
-PATHS = st.binary(max_size=100) | st.integers(0, 1024).map(lambda size: b"p" * size)
 
 CONTEXTS = st.none() | st.builds(
     CallContext,
@@ -122,95 +98,6 @@ CONTEXTS = st.none() | st.builds(
     st.booleans(),
     st.booleans(),
 )
-
-# What both revisions can say.
-COMMON: st.SearchStrategy[Body] = st.one_of(
-    st.builds(
-        KvPut,
-        NAMESPACES,
-        KEYS,
-        BLOBS,
-        st.none() | TTLS,
-        st.booleans(),
-        st.just(False),
-        OPTIONAL_U64,
-        ROUTING_KEYS,
-        OPTIONAL_U64,
-    ),
-    st.builds(KvGet, NAMESPACES, KEYS, WAITS, st.booleans(), ROUTING_KEYS, OPTIONAL_U64),
-    st.builds(
-        KvMget,
-        NAMESPACES,
-        st.lists(names(40), min_size=1, max_size=256).map(tuple),
-        ROUTING_KEYS,
-    ),
-    st.builds(KvDelete, NAMESPACES, KEYS, OPTIONAL_U64, ROUTING_KEYS, OPTIONAL_U64),
-    st.builds(
-        KvScan,
-        NAMESPACES,
-        KEYS | st.just(b""),
-        st.integers(1, 1000),
-        st.binary(max_size=64),
-        st.just(True),
-    ),
-    st.builds(KvIncr, NAMESPACES, KEYS, I64, ROUTING_KEYS, OPTIONAL_U64),
-    st.builds(
-        KvExpire, NAMESPACES, KEYS, TTLS | st.just(0), OPTIONAL_U64, ROUTING_KEYS, OPTIONAL_U64
-    ),
-    st.builds(KvExists, NAMESPACES, KEYS, ROUTING_KEYS, OPTIONAL_U64),
-    st.builds(KvHistory, NAMESPACES, KEYS, st.none() | st.integers(1, 65), ROUTING_KEYS),
-    st.builds(KvJsonGet, NAMESPACES, KEYS, PATHS, ROUTING_KEYS),
-    st.builds(KvJsonSet, NAMESPACES, KEYS, PATHS, BLOBS, ROUTING_KEYS),
-    st.builds(KvJsonDelete, NAMESPACES, KEYS, PATHS, ROUTING_KEYS),
-    st.builds(TxnBegin, NAMESPACES, LONG_ROUTING_KEYS),
-    st.builds(TxnCommit, NAMESPACES, st.none(), U64),
-    st.builds(TxnRollback, NAMESPACES, st.none(), U64),
-    st.builds(Ping),
-    st.builds(
-        WorkerRegister,
-        NAMESPACES,
-        KEYS,
-        U8,
-        U32,
-        st.lists(st.builds(WorkerProcess, BLOBS, U8), max_size=5).map(tuple),
-        st.none() | BLOBS,
-        st.none() | BLOBS,
-    ),
-    st.builds(WorkerHeartbeat, NAMESPACES, KEYS, U32),
-)
-
-V1_ONLY: st.SearchStrategy[Body] = st.one_of(
-    st.builds(TxnCommit, NAMESPACES, LONG_ROUTING_KEYS, U64),
-    st.builds(TxnRollback, NAMESPACES, LONG_ROUTING_KEYS, U64),
-    st.builds(WorkerDeregister, NAMESPACES, KEYS),
-    st.builds(PartitionTableRequest),
-    st.builds(NodeListRequest),
-    st.builds(OpenSession, U16),
-    st.builds(CancelWait, U64),
-    st.builds(ClusterStatusRequest, st.none() | U16, st.booleans()),
-    st.builds(ExportRead, U16, U32, st.none() | NAMESPACES, KEYS, PLACES),
-    st.builds(ImportRows, U16, U64, U8, st.lists(st.tuples(U64, PLACES)).map(tuple)),
-    st.builds(KvScan, NAMESPACES, KEYS, st.none(), BLOBS, st.booleans()),
-    st.builds(
-        KvPut,
-        NAMESPACES,
-        KEYS,
-        BLOBS,
-        st.none(),
-        st.just(True),
-        st.just(True),
-        OPTIONAL_U64,
-        ROUTING_KEYS,
-        OPTIONAL_U64,
-    ),
-)
-
-
-def sent(body: Body, context: CallContext | None, revision: int) -> Request:
-    frame = encode_request(revision, 1, OP_OF_REQUEST[type(body)], body, context)
-    (item,) = ServerConnection().receive(frame)
-    assert isinstance(item, Request)
-    return item
 
 
 @given(
@@ -328,19 +215,6 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
 REFUSALS = st.builds(
     Refusal, st.sampled_from(Reason), st.sampled_from(Ran), st.text(max_size=50), st.none()
 )
-
-
-def answered(
-    body: Body, result: Result | Refusal, revision: int, context: CallContext | None
-) -> Result | Refusal:
-    client = ClientConnection()
-    request_id, _ = client.request(body, context=context, revision=revision)
-    op, extended = OP_OF_REQUEST[type(body)], context is not None
-    detailed = context is not None and context.detailed
-    frame = encode_answer(revision, request_id, op, result, extended=extended, detailed=detailed)
-    (answer,) = client.receive(frame)
-    assert answer == Answer(request_id, answer.result)
-    return answer.result
 
 
 @given(

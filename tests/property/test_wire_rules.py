@@ -46,8 +46,8 @@ from flo.wire.run_messages import Expected, Lease, Post, Served, Settings
 from flo.wire.run_rules import Rules
 from flo.wire.worker_messages import WorkerProcess
 from tests.property import (
-    test_wire_round_trip,
     wire_backup,
+    wire_core,
     wire_members,
     wire_queues,
     wire_runs,
@@ -207,7 +207,7 @@ def requests(draw):
     """Requests that the wire can carry, with up to three fields changed."""
     valid = [
         strategy
-        for module in (test_wire_round_trip, wire_queues, wire_runs, wire_streams)
+        for module in (wire_core, wire_queues, wire_runs, wire_streams)
         for strategy in (module.COMMON, module.V1_ONLY)
     ]
     body = draw(st.one_of(*valid, wire_backup.V1_ONLY, wire_members.V1_ONLY))

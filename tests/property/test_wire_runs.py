@@ -16,7 +16,7 @@ from flo.wire.run_messages import FunctionInfo, RunDetails
 from flo.wire.run_rules import Rules
 from flo.wire.shapes import pack, unpack
 from tests.property import wire_runs
-from tests.property.test_wire_round_trip import answered, sent
+from tests.property.round_trips import answered, sent
 from tests.property.wire_runs import NAME, RUN, U16, U64, upto
 from tests.unit.wire.vectors_runs import RUNS
 

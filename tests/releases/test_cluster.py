@@ -9,15 +9,12 @@ from bench.local_cluster import LocalCluster
 from cluster.levels import NEWEST
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
+from tests.releases.comparing import (
+    lasting,
+)
 from tests.releases.kept import KEPT, Kept
 from tests.releases.seen import lacking, seen
 
-PASSING = ("key hour", "key day", "key {order:7}timed", "stream aged")
-"""What has had its time by now: the nodes look at the clock of this machine."""
-STATES = ("ready", "delayed", "leased", "dead")
-TIMED_STATES = ("delayed", "held", "waiting")
-"""Runs leave these when their time has come."""
-FROM_THE_START = ("run", "function", "input", "priority", "created_ms")
 _THREE = [each for each in KEPT if each.name == "three"]
 FIRST_AND_LAST = (_THREE[0], _THREE[-1])
 """Those between them are opened by test_reading.py, and raised there too."""
@@ -87,28 +84,3 @@ async def use_the_engine(client, told):
         return (await client.runs.get(told["collecting"]).status()).state != "waiting"
 
     await eventually("the event ends the wait", is_heard)
-
-
-def lasting(found):
-    """What time does not change; of queues the number of all messages."""
-    lasts = {}
-    for place, value in found.items():
-        kind = place.split(" ")[1]
-        if kind == "queue":
-            lasts[place] = sum(value["info"][state] for state in STATES)
-        elif kind == "database":
-            lasts[place] = [row for row in value if "expires_at_ms" not in row]
-        elif kind == "run":
-            lasts[place] = lasting_of_run(value)
-        elif kind in ("key", "stream", "function", "keys", "audit") and not place.endswith(PASSING):
-            lasts[place] = value
-    return {place: value for place, value in lasts.items() if value is not None}
-
-
-def lasting_of_run(run):
-    """None if it has ended and is only kept for a while."""
-    if "ended_ms" in run:
-        return None if "until_ms" in run else run
-    if run["state"] in TIMED_STATES:
-        return {name: run.get(name) for name in FROM_THE_START}
-    return run

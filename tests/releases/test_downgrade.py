@@ -1,9 +1,9 @@
 """A release opens its data again that the present version has opened, and written."""
 
 from flo import FloClient
+from tests.releases.comparing import lasting
 from tests.releases.kept import KEPT, Kept
 from tests.releases.seen import lacking, seen
-from tests.releases.test_cluster import lasting
 from tests.support.old_release import MixedCluster
 
 _WRITTEN = 16

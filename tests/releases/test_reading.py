@@ -5,10 +5,9 @@ import pytest
 from cluster.levels import NEWEST
 from flo import EnqueueOptions, FloClient, NoSuchTransactionError, StreamGroupReadOptions
 from tests.integration.kit import eventually
+from tests.releases.comparing import check_seen
 from tests.releases.conftest import sampled
-from tests.releases.export import export_of
 from tests.releases.kept import HeldClock, Kept, running
-from tests.releases.seen import lacking, seen
 
 HOUR_MS = 3_600_000
 
@@ -38,13 +37,6 @@ async def test_a_raised_level_changes_nothing_that_is_there(kept: Kept) -> None:
 
         await eventually("all partitions have the newest level", are_raised)
         await check_seen(client, kept)
-
-
-async def check_seen(client: FloClient, kept: Kept) -> None:
-    """What the release read, and the whole export."""
-    differing = lacking(kept.seen, await seen(client, kept.told["namespaces"], kept.told["groups"]))
-    assert not differing
-    assert await export_of(client) == kept.export()
 
 
 async def check_outcomes(client: FloClient, told: dict) -> None:

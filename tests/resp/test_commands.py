@@ -7,9 +7,9 @@ import pytest
 from tests.resp.areas import AREAS
 from tests.resp.comparison import Comparison
 from tests.resp.connection import words
+from tests.resp.differences import DIFFERENCES
+from tests.resp.grammar_pubsub import random_steps
 from tests.resp.scenarios import Scenario, Step
-from tests.resp.test_differences import DIFFERENCES
-from tests.resp.test_pubsub import random_steps
 
 SCRIPTS = (
     "TIME; HELLO; HELLO 3; GET a; HELLO 2 SETNAME mine; GET a; CLIENT GETNAME",

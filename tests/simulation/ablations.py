@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import NamedTuple, TypeAlias, cast
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
 import pytest
 
@@ -28,7 +28,6 @@ from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import FORWARD_REPLY, Forwarding
 from cluster.state.commands import Result
 from cluster.state.sessions import Sessions
-from cluster.storage.group_log import GroupLog
 from cluster.storage.records import HardState
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.storage.wal import Wal
@@ -44,11 +43,16 @@ from tests.simulation.plane_ablations import (
 )
 from tests.support.memory_files import Crash
 from tests.support.memory_snapshots import MemoryIncoming, MemorySnapshots
+from tests.support.snapshot_crashes import Disk
+from tests.unit.node import compaction_kit
 from tests.unit.node import test_compaction as compaction
 from tests.unit.node import test_snapshot_crashes as crashes
 from tests.unit.raft import test_read_index as reads
 from tests.unit.raft import test_rows_elections as elections
 from tests.unit.raft import test_rows_replication as replication
+
+if TYPE_CHECKING:
+    from cluster.storage.group_log import GroupLog
 
 SwitchOff: TypeAlias = Callable[[pytest.MonkeyPatch], None]
 
@@ -68,7 +72,7 @@ def inner(owner: object, name: str) -> object:
 
 
 def core_of(inbound: Inbound) -> Core:
-    return cast(Core, inner(inbound, "_core"))
+    return cast("Core", inner(inbound, "_core"))
 
 
 def truncate_unconditionally(patch: pytest.MonkeyPatch) -> None:
@@ -76,7 +80,7 @@ def truncate_unconditionally(patch: pytest.MonkeyPatch) -> None:
     one."""
 
     def delete(self: CoreJournal, entryFrom: int) -> None:
-        log = cast(GroupLog, inner(self, "_log"))
+        log = cast("GroupLog", inner(self, "_log"))
         index = log.first_index + entryFrom
         if index <= log.last_index:
             log.truncate_from(index)
@@ -123,8 +127,8 @@ def leader_counts_what_it_has_not_synced(patch: pytest.MonkeyPatch) -> None:
     """Row 6: the leader counts its own unsynced entries."""
 
     def count(self: RaftGroup) -> None:
-        core = cast(Core, inner(self, "_core"))
-        index = cast(Replication, inner(self, "_replication")).majority_index(self.last_index)
+        core = cast("Core", inner(self, "_core"))
+        index = cast("Replication", inner(self, "_replication")).majority_index(self.last_index)
         if index >= core.noop_index:
             core.commit(index)
 
@@ -145,7 +149,7 @@ def votes_forgotten(patch: pytest.MonkeyPatch) -> None:
     """Row 15: a restarted node knows its term, but not its vote."""
 
     def set_term(self: CoreJournal, term: int, votedForNodeId: int | None) -> None:
-        log = cast(GroupLog, inner(self, "_log"))
+        log = cast("GroupLog", inner(self, "_log"))
         log.set_hard_state(HardState(term, 0, self.committed))
 
     patch.setattr(CoreJournal, "setCurrentTerm", set_term)
@@ -164,7 +168,7 @@ def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
     """Row 26: candidates skip the pre-vote."""
 
     def campaign(self: RaftGroup, now: float) -> None:
-        cast(Core, inner(self, "_core")).campaign(self.members.peers)
+        cast("Core", inner(self, "_core")).campaign(self.members.peers)
 
     patch.setattr(RaftGroup, "_campaign", campaign)
 
@@ -203,7 +207,7 @@ def reads_before_the_first_entry_of_the_term(patch: pytest.MonkeyPatch) -> None:
     """Row 25: a new leader reads at an old commit index."""
 
     def can_start(self: RaftGroup) -> bool:
-        return cast(ReadIndex, inner(self, "_reads")).has_waiting and self.is_leader
+        return cast("ReadIndex", inner(self, "_reads")).has_waiting and self.is_leader
 
     patch.setattr(RaftGroup, "reads_can_start", property(can_start))
 
@@ -214,7 +218,7 @@ def dirty_replies_to_reads(patch: pytest.MonkeyPatch) -> None:
     def on_probe(self: Inbound, sender: NodeId, fields: list[object]) -> None:
         probe = messages.decode_probe(fields)
         reply = (messages.PROBE_REPLY, 0, probe.term, probe.round)
-        cast(Outbox, inner(self, "_outbox")).send_early((sender, reply))
+        cast("Outbox", inner(self, "_outbox")).send_early((sender, reply))
 
     patch.setattr(Inbound, "_on_probe", on_probe)
 
@@ -223,7 +227,7 @@ def log_forgets_what_no_snapshot_holds(patch: pytest.MonkeyPatch) -> None:
     """Compacts the log up to the applied index, without a snapshot."""
 
     def take(self: Compaction, number: int, partition: Partition) -> None:
-        cast(Wal, inner(self, "_wal")).group(number).compact(partition.group.applied_index)
+        cast("Wal", inner(self, "_wal")).group(number).compact(partition.group.applied_index)
 
     patch.setattr(Compaction, "_take", take)
 
@@ -242,7 +246,7 @@ def start_leaves_the_log_behind_its_snapshot(patch: pytest.MonkeyPatch) -> None:
 def install_with_power_cuts() -> None:
     """Runs the directed test, which needs a folder."""
     with TemporaryDirectory() as folder:
-        disk = crashes.Disk(Path(folder) / "data")
+        disk = Disk(Path(folder) / "data")
         try:
             crashes.test_crash_at_every_point_of_an_install_leaves_the_old_state_or_the_new(
                 disk, Path(folder), "machine"
@@ -255,7 +259,7 @@ def state_replaced_before_the_log_is_durable(patch: pytest.MonkeyPatch) -> None:
     """After a power cut, the old log is behind the state."""
 
     def installable(self: Compaction) -> int | None:
-        return next(iter(cast(dict[int, int], inner(self, "_installing"))), None)
+        return next(iter(cast("dict[int, int]", inner(self, "_installing"))), None)
 
     patch.setattr(Compaction, "_installable", installable)
 
@@ -269,14 +273,14 @@ def snapshots_are_installed_below_the_commit_index(patch: pytest.MonkeyPatch) ->
 
     def unchecked(method: Callable[[Compaction, int, object], None]) -> object:
         def run(self: Compaction, number: int, argument: object) -> None:
-            partitions.append(cast(dict[int, Partition], inner(self, "_partitions"))[number])
+            partitions.append(cast("dict[int, Partition]", inner(self, "_partitions"))[number])
             with pytest.MonkeyPatch.context() as now:
                 now.setattr(RaftGroup, "commit_index", property(commit_index))
                 method(self, number, argument)
 
         return run
 
-    real = cast(property, RaftGroup.commit_index)
+    real = cast("property", RaftGroup.commit_index)
     for name in ("_publish_received", "_begin_install"):
         patch.setattr(Compaction, name, unchecked(getattr(Compaction, name)))
 
@@ -285,7 +289,7 @@ def snapshots_are_believed(patch: pytest.MonkeyPatch) -> None:
     """Installs snapshots that were damaged in transit, without checking the digest."""
 
     def publish(self: MemoryIncoming) -> None:
-        snapshots = cast(MemorySnapshots, inner(self, "_snapshots"))
+        snapshots = cast("MemorySnapshots", inner(self, "_snapshots"))
         snapshots.adopt(self.info, self.content)
 
     patch.setattr(MemoryIncoming, "publish", publish)
@@ -345,7 +349,7 @@ def answers_find_the_wrong_calls(patch: pytest.MonkeyPatch) -> None:
             call.on_unknown()
 
     def received(self: Forwarding, node: NodeId, message: list[object]) -> None:
-        out = cast(dict[NodeId, dict[int, Call]], inner(self, "_out")).get(node, {})
+        out = cast("dict[NodeId, dict[int, Call]]", inner(self, "_out")).get(node, {})
         if message[0] == FORWARD_REPLY and out:
             message = [*message[:2], min(out), *message[3:]]
         receive(self, node, message)
@@ -380,7 +384,7 @@ ABLATIONS = [
         "snapshots are installed below the commit index",
         snapshots_are_installed_below_the_commit_index,
         lambda: compaction.test_received_snapshot_older_than_the_log_is_discarded(
-            compaction.Keeper()
+            compaction_kit.Keeper()
         ),
     ),
     Ablation(

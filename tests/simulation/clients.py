@@ -175,14 +175,14 @@ def _said(answer: WireAnswer) -> list[Answer]:
     if isinstance(answer, Refusal):
         return [Answer(happened=answer.reason is Reason.NOT_FOUND)]
     if isinstance(answer, wire.Stored):
-        return [Answer(version=cast(int, answer.version))]
+        return [Answer(version=cast("int", answer.version))]
     if isinstance(answer, wire.Value):
         return [Answer(version=answer.version, value=answer.value)]
     if isinstance(answer, wire.Deleted):
         return [Answer(happened=bool(answer.existed))]
     if isinstance(answer, wire.Counter):
-        count = counter_bytes(cast(int, answer.value))
-        return [Answer(version=cast(int, answer.version), value=count)]
+        count = counter_bytes(cast("int", answer.value))
+        return [Answer(version=cast("int", answer.version), value=count)]
     if isinstance(answer, wire.Values):
         return [
             Answer(version=each.version, value=each.value) if each.found else Answer()

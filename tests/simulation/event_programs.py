@@ -3,7 +3,7 @@
 import json
 from contextlib import suppress
 from types import SimpleNamespace
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from flo.engine import followers, schedules
 from flo.engine.work import Work
@@ -15,7 +15,6 @@ from flo.functions import _announcing
 from flo.functions._event_records import Event, listen_of
 from flo.functions._following import Followed, stream_slot
 from flo.functions._gateway import Gateway
-from flo.functions._host import Host
 from flo.functions._journal import Ending, Journal
 from flo.functions._schedules import Memo, Schedule, set_schedule
 from flo.functions._triggers import StreamTrigger, set_stream_trigger
@@ -30,6 +29,9 @@ from tests.simulation import event_ledger as names
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.event_ledger import Emit, EventLedger, Serving, Span, Wait
 from tests.simulation.programs import LostError, Program
+
+if TYPE_CHECKING:
+    from flo.functions._host import Host
 
 _EVENTS = (*[names.OPEN, names.WORK] * 2, *[names.PAID] * 3, names.STOP)
 _PARSED = parse(names.DEFINITION)
@@ -168,7 +170,7 @@ async def _work_on(ledger: EventLedger, program: Program, task: wire.Task) -> No
     ledger.births[task.run].add(task.created_ms)
     ledger.shown[task.run].update(each for each in enumerate(task.steps) if each[1].order)
     host = SimpleNamespace(gateway=program.gateway, worker=b"worker")
-    journal, rng = Journal(cast(Host, host), task), program.rng
+    journal, rng = Journal(cast("Host", host), task), program.rng
     step_id = b"%d" % ledger.tick()
     if task.function == names.WAITER and task.step_count < names.WAITS:
         wanted, ms = rng.choice((None, *range(names.IDS))), rng.choice((None, None, 500, 2000))

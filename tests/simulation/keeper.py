@@ -99,7 +99,7 @@ class Tally:
     def _rows(self) -> list[_Row]:
         if not self._path.exists():
             return []
-        return [cast(_Row, json.loads(line)) for line in self._path.read_text().splitlines()]
+        return [cast("_Row", json.loads(line)) for line in self._path.read_text().splitlines()]
 
 
 def _fingerprint() -> str:

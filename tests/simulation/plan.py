@@ -159,7 +159,7 @@ def to_text(plan: Plan, error: str) -> str:
 
 def from_text(text: str) -> Plan:
     """Decodes the result of `to_text`."""
-    fields = cast(_Fields, json.loads(text))
+    fields = cast("_Fields", json.loads(text))
     events = tuple(Event(*each) for each in fields["events"])
     workers = tuple(fields["workers"])
     names = ("has_runs", "has_redis", "has_events", "has_backups", "has_members")

@@ -16,11 +16,11 @@ from flo.wire.status import Reason
 from tests.simulation import backup_ablations as ablations
 from tests.simulation.backup_aims import AIMS, late_order, lost_entry, there_and_back
 from tests.simulation.backup_run import BackupRun
+from tests.simulation.kit import run
 from tests.simulation.node import WITH_RUNS
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.releases import PRESENT
 from tests.simulation.run import Run
-from tests.simulation.test_simulation import run
 from tests.simulation.world import World
 
 FIXED_SEEDS = (0, 1, 3, 4, 6)

@@ -6,9 +6,9 @@ from collections import Counter
 import pytest
 
 from tests.simulation.event_ablations import EVENT_ABLATIONS, EventAblation
+from tests.simulation.kit import run
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.shrink import failure_of
-from tests.simulation.test_simulation import run
 from tests.support.builds import interpreted_only
 
 ABLATION_SEEDS = 40

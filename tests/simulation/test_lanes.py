@@ -22,7 +22,7 @@ from flo.wire.stream_messages import Records, StreamId, StreamRead
 from tests.simulation.caller import Call, Client
 from tests.simulation.plan import plan_of
 from tests.simulation.run_crowd import RunCrowd
-from tests.simulation.test_simulation import run_of
+from tests.simulation.shrink import run_of
 from tests.unit.node.run_kit import done, sleep
 
 SPACE = b"lanes"

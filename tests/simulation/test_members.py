@@ -6,10 +6,10 @@ from functools import partial
 import pytest
 
 from tests.simulation import member_ablations as ablations
+from tests.simulation.kit import run
 from tests.simulation.member_aims import AIMS, cut_off, lost_witness, rival_change
 from tests.simulation.member_run import MemberRun, SwingRun
 from tests.simulation.plan import SIZES_OF_MEMBERS, from_text, plan_of, to_text
-from tests.simulation.test_simulation import run
 from tests.support.builds import interpreted_only
 
 FIXED = ((0, 1), (1, 5), (2, 3), (3, 1), (4, 5), (5, 3))

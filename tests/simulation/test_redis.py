@@ -8,9 +8,9 @@ from cluster.partition.rounds import Rounds
 from cluster.primitives.redis import operations, rounds
 from cluster.primitives.table import RULES
 from tests.simulation import ablations
+from tests.simulation.kit import run
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.shrink import failure_of
-from tests.simulation.test_simulation import run
 from tests.support.builds import interpreted_only
 
 FIXED_SEEDS = 5

@@ -5,10 +5,10 @@ from collections import Counter
 
 import pytest
 
+from tests.simulation.kit import run
 from tests.simulation.plan import SIZES, from_text, plan_of, to_text
 from tests.simulation.run_ablations import RUN_ABLATIONS, RunAblation
 from tests.simulation.shrink import failure_of
-from tests.simulation.test_simulation import run
 from tests.support.builds import interpreted_only
 
 FIXED_SEEDS = 6

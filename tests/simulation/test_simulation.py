@@ -10,10 +10,11 @@ from secrets import randbits
 import pytest
 
 from bench.chaos.histories.operations import Kind, Outcome
-from tests.simulation.keeper import keep, kept
-from tests.simulation.plan import SIZES, Plan, plan_of
+from tests.simulation.keeper import kept
+from tests.simulation.kit import run
+from tests.simulation.plan import SIZES, plan_of
 from tests.simulation.run import Run
-from tests.simulation.shrink import Failure, run_of
+from tests.simulation.shrink import run_of
 from tests.simulation.txn_clients import PAIR
 
 LOOKED_AT = 36
@@ -30,18 +31,6 @@ COUNTED_SIZES = [pytest.param(size, marks=pytest.mark.long if size > 3 else ()) 
 """Without `--long`, the larger sizes have one chunk instead."""
 FRESH_SEEDS = 30
 FRESH_BATCH = 5
-SHRINK_S = 15.0
-
-
-def run(plan: Plan) -> Run:
-    """Executes one plan. A failure is stored, and its message says how to repeat it."""
-    simulation = run_of(plan)
-    try:
-        simulation.execute()
-    except Exception as error:
-        failure = Failure(error, simulation.step)
-        raise AssertionError(keep(plan, failure, budget_s=SHRINK_S)) from error
-    return simulation
 
 
 def test_what_failed_before(only_seed: int | None) -> None:

@@ -40,13 +40,13 @@ class Live:
         ran = self("--format", "json", *arguments, stdin=stdin)
         assert (ran.exit_code, ran.stderr) == (exit_code, ""), ran.stderr
         assert ran.stdout.count("\n") == 1
-        return cast(Document, json.loads(ran.stdout))
+        return cast("Document", json.loads(ran.stdout))
 
     def error(self, *arguments: str, exit_code: int = 1) -> Document:
         """The error as it stands in JSON; nothing was printed to stdout."""
         ran = self("--format", "json", *arguments)
         assert (ran.exit_code, ran.stdout) == (exit_code, ""), ran.stderr
-        return cast(Document, json.loads(ran.stderr)["error"])
+        return cast("Document", json.loads(ran.stderr)["error"])
 
 
 @pytest.fixture(scope="module")

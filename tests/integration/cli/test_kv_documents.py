@@ -29,8 +29,8 @@ def test_history(live: Live) -> None:
         r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", lines[0].split(b"\t")[1].decode()
     )
     document = live.json("kv", "history", "price")
-    entries = cast(list[Document], document["entries"])
-    assert all(cast(int, entry.pop("at_ms")) > 1_700_000_000_000 for entry in entries)
+    entries = cast("list[Document]", document["entries"])
+    assert all(cast("int", entry.pop("at_ms")) > 1_700_000_000_000 for entry in entries)
     assert document == {
         "key": "price",
         "entries": [
@@ -52,7 +52,7 @@ def test_parts_of_a_document(live: Live) -> None:
     made = live.json("kv", "jset", "user", "$", '{"name": "Zoë", "tags": ["new"]}')
     assert made == {"key": "user", "path": "$", "version": made["version"]}
     second = version(live.text("kv", "jset", "user", "$.age", "36"))
-    assert second > cast(int, made["version"])
+    assert second > cast("int", made["version"])
     assert live.text("kv", "jget", "user", "$.tags[0]") == '"new"\n'
     assert live.text("kv", "jget", "user") == '{"name": "Zoë", "tags": ["new"],"age":36}\n'
     assert live.json("kv", "jget", "user", "$.age") == {

@@ -7,7 +7,7 @@ from tests.integration.cli.conftest import Document, Live
 
 def settings_of(live: Live) -> Document | None:
     document = live.json("namespace", "list", "--limit", "1000")
-    found = cast(list[Document], document["namespaces"])
+    found = cast("list[Document]", document["namespaces"])
     return next((each for each in found if each["namespace"] == live.namespace), None)
 
 

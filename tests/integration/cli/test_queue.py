@@ -10,9 +10,9 @@ from tests.integration.cli.conftest import Document, Live
 
 def messages(document: Document) -> list[Document]:
     """The messages, without the time when they came."""
-    found = cast(list[Document], document["messages"])
+    found = cast("list[Document]", document["messages"])
     for each in found:
-        assert cast(int, each.pop("enqueued_at_ms")) > 1_700_000_000_000
+        assert cast("int", each.pop("enqueued_at_ms")) > 1_700_000_000_000
     return found
 
 

@@ -7,20 +7,11 @@ import sys
 from collections.abc import Generator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import cast
 
 import pytest
 
 from tests.integration.cli.conftest import Document, Live
-
-
-def records(document: Document) -> list[Document]:
-    return cast(list[Document], document["records"])
-
-
-def ids(live: Live, *arguments: str) -> list[str]:
-    """The ids that an append gave."""
-    return cast(list[str], live.json("stream", "append", *arguments)["ids"])
+from tests.integration.cli.stream_kit import ids, records
 
 
 def test_append_and_read(live: Live) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.integration.cli.conftest import Live
-from tests.integration.cli.test_stream import ids, records
+from tests.integration.cli.stream_kit import ids, records
 
 
 def test_a_record_from_end_to_end(live: Live) -> None:

@@ -20,20 +20,10 @@ from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import RunState
 from tests.integration.engine.loop_kit import PATIENCE_S, Runs
 from tests.integration.monitor.watched import Watched
+from tests.support.processes import children_of
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-
-
-def children_of(pid):
-    found = []
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with suppress(OSError):
-            if int(path.read_text().rpartition(")")[2].split()[1]) == pid:
-                found += [int(path.parent.name)] * (
-                    b"m.main" in (path.parent / "cmdline").read_bytes()
-                )
-    return found
 
 
 def has_ended(pid):

@@ -86,7 +86,7 @@ class Store:
             new = (old + body.delta).to_bytes(8, "little", signed=True)
             self.values[body.key] = (self.version, new)
             return wire.Counter(self.version, old + body.delta)
-        expire = cast(wire.KvExpire, body)
+        expire = cast("wire.KvExpire", body)
         if expire.key not in self.values:
             return Refusal(Reason.NOT_FOUND, Ran.NO, "no such key")
         self.ttls[expire.key] = expire.ttl_ms
@@ -116,7 +116,7 @@ class Store:
                     for key in body.keys
                 )
             )
-        scan = cast(wire.KvScan, body)
+        scan = cast("wire.KvScan", body)
         keys = sorted(k for k in self.values if k.startswith(scan.prefix) and k > scan.cursor)
         page = keys[: scan.limit or 100]
         cursor = page[-1] if len(page) < len(keys) else None
@@ -260,13 +260,13 @@ class _ServerSide(asyncio.Protocol):
     def __init__(self, node: FakeNode) -> None:
         self.node = node
         self.codec = ServerConnection()
-        self.transport = cast(asyncio.Transport, None)
+        self.transport = cast("asyncio.Transport", None)
         self.held: list[Request] = []
         self.parked: list[Request] = []
         self.is_lost = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
+        self.transport = cast("asyncio.Transport", transport)
         self.node.connections.append(self)
         self.node.connections_total += 1
         self.node.something_happened()

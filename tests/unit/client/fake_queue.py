@@ -3,6 +3,7 @@
 from flo.wire import messages as base
 from flo.wire import queue_messages as wire
 from flo.wire.outcomes import Outcome, Settled
+from flo.wire.queue_messages import QueueMessage, QueueMessages
 from tests.unit.client.fake_node import Action, Park
 from tests.unit.client.scripted import Scripted
 
@@ -82,3 +83,6 @@ class FakeQueue:
                 if outcome is Outcome.UNSEEN:
                     self.ready.append(sequence)
         return Settled(tuple(lost))
+
+
+MESSAGE = QueueMessages((QueueMessage(1, b"one", 0, 1, 0, 7),))

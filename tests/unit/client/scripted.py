@@ -1,9 +1,9 @@
 """A fake cluster of one node whose answers a test writes down, by the type of the request."""
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
-from flo import FloClient
+from flo import FloClient, FloError
 from flo.wire import messages as wire
 from flo.wire.connection import Request
 from flo.wire.node_messages import NodeListRequest
@@ -52,3 +52,11 @@ async def scripted() -> AsyncGenerator[Scripted]:
     """Such a client, connected."""
     async with FakeCluster() as cluster, FloClient(cluster.endpoints, timeout_ms=60_000) as client:
         yield Scripted(client, cluster.nodes[0])
+
+
+async def error_of(call: Awaitable[object]) -> FloError | None:
+    try:
+        await call
+    except FloError as error:
+        return error
+    return None

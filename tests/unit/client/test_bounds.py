@@ -183,36 +183,38 @@ async def test_what_are_no_options_is_refused(name: str, given: object) -> None:
 
 WRONG: dict[str, Call] = {
     "priority of 1.5: give an int": lambda client, _: client.queue.enqueue(
-        "q", b"", EnqueueOptions(priority=cast(int, 1.5))
+        "q", b"", EnqueueOptions(priority=cast("int", 1.5))
     ),
-    "count of None: give an int": lambda client, _: client.queue.dequeue("q", cast(int, None)),
-    "queue name of None: give a str": lambda client, _: client.queue.enqueue(cast(str, None), b""),
+    "count of None: give an int": lambda client, _: client.queue.dequeue("q", cast("int", None)),
+    "queue name of None: give a str": lambda client, _: client.queue.enqueue(
+        cast("str", None), b""
+    ),
     "namespace of b'n': give a str": lambda client, _: client.queue.info(
-        "q", namespace=cast(str, b"n")
+        "q", namespace=cast("str", b"n")
     ),
     "header value of 1: give a str": lambda client, _: client.stream.append(
-        "s", b"", StreamAppendOptions(headers={"n": cast(str, 1)})
+        "s", b"", StreamAppendOptions(headers={"n": cast("str", 1)})
     ),
     "sequences: give numbers, as message.seq, not a str": lambda client, _: client.queue.ack(
-        "q", cast(list[int], ["1"])
+        "q", cast("list[int]", ["1"])
     ),
     "sequences: give a list, as [message.seq]": lambda client, _: client.queue.ack(
-        "q", cast(list[int], None)
+        "q", cast("list[int]", None)
     ),
     "ids: give a list, as [1-0]": lambda client, _: client.stream.group_ack(
-        "s", "g", cast(list[StreamID], "1-0")
+        "s", "g", cast("list[StreamID]", "1-0")
     ),
     "ids: give a list, as [record.id]": lambda client, _: client.stream.group_ack(
-        "s", "g", cast(list[StreamID], None)
+        "s", "g", cast("list[StreamID]", None)
     ),
     "id of '1-0': give StreamID.parse('1-0')": lambda client, _: client.stream.group_ack(
-        "s", "g", cast(list[StreamID], ["1-0"])
+        "s", "g", cast("list[StreamID]", ["1-0"])
     ),
     "id: give a StreamID, as record.id, not a int": lambda client, _: client.stream.group_ack(
-        "s", "g", cast(list[StreamID], [1])
+        "s", "g", cast("list[StreamID]", [1])
     ),
     "mode of 'exclusive': give a GroupMode": lambda client, _: client.stream.group_create(
-        "s", "g", StreamGroupCreateOptions(mode=cast(GroupMode, "exclusive"))
+        "s", "g", StreamGroupCreateOptions(mode=cast("GroupMode", "exclusive"))
     ),
 }
 

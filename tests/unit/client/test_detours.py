@@ -10,10 +10,9 @@ from flo.exceptions import RequestTimeoutError
 from flo.types import DequeueOptions
 from flo.wire import messages as wire
 from flo.wire.connection import Request
-from flo.wire.queue_messages import QueueDequeue, QueueMessage, QueueMessages, QueueSettle
+from flo.wire.queue_messages import QueueDequeue, QueueSettle
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Hold, Park
-
-MESSAGE = QueueMessages((QueueMessage(1, b"one", 0, 1, 0, 7),))
+from tests.unit.client.fake_queue import MESSAGE
 
 
 @pytest.fixture(autouse=True)

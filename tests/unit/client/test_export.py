@@ -62,4 +62,4 @@ async def test_pages_of_all_partitions_are_merged(
     found = [row async for row in read_rows(caller, None, b"", ())]
     everything = [row for rows in partitions for row in rows]
     section = {Kind.KEY: 0, Kind.QUEUE: 1, Kind.MESSAGE: 1}
-    assert found == sorted(everything, key=lambda row: (section[cast(Kind, row[0])], row[2]))
+    assert found == sorted(everything, key=lambda row: (section[cast("Kind", row[0])], row[2]))

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from flo import FloClient, FloError, WrongLoopError
+from flo import FloClient, WrongLoopError
 from flo.wire.connection import Request
 from tests.unit.client.fake_node import FakeCluster, FakeNode
+from tests.unit.client.scripted import error_of
 
 ROOT = Path(__file__).parents[3]
 
@@ -25,14 +26,6 @@ CALLS: dict[str, Callable[[FloClient], Awaitable[object]]] = {
     "reconnect": lambda client: client.reconnect(),
     "close": lambda client: client.close(),
 }
-
-
-async def error_of(call: Awaitable[object]) -> FloError | None:
-    try:
-        await call
-    except FloError as error:
-        return error
-    return None
 
 
 def of_the_program(node: FakeNode) -> list[Request]:
@@ -122,7 +115,7 @@ FORK = """
 import asyncio, os
 from flo import FloClient
 from tests.unit.client.fake_node import FakeCluster
-from tests.unit.client.test_home import error_of
+from tests.unit.client.scripted import error_of
 
 loop = asyncio.new_event_loop()
 cluster = FakeCluster()

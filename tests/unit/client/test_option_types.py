@@ -116,7 +116,7 @@ def test_all_kinds_of_annotations_are_understood() -> None:
         old: Optional[int] = None  # noqa: UP045
 
     check_types(Options(["a"], ("a", 1), "slow", 7))
-    for wrong in (Options(names=cast(Any, "a")), Options(old=cast(Any, "7"))):
+    for wrong in (Options(names=cast("Any", "a")), Options(old=cast("Any", "7"))):
         with pytest.raises(ValidationError, match=r"give a list|give an int"):
             check_types(wrong)
 
@@ -127,9 +127,9 @@ async def test_what_has_always_worked_still_does() -> None:
         there.answers[queue_messages.QueueEnqueue] = queue_messages.Enqueued(1)
         options = flo.EnqueueOptions(priority=True, delay_ms=False)
         await there.client.queue.enqueue("q", b"", options)
-        await there.client.kv.put("k", b"", flo.PutOptions(condition=cast(Any, 1)))
-        await there.client.kv.get("k", flo.GetOptions(stale=cast(Any, None)))
-        await there.client.kv.scan("", flo.ScanOptions(cursor=cast(Any, "")))
+        await there.client.kv.put("k", b"", flo.PutOptions(condition=cast("Any", 1)))
+        await there.client.kv.get("k", flo.GetOptions(stale=cast("Any", None)))
+        await there.client.kv.scan("", flo.ScanOptions(cursor=cast("Any", "")))
 
 
 @pytest.mark.parametrize(
@@ -172,24 +172,24 @@ async def test_every_duration_takes_units() -> None:
         }
         client = there.client
         await client.kv.put("k", b"", flo.PutOptions(ttl_ms=timedelta(minutes=5)))
-        assert cast(messages.KvPut, there.last()).ttl_ms == 300_000
+        assert cast("messages.KvPut", there.last()).ttl_ms == 300_000
         await client.kv.put("k", b"", flo.PutOptions(ttl_ms=0.01))
-        assert cast(messages.KvPut, there.last()).ttl_ms == 1, "0 would be no time to live at all"
+        assert cast("messages.KvPut", there.last()).ttl_ms == 1, "0 would be no time to live at all"
         await client.kv.expire("k", "5m", timeout_ms="1m")
-        assert cast(messages.KvExpire, there.last()).ttl_ms == 300_000
+        assert cast("messages.KvExpire", there.last()).ttl_ms == 300_000
         await client.queue.enqueue("q", b"", flo.EnqueueOptions(delay_ms="250ms"))
-        assert cast(queue_messages.QueueEnqueue, there.last()).delay_ms == 250
+        assert cast("queue_messages.QueueEnqueue", there.last()).delay_ms == 250
         options = flo.DequeueOptions(visibility_ms="1m", block_ms=timedelta(seconds=1))
         await client.queue.dequeue("q", 1, options, timeout_ms=timedelta(seconds=5))
-        taken = cast(queue_messages.QueueDequeue, there.last())
+        taken = cast("queue_messages.QueueDequeue", there.last())
         assert (taken.visibility_ms, taken.wait_ms) == (60_000, 1_000)
         day = timedelta(days=1)
         for age in (day, day.total_seconds(), "1d", 86_400):
             await client.stream.create("s", flo.StreamCreateOptions(max_age_seconds=age))
-            created = cast(stream_messages.StreamCreate, there.last())
+            created = cast("stream_messages.StreamCreate", there.last())
             assert created.retention.max_age_s == 86_400
         await client.stream.group_claim("s", "g", "c", "1m", StreamID())
-        assert cast(group_messages.GroupClaim, there.last()).min_idle_ms == 60_000
+        assert cast("group_messages.GroupClaim", there.last()).min_idle_ms == 60_000
         with pytest.raises(ValidationError) as caught:
             await client.kv.put("k", b"", flo.PutOptions(ttl_ms="soon"))
         told = "ttl_ms of 'soon': give milliseconds, a timedelta or text such as \"5m\""
@@ -209,11 +209,11 @@ def test_arguments_of_clients_and_workers() -> None:
     assert (worker.config.block_ms, worker.config.message_timeout) == (10_000, 60)
     wrong: dict[str, Callable[[], object]] = {
         "timeout_ms of 'soon'": lambda: FloClient("localhost:1", timeout_ms="soon"),
-        "in_flight_max of '5'": lambda: FloClient("localhost:1", in_flight_max=cast(int, "5")),
+        "in_flight_max of '5'": lambda: FloClient("localhost:1", in_flight_max=cast("int", "5")),
         "retry of 3: give a RetryPolicy": lambda: FloClient(
-            "localhost:1", retry=cast(RetryPolicy, 3)
+            "localhost:1", retry=cast("RetryPolicy", 3)
         ),
-        "max_attempts of '3'": lambda: RetryPolicy(max_attempts=cast(int, "3")),
+        "max_attempts of '3'": lambda: RetryPolicy(max_attempts=cast("int", "3")),
         "message_timeout of 'soon'": lambda: client.new_queue_worker(
             queue="q", handler=handle, message_timeout="soon"
         ),
@@ -222,7 +222,7 @@ def test_arguments_of_clients_and_workers() -> None:
         with pytest.raises(ValidationError, match=message):
             call()
     with pytest.raises(flo.InvalidEndpointError, match=r"endpoint of \['a:1'\]: give text"):
-        FloClient(cast(str, ["a:1"]))
+        FloClient(cast("str", ["a:1"]))
 
 
 @pytest.mark.parametrize(
@@ -244,15 +244,15 @@ async def test_payloads(given: Any, stored: bytes) -> None:
             stream_messages.StreamAppend: stream_messages.Appended(stream_messages.StreamId(1, 1)),
         }
         await client.kv.put("k", given)
-        assert cast(messages.KvPut, there.last()).value == stored
+        assert cast("messages.KvPut", there.last()).value == stored
         await client.queue.enqueue("q", given)
-        assert cast(queue_messages.QueueEnqueue, there.last()).payload == stored
+        assert cast("queue_messages.QueueEnqueue", there.last()).payload == stored
         await client.queue.enqueue_batch("q", [given, flo.QueueItem(given)])
-        sent = cast(queue_messages.QueueEnqueueBatch, there.last()).items
+        sent = cast("queue_messages.QueueEnqueueBatch", there.last()).items
         assert [each.payload for each in sent] == [stored] * 2
         await client.stream.append("s", given)
         await client.stream.append_batch("s", [given, flo.StreamItem(given)])
-        records = cast(stream_messages.StreamAppend, there.last()).records
+        records = cast("stream_messages.StreamAppend", there.last()).records
         assert [each.payload for each in records] == [stored] * 2
 
 
@@ -287,7 +287,7 @@ async def test_json_set_takes_what_json_is_made_of() -> None:
     async with scripted() as there:
         there.answers[flo_json_set()] = messages.Stored(1)
         await there.client.kv.json_set("k", "$", {"name": "Ada"})
-        assert json.loads(cast(Any, there.last()).document) == {"name": "Ada"}
+        assert json.loads(cast("Any", there.last()).document) == {"name": "Ada"}
 
 
 def flo_json_set() -> type[messages.Body]:

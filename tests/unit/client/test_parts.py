@@ -170,7 +170,7 @@ class FakeLoop:
 class TestDeadlines:
     async def test_futures_expire_at_their_time_and_not_before(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines[None](cast(asyncio.AbstractEventLoop, loop))
+        deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
         replies: list[asyncio.Future[Reply]] = [
             asyncio.get_running_loop().create_future() for _ in range(3)
         ]
@@ -188,7 +188,7 @@ class TestDeadlines:
 
     async def test_nothing_expires_after_close(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines[None](cast(asyncio.AbstractEventLoop, loop))
+        deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
         reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         deadlines.add(reply, loop.now + 1.0, None)
         deadlines.close()

@@ -208,7 +208,9 @@ async def test_a_handler_without_async_ends_the_worker(there: Scripted, queue: F
         done.append(ctx.id)
 
     queue.put(1, 2, 3)
-    worker = there.client.new_queue_worker(queue="mail", handler=cast(QueueMessageHandler, handle))
+    worker = there.client.new_queue_worker(
+        queue="mail", handler=cast("QueueMessageHandler", handle)
+    )
     with pytest.raises(ValidationError, match=r"handle is no async function: .*to_thread"):
         await worker.start()
     assert done == [1]
@@ -218,7 +220,7 @@ async def test_a_handler_without_async_ends_the_worker(there: Scripted, queue: F
 def test_what_cannot_be_called_or_looks_like_a_list_is_refused() -> None:
     client = FloClient("localhost:9000")
     with pytest.raises(ValidationError, match="give an async function, not None"):
-        client.new_queue_worker(queue="mail", handler=cast(QueueMessageHandler, None))
+        client.new_queue_worker(queue="mail", handler=cast("QueueMessageHandler", None))
 
     async def handle(_: StreamContext) -> None: ...
 
@@ -226,5 +228,5 @@ def test_what_cannot_be_called_or_looks_like_a_list_is_refused() -> None:
         client.new_stream_worker(streams="events", group="billing", handler=handle)
     with pytest.raises(ValidationError, match="message_timeout of None: give seconds"):
         client.new_stream_worker(
-            stream="events", group="billing", handler=handle, message_timeout=cast(float, None)
+            stream="events", group="billing", handler=handle, message_timeout=cast("float", None)
         )

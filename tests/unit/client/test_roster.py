@@ -13,7 +13,7 @@ from flo.wire.node_messages import NodeListRequest
 from flo.wire.queue_messages import QueueDequeue
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Park
-from tests.unit.client.test_detours import MESSAGE
+from tests.unit.client.fake_queue import MESSAGE
 
 WAITING = DequeueOptions(block_ms=60_000)
 

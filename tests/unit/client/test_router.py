@@ -2,14 +2,16 @@
 
 import asyncio
 from contextlib import suppress
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from flo._pool import Pool
 from flo._router import REFRESH_INTERVAL_S, Router
 from flo.wire.messages import PartitionTable
 from tests.unit.client.clock import Clock
+
+if TYPE_CHECKING:
+    from flo._pool import Pool
 
 
 class NoPool:
@@ -22,7 +24,7 @@ class NoPool:
 async def test_a_client_that_is_not_used_stops_asking(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = Clock(monkeypatch)
     router = Router(lambda: None)
-    router.attach(cast(Pool, NoPool()))
+    router.attach(cast("Pool", NoPool()))
     asked = 0
 
     async def fetch() -> PartitionTable:

@@ -2,17 +2,19 @@
 
 import asyncio
 from collections import deque
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 import pytest
 
 from flo import BadRequestError, ValidationError
-from flo._caller import Caller
 from flo._kv_watch import BUFFER_BYTES_MAX, START, Watch, places_after
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.kv_watch_messages import KvChange, KvChanges, KvPlace, KvWatch
 from flo.wire.status import Ran, Reason
+
+if TYPE_CHECKING:
+    from flo._caller import Caller
 
 V9 = KvPlace(9, 9, 0, None)
 
@@ -47,7 +49,7 @@ class Scripted:
 
 def watch(scripted: Scripted, partitions: int = 1, *, mark: bool = False) -> Watch:
     requests = [KvWatch(each, b"default", b"", False, START) for each in range(partitions)]
-    started = Watch(lambda: cast(Caller, scripted), requests, mark_current=mark)
+    started = Watch(lambda: cast("Caller", scripted), requests, mark_current=mark)
     started.begin()
     return started
 

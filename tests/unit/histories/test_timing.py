@@ -7,7 +7,7 @@ import pytest
 from bench.chaos.histories.deliveries import judge_deliveries
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.timing import ONE_CLOCK, OTHER_CLOCKS_S, Timing
-from tests.unit.histories.test_deliveries import Script
+from tests.unit.histories.delivery_script import Script
 
 HOUR_S = 3600
 

@@ -48,7 +48,7 @@ class ScriptedRouter:
 
 
 def echo(ask: Ask) -> Answer:
-    return Value(1, cast(KvGet, ask.body).key)
+    return Value(1, cast("KvGet", ask.body).key)
 
 
 def get(request_id: int, *, revision: int = 1, own: bool = False) -> bytes:
@@ -78,7 +78,7 @@ class Client:
 
     def abort(self) -> None:
         """Resets the connection; a mere close could be a client that still reads."""
-        connection = cast(socket.socket, self.writer.get_extra_info("socket"))
+        connection = cast("socket.socket", self.writer.get_extra_info("socket"))
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.writer.transport.abort()
 

@@ -1,13 +1,11 @@
 """Rows 1, 12, 13 and 30 where they can occur with snapshots of ours: the real nodes of the
 simulation, stepped by hand. The numbers are those of the table in `cluster/raft/DESIGN.md`."""
 
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.kv.queries import GET
-from cluster.primitives.view import Result
 from cluster.raft import messages
 from cluster.raft.types import NodeId
 from cluster.state.errors import CorruptState
@@ -16,68 +14,21 @@ from tests.simulation.network import unpacked
 from tests.simulation.node import TRANSFER, SimNode
 from tests.simulation.world import World
 from tests.support.memory_snapshots import MemoryIncoming
+from tests.unit.node.acceptance_kit import (
+    DONE,
+    UNKNOWN,
+    Teller,
+    connect,
+    connected,
+    isolate,
+    leader_among,
+    put,
+    run,
+    step,
+)
 
-DONE, UNKNOWN = "done", "unknown"
-
-
-class Teller:
-    """Implements `Waiter`; `outcomes` is everything it was told."""
-
-    def __init__(self) -> None:
-        self.outcomes: list[str] = []
-
-    def on_result(self, result: Result) -> None:
-        assert result[0] == 0
-        self.outcomes.append(DONE)
-
-    def on_not_leader(self, leader: NodeId) -> None:
-        self.outcomes.append("not leader")
-
-    def on_unknown(self) -> None:
-        self.outcomes.append(UNKNOWN)
-
-
-def connected(size: int = 3) -> World:
-    world = World(5, size, log_bytes_max=12_000)
-    for pair in world.pairs:
-        world.connect(*pair)
-    run(world, world.node_ids, 100)
-    return world
-
-
-def step(world: World, nodes: tuple[NodeId, ...], count: int = 1000) -> None:
-    """A moment for some nodes; up to `count` messages on each link between them."""
-    world.clock.now += 0.01
-    for node_id in nodes:
-        world.nodes[node_id].tick()
-        world.nodes[node_id].run_callbacks()
-    for a, b in world.links:
-        if a in nodes and b in nodes:
-            world.deliver(a, b, count)
-    for node_id in nodes:
-        world.nodes[node_id].run_callbacks()
-
-
-def run(world: World, nodes: tuple[NodeId, ...], rounds: int = 60) -> None:
-    for _ in range(rounds):
-        step(world, nodes)
-
-
-def leader_among(world: World, *nodes: NodeId) -> SimNode:
-    for _ in range(500):
-        for node_id in nodes:
-            if world.nodes[node_id].group.is_ready:
-                return world.nodes[node_id]
-        step(world, nodes)
-    raise AssertionError("nobody is elected")
-
-
-def put(node: SimNode, key: bytes, value: bytes = b"value") -> Teller:
-    teller = Teller()
-    command = (PUT, 0, 0, 0, b"ns", key, value, 0, 0, None)
-    node.partition.submit(command, len(value), teller)
-    node.turns.request(node.partition)
-    return teller
+if TYPE_CHECKING:
+    from cluster.primitives.view import Result
 
 
 def stored(node: SimNode, key: bytes) -> bool:
@@ -98,20 +49,10 @@ def fill(world: World, nodes: tuple[NodeId, ...], count: int = 250) -> SimNode:
     return leader
 
 
-def connect(world: World, a: NodeId, b: NodeId) -> None:
-    world.connect(min(a, b), max(a, b))
-
-
-def isolate(world: World, node: NodeId) -> None:
-    for other in world.node_ids:
-        if other != node:
-            world.disconnect(min(node, other), max(node, other))
-
-
 def test_row_01_30_deposed_leader_answers_nothing_from_entries_that_a_snapshot_replaces() -> None:
     world = connected()
     old = leader_among(world, 1, 2, 3)
-    others = cast(tuple[NodeId, NodeId], tuple(n for n in world.node_ids if n != old.node_id))
+    others = cast("tuple[NodeId, NodeId]", tuple(n for n in world.node_ids if n != old.node_id))
     isolate(world, old.node_id)
     tellers = [put(old, b"never %d" % n) for n in range(40)]
     for _ in range(20):
@@ -143,7 +84,7 @@ def test_row_12_failed_install_acknowledges_nothing(
     world = connected()
     behind = next(n for n in world.node_ids if n != leader_among(world, 1, 2, 3).node_id)
     isolate(world, behind)
-    others = cast(tuple[NodeId, NodeId], tuple(n for n in world.node_ids if n != behind))
+    others = cast("tuple[NodeId, NodeId]", tuple(n for n in world.node_ids if n != behind))
     leader = fill(world, others)
     (away,) = (n for n in others if n != leader.node_id)
     refused: list[None] = []
@@ -176,7 +117,7 @@ def test_row_13_transfer_goes_on_where_it_was_and_the_leader_serves_meanwhile() 
     world = connected()
     behind = next(n for n in world.node_ids if n != leader_among(world, 1, 2, 3).node_id)
     isolate(world, behind)
-    others = cast(tuple[NodeId, NodeId], tuple(n for n in world.node_ids if n != behind))
+    others = cast("tuple[NodeId, NodeId]", tuple(n for n in world.node_ids if n != behind))
     leader = fill(world, others)
     link = world.links[leader.node_id, behind]
     follower = world.nodes[behind]
@@ -214,7 +155,7 @@ def is_piece(message: list[object]) -> bool:
 
 
 def offset_of(piece: list[object]) -> int:
-    return cast(int, piece[6])
+    return cast("int", piece[6])
 
 
 def test_installing_leaves_acknowledged_entries_that_follow_the_snapshot_in_the_log() -> None:

@@ -10,15 +10,7 @@ from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from tests.simulation.node import SimNode
 from tests.support.builds import interpreted_only
-from tests.unit.node.test_acceptance_install import (
-    DONE,
-    connect,
-    connected,
-    isolate,
-    leader_among,
-    put,
-    run,
-)
+from tests.unit.node.acceptance_kit import DONE, connect, connected, isolate, leader_among, put, run
 
 if TYPE_CHECKING:
     from cluster.storage.records import Entry

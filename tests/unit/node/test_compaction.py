@@ -1,124 +1,20 @@
 """The log of a node stays limited, even if one of its partitions fails."""
 
-from random import Random
-from typing import TYPE_CHECKING
-
 import pytest
 
-from cluster.config import Limits
 from cluster.partition import replica, storing
 from cluster.primitives.kv.layouts import PUT
-from cluster.primitives.view import Result
-from cluster.raft.types import NodeId
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
 from cluster.storage.snapshots import SnapshotDamaged
-from cluster.upkeep.compaction import INSTALLING, REBUILDING, Compaction
-from tests.simulation.devices import StepExecutor
+from cluster.upkeep.compaction import INSTALLING, REBUILDING
 from tests.simulation.world import World
-from tests.support.memory_snapshots import MemorySnapshots
-from tests.unit.node.small_cluster import WAL, SmallCluster, SmallNode
+from tests.unit.node.compaction_kit import BOUND, Keeper, leader_of, run, write
+from tests.unit.node.small_cluster import WAL
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-BOUND = 6 * WAL.segment_bytes
 SLACK = 2 * WAL.segment_bytes
 """The segment that is being written, and the one whose last entries nobody has let go yet."""
 RETRY_S = 5.0
-
-
-class Nobody:
-    """Implements `Waiter`."""
-
-    def on_result(self, result: Result) -> None:
-        assert result[0] == 0
-
-    def on_not_leader(self, leader: NodeId) -> None:
-        raise AssertionError("a group of one replica leads")
-
-    def on_unknown(self) -> None:
-        raise AssertionError("a group of one replica leads")
-
-
-class Keeper:
-    """One node with partitions of one replica each, and its compaction. Implements ReplicaHost."""
-
-    can_rebuild = False
-
-    def __init__(
-        self, partitions: int = 2, *, log_bytes_max: int = BOUND, free_bytes: int | None = None
-    ) -> None:
-        self.cluster = SmallCluster(owners=(1,) * partitions, nodes=(1,), limits=Limits())
-        self.node: SmallNode = self.cluster.nodes[1]
-        self.executor = StepExecutor()
-        self.callbacks: list[Callable[[], None]] = []
-        self.failures: list[BaseException] = []
-        self.states = 0
-        self.reopened: list[int] = []
-        self.replaced: list[int] = []
-        self.reopen_error: Exception | None = None
-        self.compaction = Compaction(
-            wal=self.node.wal,
-            partitions=self.node.partitions,
-            host=self,
-            clock=self.cluster.clock,
-            executor=self.executor,
-            call_soon_threadsafe=self.callbacks.append,
-            request_turn=self.node.request_turn,
-            on_failure=self.failures.append,
-            log_bytes_max=log_bytes_max,
-            free_bytes=lambda: free_bytes,
-        )
-        self.rng = Random(1)
-
-    def state_bytes(self) -> int:
-        return self.states
-
-    def reopen_from_snapshot(self, partition: int) -> None:
-        self.reopened.append(partition)
-        if self.reopen_error is not None:
-            raise self.reopen_error
-
-    def replace(self, partition: int) -> None:
-        self.replaced.append(partition)
-
-    def snapshots(self, partition: int) -> MemorySnapshots:
-        snapshots = self.node.partitions[partition].snapshots
-        assert isinstance(snapshots, MemorySnapshots)
-        return snapshots
-
-    def base(self, partition: int) -> int:
-        return self.node.wal.group(partition).base_index
-
-    @property
-    def log_bytes(self) -> int:
-        return self.node.wal.bytes_in_use
-
-    def write(self, nbytes: int, *partitions: int) -> None:
-        """So many bytes of commands for each partition, one entry each 8 KiB."""
-        for _ in range(nbytes >> 13):
-            for number in partitions:
-                value = self.rng.randbytes(8 << 10)
-                command = (PUT, 0, 0, 0, b"ns", b"key", value, 0, 0, None)
-                partition = self.node.partitions[number]
-                partition.submit(command, len(value), Nobody())
-                self.node.turns.request(partition)
-            self.cluster.tick()
-
-    def look(self) -> None:
-        """The timer of a node, but no turn: nothing is synced."""
-        self.cluster.clock.advance(0.1)
-        self.compaction.tick()
-        while self.callbacks:
-            self.callbacks.pop(0)()
-
-    def tick(self, rounds: int = 20) -> None:
-        """As a node does: looks, does what there is, turns."""
-        for _ in range(rounds):
-            self.look()
-            self.executor.run_next()
-            self.cluster.tick()
 
 
 @pytest.fixture
@@ -500,33 +396,6 @@ def far_behind_world(*, log_bytes_max: int = 30_000) -> World:
     assert world.nodes[leader].log.base_index > world.nodes[3].log.last_index
     world.connect(min(leader, 3), max(leader, 3))
     return world
-
-
-def run(world: World, rounds: int = 60, nodes: tuple[NodeId, ...] = (1, 2, 3)) -> None:
-    for _ in range(rounds):
-        world.clock.now += 0.02
-        for node_id in nodes:
-            world.nodes[node_id].tick()
-            world.nodes[node_id].run_callbacks()
-        for a, b in world.links:
-            if b in nodes:
-                world.deliver(a, b, 1000)
-        for node_id in nodes:
-            world.nodes[node_id].run_callbacks()
-
-
-def leader_of(world: World) -> NodeId:
-    (leader,) = (n for n, node in world.nodes.items() if node.alive and node.group.is_ready)
-    return leader
-
-
-def write(world: World, count: int, nodes: tuple[NodeId, ...] = (1, 2)) -> None:
-    node = world.nodes[leader_of(world)]
-    for number in range(count):
-        command = (PUT, 0, 0, 0, b"ns", b"%d" % (number % 5), b"x" * 50, 0, 0, None)
-        node.partition.submit(command, 100, Nobody())
-        node.turns.request(node.partition)
-        run(world, 2, nodes)
 
 
 def test_log_is_kept_for_a_follower_that_is_receiving_but_not_for_ever() -> None:

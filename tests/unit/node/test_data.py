@@ -5,33 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from cluster.addresses import Address, parse_members
-from cluster.config import NodeConfig
 from cluster.data import NodeData
 from cluster.errors import StartError
 from cluster.levels import NEWEST
 from cluster.storage.records import NOOP_KIND
+from tests.unit.node.data_kit import config
 from tests.unit.state.helpers import START_MS, commands_entry, level_entry, put
-
-
-def config(
-    data_dir: Path,
-    *,
-    node_id: int = 1,
-    members: str = "1=a:1,2=b:1,3=c:1",
-    partition_count: int = 4,
-    repair: bool = False,
-) -> NodeConfig:
-    return NodeConfig(
-        node_id=node_id,
-        listen=Address("127.0.0.1", 0),
-        peer_listen=Address("127.0.0.1", 0),
-        data_dir=data_dir,
-        members=parse_members(members),
-        partition_count=partition_count,
-        replication=2,
-        repair=repair,
-    )
 
 
 def test_a_node_has_a_replica_of_its_partitions(tmp_path: Path) -> None:

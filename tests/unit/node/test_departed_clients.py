@@ -179,7 +179,7 @@ class Client:
     def __init__(self) -> None:
         self.loop = Loop()
         self.router = Takers()
-        loop = cast(asyncio.AbstractEventLoop, self.loop)
+        loop = cast("asyncio.AbstractEventLoop", self.loop)
         self.gateway = Gateway(self.router, Limits(), loop)
         self.transport = Transport()
         self.connection = ClientConnection(self.gateway)

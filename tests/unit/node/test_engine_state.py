@@ -16,8 +16,6 @@ from flo.wire.engine_terms import (
     AFTER_MARK,
     ENGINE,
     NAME_MARK,
-    Listen,
-    encode_listen,
     mark,
     name_key,
     value_at,
@@ -26,22 +24,10 @@ from flo.wire.routing import partition_of
 from flo.wire.run_ids import near_engine_id, new_id
 from flo.wire.run_ops import COMMIT
 from flo.wire.run_rules import CancelOn, Rules
-from flo.wire.run_terms import PATHS_MAX, Define, Next, RunState, StepKind, StepStatus
+from flo.wire.run_terms import PATHS_MAX, Define, Next, RunState, StepStatus
 from flo.wire.status import Reason
+from tests.unit.node.event_kit import event, listeners, take
 from tests.unit.node.run_kit import NS, call, done, receive
-
-
-def take(runs, **fields):
-    return runs.ask(engine.EngineTake(ENGINE, 1, b"w", 10, **fields)).tasks
-
-
-def event(name, *listen, ms=None):
-    output = encode_listen(Listen(*listen))
-    return wire.NewStep(name, name, StepKind.EVENT, StepStatus.OPEN, output, ms)
-
-
-def listeners(runs, *matches, limit=100):
-    return runs.ask(engine.EventListeners(NS, 1, tuple(map(engine.Match._make, matches)), limit))
 
 
 def test_only_the_engine_takes_its_runs_and_sees_their_last_step(runs):

@@ -12,21 +12,13 @@ from flo.wire.export_messages import KNOWS_ENGINE, ExportRead, ImportRows, Kind
 from flo.wire.routing import partition_of
 from flo.wire.run_rules import CancelOn
 from flo.wire.run_terms import Next, Order, RunState
-from tests.unit.node.run_kit import NS, Runs
-from tests.unit.node.test_engine_state import event, listeners, take
-from tests.unit.node.test_export_runs import exported, restore
+from tests.unit.node.event_kit import event, listeners, take
+from tests.unit.node.export_kit import copy_of, exported
+from tests.unit.node.run_kit import NS
 
 
 def put(runs, slot, key, value):
     runs.ask(engine.SystemCommit(NS, slot, writes=(engine.SystemChange(key, value),)))
-
-
-async def copy_of(runs, before=None):
-    other = Runs()
-    result = await restore(other, await exported(runs), before)
-    assert not result.problems
-    other.audit()
-    return other
 
 
 async def test_lanes_and_listeners_go_on(runs):

@@ -7,41 +7,16 @@ from contextlib import suppress
 import pytest
 
 from flo import FloError, Reason, ServerError, UnavailableError, ValidationError, _export_posts
-from flo._export import export_objects
 from flo._export_documents import to_rows
-from flo._import import import_objects
 from flo.wire import KvIncr, Refusal
 from flo.wire import run_messages as wire
 from flo.wire.errors import ProtocolError
 from flo.wire.export_messages import IMPORT_FINISH, ExportRead, ImportRows, Kind
-from flo.wire.routing import partition_of
 from flo.wire.run_ids import format_id
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
 from tests.releases.every_run import write_runs
+from tests.unit.node.export_kit import Client, exported, restore
 from tests.unit.node.run_kit import NS, Runs, call, done, receive
-
-
-class Client:
-    """A `Caller` of a small cluster. `before` sees each request, and may replace it."""
-
-    partition_count = 4
-
-    def __init__(self, runs, before=None):
-        self._runs = runs
-        self._before = before or (lambda body: body)
-
-    def _open_caller(self):
-        return self
-
-    def partition_of(self, namespace, name):
-        return partition_of(namespace, name, 4)
-
-    async def call(self, body, **_):
-        self._runs.cluster.tick()
-        answer = self._runs.ask(self._before(body))
-        if isinstance(answer, Refusal):
-            raise FloError(answer.message)
-        return answer
 
 
 @pytest.fixture(autouse=True)
@@ -54,14 +29,6 @@ def other():
     other = Runs()
     yield other
     other.audit()
-
-
-async def exported(runs, before=None, *, namespace=None, prefix="", after=None):
-    return [each async for each in export_objects(Client(runs, before), namespace, prefix, after)]
-
-
-async def restore(runs, objects, before=None, *, overwrite=False):
-    return await import_objects(Client(runs, before), objects, "file", overwrite=overwrite)
 
 
 async def every_run(runs):

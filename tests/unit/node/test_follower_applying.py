@@ -2,7 +2,7 @@
 
 from cluster.primitives.kv.layouts import PUT
 from tests.simulation.world import World
-from tests.unit.node.test_compaction import Nobody, leader_of, run
+from tests.unit.node.compaction_kit import Nobody, leader_of, run
 
 
 def test_a_follower_applies_its_whole_backlog_after_one_tick():

@@ -1,10 +1,12 @@
 """The order of requests, and limits on reading, when clients send too much."""
 
-import asyncio
 from collections.abc import Callable
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from cluster.doors.intake import PASS_S, READ_BYTES, Intake
+
+if TYPE_CHECKING:
+    import asyncio
 
 MAX = 100 * READ_BYTES
 STALL_S = 30.0
@@ -45,7 +47,7 @@ class Bench:
         self.now = 1000.0
         self.loop = FakeLoop()
         self.intake = Intake(
-            cast(asyncio.AbstractEventLoop, self.loop),
+            cast("asyncio.AbstractEventLoop", self.loop),
             bytes_max=MAX,
             stall_s=STALL_S,
             clock=lambda: self.now,

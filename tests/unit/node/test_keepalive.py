@@ -11,11 +11,11 @@ from tests.unit.node.gateway_kit import served, until
 
 
 def probes(transport: asyncio.BaseTransport) -> bool:
-    connected = cast(socket.socket, transport.get_extra_info("socket"))
+    connected = cast("socket.socket", transport.get_extra_info("socket"))
     idle = getattr(socket, "TCP_KEEPIDLE", None) or getattr(socket, "TCP_KEEPALIVE", None)
     is_on = connected.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) != 0
     return is_on and (
-        idle is None or connected.getsockopt(socket.IPPROTO_TCP, cast(int, idle)) == IDLE_S
+        idle is None or connected.getsockopt(socket.IPPROTO_TCP, cast("int", idle)) == IDLE_S
     )
 
 
@@ -26,6 +26,6 @@ async def test_client_and_node_probe_an_idle_connection() -> None:
         await until(lambda: node.gateway.connection_count == 1)
         (accepted,) = node.gateway._connections
         assert probes(accepted._transport)
-        assert probes(cast(asyncio.Transport, getattr(channel, "_transport")))  # noqa: B009
+        assert probes(cast("asyncio.Transport", getattr(channel, "_transport")))  # noqa: B009
         channel.close("done")
         await channel.wait_closed()

@@ -11,8 +11,8 @@ from cluster.primitives.table import new_machine
 from flo.wire import stream_messages as wire
 from flo.wire.engine_terms import EVENTS, KEPT_S
 from tests.support.memory_store import MemoryStore
+from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS
-from tests.unit.node.test_export_engine import copy_of
 from tests.unit.state.helpers import NO_SESSION, START_MS, commands_entry, level_entry
 
 

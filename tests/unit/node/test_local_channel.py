@@ -35,7 +35,7 @@ class Way:
     lost: list[Channel] = field(default_factory=list[Channel])
 
     async def connect(self) -> LocalChannel:
-        return cast(LocalChannel, await self.connector.connect(HERE, self.lost.append))
+        return cast("LocalChannel", await self.connector.connect(HERE, self.lost.append))
 
 
 def way(**limits: int) -> Way:

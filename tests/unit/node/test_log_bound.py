@@ -5,9 +5,9 @@ import pytest
 from cluster.upkeep import log_bound
 from cluster.upkeep.log_bound import LONG_BYTES_MAX, ROOM_SHARES, STATES_MAX, LogBound
 from tests.support.builds import interpreted_only
+from tests.unit.node.compaction_kit import BOUND, Keeper
 from tests.unit.node.kit import ManualClock
 from tests.unit.node.small_cluster import WAL
-from tests.unit.node.test_compaction import BOUND, Keeper
 
 MIB, GIB = 1 << 20, 1 << 30
 LEAST = 256 * MIB

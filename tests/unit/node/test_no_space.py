@@ -12,8 +12,8 @@ from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from cluster.state.commands import encode_entry
 from flo.wire.status import Reason
+from tests.unit.node.compaction_kit import BOUND, Keeper
 from tests.unit.node.small_cluster import WAL, SmallCluster
-from tests.unit.node.test_compaction import BOUND, Keeper
 
 
 @dataclass

@@ -292,7 +292,7 @@ class TestListing:
         return cluster
 
     def listing(self, cluster: SmallCluster, body: QueueList, node: int = 1) -> QueueListing:
-        return cast(QueueListing, cluster.run(body, node=node))
+        return cast("QueueListing", cluster.run(body, node=node))
 
     def test_listing_merges_all_partitions_in_byte_order(self, filled: SmallCluster) -> None:
         listing = self.listing(filled, QueueList(NS, b"queue"))

@@ -6,8 +6,8 @@ from cluster.primitives.redis.running import homes
 from cluster.state.commands import encode_entry
 from cluster.storage.wal_config import WalConfig
 from flo.wire.redis_messages import DATABASES
+from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
-from tests.unit.node.test_resp_blocking import Connection
 
 LONG = ["EVAL", "for _ = 1, 200 do redis.call('incr', 'n') end return 1", 0]
 """It takes several milliseconds on any machine, and the stopwatch looks once in each."""

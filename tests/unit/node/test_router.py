@@ -317,7 +317,7 @@ def test_all_served_operations_are_in_the_registry(cluster: SmallCluster) -> Non
 @pytest.mark.parametrize(
     "op",
     [op for op in OPS.values() if op.code not in SERVED],
-    ids=lambda op: cast(Op, op).name,
+    ids=lambda op: cast("Op", op).name,
 )
 def test_an_operation_that_no_node_serves_is_refused(cluster: SmallCluster, op: Op) -> None:
     vector = next(v for v in (*SERVED_REQUESTS, *OWN_REQUESTS) if v.code == op.code)

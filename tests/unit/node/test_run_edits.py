@@ -15,8 +15,8 @@ from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
 from flo.wire.status import Reason
 from flo.wire.stream_messages import Retention, StreamCreate
+from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, done, receive
-from tests.unit.node.test_export_engine import copy_of
 
 HEAD = b'{"kind":"injected"}'
 

@@ -8,8 +8,8 @@ from flo.wire import run_messages as wire
 from flo.wire.rules import checked
 from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, Order, RunState
+from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, receive
-from tests.unit.node.test_export_engine import copy_of
 
 
 def taken(runs, worker=b"w"):

@@ -13,8 +13,8 @@ from flo.wire.run_terms import Next, Order, StepKind, StepStatus
 from flo.wire.status import Refusal
 from flo.wire.stream_messages import StreamRead
 from tests.support.builds import interpreted_only
+from tests.unit.node.export_kit import exported, restore
 from tests.unit.node.run_kit import NS, Runs, done, receive
-from tests.unit.node.test_export_runs import exported, restore
 
 HERE = partition_of(NS, TOPICS, 4)
 ELSEWHERE = (HERE + 1) % 4

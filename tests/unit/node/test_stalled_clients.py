@@ -87,7 +87,7 @@ class Stalled:
         self.loop = FakeLoop()
         limits = Limits(connection_stall_s=STALL_S)
         self.router = ScriptedRouter(limits)
-        loop = cast(asyncio.AbstractEventLoop, self.loop)
+        loop = cast("asyncio.AbstractEventLoop", self.loop)
         self.gateway = Gateway(self.router, limits, loop)
         # By the real clock, a pass would be over whenever this process loses the processor.
         self.gateway.intake = Intake(

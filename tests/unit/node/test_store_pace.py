@@ -4,8 +4,8 @@ from pathlib import Path
 
 from cluster.data import NodeData
 from cluster.partition.store_pace import BYTES_LEAST, STORE_S, Rest, StorePace
+from tests.unit.node.data_kit import config
 from tests.unit.node.kit import ManualClock
-from tests.unit.node.test_data import config
 from tests.unit.state.helpers import START_MS, commands_entry, put
 
 MIB = 1 << 20

@@ -2,7 +2,7 @@
 
 from cluster.primitives.kv.layouts import PUT
 from tests.simulation.world import World
-from tests.unit.node.test_compaction import leader_of, run, write
+from tests.unit.node.compaction_kit import leader_of, run, write
 
 HOUR_MS = 3_600_000
 ALL = (1, 2, 3)

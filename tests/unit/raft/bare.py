@@ -41,12 +41,12 @@ class BareJournal(Protocol):
 
 def file_journal(path: str) -> BareJournal:
     """The library's journal in a file."""
-    return cast(BareJournal, importlib.import_module("pysyncobj.journal").FileJournal(path))
+    return cast("BareJournal", importlib.import_module("pysyncobj.journal").FileJournal(path))
 
 
 def call(owner: object, name: str, *arguments: object) -> object:
     """Calls a method that the library or our core keeps private."""
-    method = cast(Callable[..., object], getattr(owner, name))
+    method = cast("Callable[..., object]", getattr(owner, name))
     return method(*arguments)
 
 
@@ -57,7 +57,7 @@ def close(*journals: BareJournal) -> None:
 
 def pickled(value: object) -> bytes:
     """As the library writes it into membership and version entries."""
-    return cast(bytes, importlib.import_module("pysyncobj.pickle").dumps(value))
+    return cast("bytes", importlib.import_module("pysyncobj.pickle").dumps(value))
 
 
 class _BareTransport(Transport):
@@ -108,7 +108,7 @@ class BareNode(SyncObj):
         self.apply_hook: Callable[[bytes], None] = _accept
         arguments: dict[str, object] = {"appendEntriesUseBatch": False, **options}
         # The options of a test are not those that the stub of the configuration knows.
-        make = cast(Callable[..., SyncObjConf], SyncObjConf)
+        make = cast("Callable[..., SyncObjConf]", SyncObjConf)
         conf = make(autoTick=False, **arguments)
         super().__init__(
             Node(me), [Node(other) for other in others], conf=conf, transport=self.transport
@@ -128,7 +128,7 @@ class BareNode(SyncObj):
 
     @property
     def journal(self) -> BareJournal:
-        return cast(BareJournal, self.private("raftLog"))
+        return cast("BareJournal", self.private("raftLog"))
 
     @property
     def log(self) -> list[tuple[int, int]]:
@@ -142,7 +142,7 @@ class BareNode(SyncObj):
 
     @property
     def last_applied(self) -> int:
-        return cast(int, self.private("raftLastApplied"))
+        return cast("int", self.private("raftLastApplied"))
 
     def compact(self) -> None:
         """At its next tick."""
@@ -153,10 +153,10 @@ class BareNode(SyncObj):
         return self._isLeader()
 
     def match_index(self, peer: int) -> int:
-        return cast(dict[Node, int], self.private("raftMatchIndex"))[Node(peer)]
+        return cast("dict[Node, int]", self.private("raftMatchIndex"))[Node(peer)]
 
     def members(self) -> set[int]:
-        return {node.id for node in cast(set[Node], self.private("otherNodes"))}
+        return {node.id for node in cast("set[Node]", self.private("otherNodes"))}
 
     def private(self, name: str) -> object:
         return getattr(self, "_SyncObj__" + name)

@@ -175,7 +175,7 @@ class Member:
     def terms(self) -> list[int]:
         """The term of each entry, from the first in the log."""
         log = self.log
-        return [cast(int, log.term_at(i)) for i in range(log.first_index, log.last_index + 1)]
+        return [cast("int", log.term_at(i)) for i in range(log.first_index, log.last_index + 1)]
 
     def payloads(self) -> list[bytes]:
         """The commands in the log, committed or not."""

@@ -84,7 +84,7 @@ def stored(node: SimNode, key: bytes) -> bool:
     waiter = Recorder()
     node.partition.read_stale(GET, (b"ns", key), waiter)
     (result,) = waiter.outcomes
-    return bool(cast(tuple[object, ...], result)[0] == 0)
+    return bool(cast("tuple[object, ...]", result)[0] == 0)
 
 
 # --- row 18: forwarded requests reuse ids after a restart ---

@@ -80,7 +80,7 @@ def test_row_28_large_entry_travels_alone_and_whole() -> None:
 
 
 def _entries(message: Message) -> list[bytes]:
-    return cast(list[bytes], message[7])[1::2]
+    return cast("list[bytes]", message[7])[1::2]
 
 
 def test_bare_library_row_29_sends_all_it_has_at_once() -> None:

@@ -40,20 +40,20 @@ def numbered(rows: list[Row]) -> list[Numbered]:
     """Rows with their places among those of the same key, queue or stream."""
     return [
         each
-        for _, of_one in groupby(rows, key=lambda row: (SECTIONS[cast(int, row[0])], *row[1:3]))
+        for _, of_one in groupby(rows, key=lambda row: (SECTIONS[cast("int", row[0])], *row[1:3]))
         for each in enumerate(of_one)
     ]
 
 
 def bring_back(rows: Sequence[Numbered], *, source: int = 1, flags: int = 0) -> Command:
-    plain = tuple((number, (int(cast(int, row[0])), *row[1:])) for number, row in rows)
+    plain = tuple((number, (int(cast("int", row[0])), *row[1:])) for number, row in rows)
     return (import_code(plain), *NO_SESSION, source, flags, plain)
 
 
 def outcomes(result: Result) -> list[int]:
     """What became of each row."""
     assert result[0] == 0
-    return list(cast(bytes, result[1]))
+    return list(cast("bytes", result[1]))
 
 
 def without_versions(rows: list[Row]) -> list[Row]:

@@ -8,7 +8,7 @@ from cluster.primitives.kv.past import digest_of
 from cluster.state.checksum import unseal
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire.redis_messages import ATOMIC, REDIS_WRITE, TAGGED
+from flo.wire.redis_messages import ATOMIC, REDIS_WRITE, SCRIPTED, TAGGED
 from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import Bench
 
@@ -74,3 +74,11 @@ class RedisBench(Bench):
         assert not dead & {digest_of(full) for full in records}
         owners = dead | {digest_of(full) for full, each in records.items() if not each.kind}
         assert {key[:16] for key in history} <= owners
+
+
+def in_round(bench, *commands):
+    with bench.replica.view() as (txn, stamp_ms):
+        effects = bench.replica.begin_round(txn, stamp_ms).run(
+            redis(*commands, flags=TAGGED | SCRIPTED)
+        )
+    return [decode_reply(each) for each in bench.one(effects)[2]]

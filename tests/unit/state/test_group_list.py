@@ -24,7 +24,7 @@ def listed(
     with bench.replica.view() as (txn, _):
         view = View(txn, START_MS, None, level=NEWEST)
         _, groups, more = listing.list_groups(view, (NAMESPACE, STREAM), after, limit=limit)
-    return cast("list[Listed]", groups), cast(bool, more)
+    return cast("list[Listed]", groups), cast("bool", more)
 
 
 def test_groups_by_name_with_their_counts() -> None:

@@ -115,7 +115,7 @@ class TestReading:
 
     def test_repeated_command_returns_the_same_records(self, bench: StreamBench) -> None:
         ids = bench.append(b"a", b"b", b"c")
-        session = cast(int, bench.one(open_session(1))[1])
+        session = cast("int", bench.one(open_session(1))[1])
         command = within(Triple(session, 1, 1), kit.read(b"c", 2))
         first = bench.one(command)
         bench.restart()
@@ -128,7 +128,7 @@ class TestReading:
         assert [record.id for record in records] == ids[1:2]
 
     def test_empty_result_is_not_stored(self, bench: StreamBench) -> None:
-        session = cast(int, bench.one(open_session(1))[1])
+        session = cast("int", bench.one(open_session(1))[1])
         command = within(Triple(session, 1, 1), kit.read(b"c"))
         assert bench.one(command) == (EMPTY,)
         bench.append(b"a")

@@ -328,7 +328,7 @@ class TestTransactions:
         with bench.store.write() as txn:
             context.txn = overlay = Overlay(txn)
             for command in (put(b"a", b"1"), delete(b"b"), put(b"b", b"2")):
-                assert RULES.handlers[cast(int, command[0])](context, command)[0] == 0
+                assert RULES.handlers[cast("int", command[0])](context, command)[0] == 0
             overlay.write_to(txn)
         bench.restart()
         assert rows(bench, Table.HISTORY) == 0

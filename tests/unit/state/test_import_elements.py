@@ -20,7 +20,7 @@ from flo.wire.export_messages import (
     Kind,
 )
 from tests.unit.state.export_kit import numbered, rows_of
-from tests.unit.state.test_import_members import NAMES, bring, holding, send
+from tests.unit.state.import_kit import NAMES, bring, holding, send
 
 HASH = f"HSET z a 1 b \0 c 3 {'d' * 500} 4 e {'5' * 500}"
 SET = f"SADD z a b \0 {'d' * 500} e"

@@ -2,7 +2,6 @@
 
 import json
 
-import msgpack
 import pytest
 
 from cluster.primitives.kv.databases import counts_of
@@ -21,30 +20,11 @@ from flo.wire.export_messages import (
     WRITTEN,
     Kind,
 )
-from flo.wire.redis_messages import REDIS_WRITE, TAGGED
-from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of, without_versions
-from tests.unit.state.helpers import NO_SESSION, START_MS, Bench
+from tests.unit.state.export_kit import numbered, rows_of, without_versions
+from tests.unit.state.helpers import START_MS
+from tests.unit.state.import_kit import NAMES, bring, holding, send
 
-NAMES = (b"redis0", b"{.}z")
 ZADD = f"ZADD z -inf a 0.1 b inf c 5e-324 {'d' * 500} -1e308 \0"
-
-
-def send(bench, *lines):
-    packed = msgpack.packb([line.encode().split() for line in lines])
-    replies = bench.one((REDIS_WRITE, *NO_SESSION, b"redis0", TAGGED, packed, (), 1 << 20))[2]
-    assert [reply[:1] != b"-" for reply in replies] == [True] * len(lines)
-    return replies
-
-
-def holding(*lines):
-    bench = Bench()
-    bench.rise()
-    send(bench, "DEL z", *lines)
-    return bench
-
-
-def bring(bench, rows, flags=0, at_ms=0):
-    return outcomes(bench.one(bring_back(rows, flags=flags), at_ms=at_ms))
 
 
 def test_an_export_continues_after_each_line():

@@ -15,8 +15,15 @@ from cluster.state.store import Table
 from flo.wire.redis_messages import REDIS_READ, TAGGED
 from flo.wire.resp import decode_reply
 from tests.support.builds import interpreted_only
-from tests.unit.state.redis_bench import DATABASE, PREFIX, RedisBench, multi, redis, words_of
-from tests.unit.state.test_script_store import in_round
+from tests.unit.state.redis_bench import (
+    DATABASE,
+    PREFIX,
+    RedisBench,
+    in_round,
+    multi,
+    redis,
+    words_of,
+)
 
 
 def keys_passed_to(monkeypatch, method):

@@ -7,23 +7,14 @@ import pytest
 from cluster.primitives.redis.script_store import SCRIPTS_MAX, STORE_BYTES_MAX
 from cluster.state.store import Table
 from flo.wire.redis_messages import SCRIPTED, TAGGED
-from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import START_MS
-from tests.unit.state.redis_bench import RedisBench, native, redis
+from tests.unit.state.redis_bench import RedisBench, in_round, native, redis
 from tests.unit.state.stream_kit import Bounds, create
 
 
 @pytest.fixture
 def bench():
     return RedisBench()
-
-
-def in_round(bench, *commands):
-    with bench.replica.view() as (txn, stamp_ms):
-        effects = bench.replica.begin_round(txn, stamp_ms).run(
-            redis(*commands, flags=TAGGED | SCRIPTED)
-        )
-    return [decode_reply(each) for each in bench.one(effects)[2]]
 
 
 def stored(bench, *texts):

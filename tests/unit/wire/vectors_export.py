@@ -35,7 +35,7 @@ def _import(vector: Vector) -> Body:
     args = vector.args
     rows = [as_list(each) for each in as_list(args["rows"])]
     numbers = [as_integer(args, name) or 0 for name in ("partition", "source", "flags")]
-    numbered = tuple((cast(int, number), _place(row)) for number, row in rows)
+    numbered = tuple((cast("int", number), _place(row)) for number, row in rows)
     return ImportRows(numbers[0], numbers[1], numbers[2], numbered)
 
 

@@ -8,8 +8,8 @@ from playwright.async_api import Browser, expect
 from flo import FloClient
 from tests.access.kit import running
 from tests.web.console.console import PATIENCE_MS, Console, opened
-from tests.web.console.test_frame import RUNNERS, run_text, snippet
-from tests.web.console.test_looks import CONTRAST_MIN, TOO_WIDE, WEAKEST
+from tests.web.console.looks import looks_right
+from tests.web.console.snippets import RUNNERS, run_text, snippet
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -30,12 +30,6 @@ async def sign_in(console: Console, key: str) -> None:
     await expect(console.main.get_by_label("API key")).to_be_focused()
     await console.main.get_by_label("API key").fill(key)
     await console.page.keyboard.press("Enter")
-
-
-async def looks_right(console: Console, name: str) -> None:
-    assert await console.page.evaluate(TOO_WIDE) == [], name
-    contrast, text = await console.page.evaluate(WEAKEST)
-    assert contrast >= CONTRAST_MIN, text
 
 
 async def manage_keys(console: Console) -> tuple[str, str]:

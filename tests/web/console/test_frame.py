@@ -4,7 +4,6 @@ import asyncio
 import json
 import re
 import socket
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from urllib.parse import quote
@@ -21,19 +20,13 @@ from flo import FloClient
 from flo.cli import cluster_calls
 from flo.web import create_app
 from flo.wire.member_messages import DRAIN, SET, UNDRAIN, MembersChange
-from tests.support.prerequisites import require_program
 from tests.web.console.console import HOSTILE, ODD_NAME, Console, opened
 from tests.web.console.shop import Shop
+from tests.web.console.snippets import RUNNERS, run_text, snippet
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 TABS_MAX = 40
-RUNNERS = {
-    "curl": ("bash", "-e"),
-    "Python": (sys.executable, "-"),
-    "JavaScript": ("node", "--input-type=module"),
-    "redis-cli": ("bash", "-e"),
-}
 
 # The snippets of all calls in their order, by language.
 EVERY_SNIPPET = """async (main) => {
@@ -153,25 +146,6 @@ async def test_a_client_is_found_and_ended(console: Console, address: str) -> No
             assert await reader.read() == b""
         finally:
             writer.close()
-
-
-async def snippet(console: Console, language: str) -> str:
-    await console.link(language).click()
-    await expect(console.link(language)).to_have_attribute("aria-current", "true")
-    return await console.main.get_by_role("group", name="Snippet").locator("pre").text_content()
-
-
-async def run_text(text: str, language: str) -> str:
-    """Runs a snippet as somebody would who has copied it, and returns what it prints."""
-    for program in ("curl", "node", "redis-cli"):
-        require_program(program)
-    pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(
-        *RUNNERS[language], stdin=pipe, stdout=pipe, stderr=pipe
-    )
-    printed, complaint = await process.communicate(f"{text}\n".encode())
-    assert process.returncode == 0, (text, complaint)
-    return printed.decode(errors="replace")
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from flo.wire.run_ids import slot_of_id
 from flo.wire.run_messages import FunctionDefine, NewStep, RunReport, RunTake, Served
 from flo.wire.run_terms import ITEMS_MAX, STEPS_MAX, Next, StepKind, StepStatus
 from tests.web.console.console import HOSTILE, Console
+from tests.web.console.looks import looks_right
 from tests.web.console.shop import Shop
-from tests.web.console.test_access import looks_right
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -28,40 +28,15 @@ from flo import (
 )
 from tests.docs.pages import ROOT
 from tests.web.console.console import PATIENCE_MS, Console, opened
+from tests.web.console.looks import CONTRAST_MIN, TOO_WIDE, WEAKEST
 from tests.web.console.shop import ORDER, Shop
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 LONG = "unbreakable" * 16
 PICTURE_BYTES_MAX = 900_000
-CONTRAST_MIN = 4.5
 DARK = "rgb(15, 19, 23)"
 
-# The text whose contrast with what lies behind it is lowest, by the formula of WCAG 2.
-WEAKEST = """() => {
-  const canvas = new OffscreenCanvas(1, 1).getContext("2d", { willReadFrequently: true });
-  const lightOf = (colours) => {
-    for (const colour of colours) {
-      canvas.fillStyle = colour;
-      canvas.fillRect(0, 0, 1, 1);
-    }
-    const [red, green, blue] = Array.from(canvas.getImageData(0, 0, 1, 1).data, (byte) =>
-      byte < 11 ? byte / 3294.6 : ((byte / 255 + 0.055) / 1.055) ** 2.4);
-    return 0.05 + 0.2126 * red + 0.7152 * green + 0.0722 * blue;
-  };
-  const grounds = (at) =>
-    at ? [...grounds(at.parentElement), getComputedStyle(at).backgroundColor] : [];
-  return [...document.querySelectorAll("#app *")]
-    .filter((at) => at.checkVisibility() && [...at.childNodes].some((each) => each.data?.trim()))
-    .map((at) => {
-      const ratio = lightOf(grounds(at)) / lightOf([getComputedStyle(at).color]);
-      return [Math.max(ratio, 1 / ratio), at.outerHTML];
-    })
-    .sort((a, b) => a[0] - b[0])[0];
-}"""
-TOO_WIDE = """() => [...document.querySelectorAll("html, .scrolls, dialog")]
-  .filter((each) => each.scrollWidth > each.clientWidth)
-  .map((each) => each.outerHTML.slice(0, 200))"""
 UNNAMED = re.compile(r"- '?(button|link|textbox|searchbox|combobox|checkbox)\b(?! \")")
 
 

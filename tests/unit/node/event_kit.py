@@ -1,0 +1,20 @@
+"""Events and their listeners in a simulated cluster."""
+
+from flo.wire import engine_messages as engine
+from flo.wire import run_messages as wire
+from flo.wire.engine_terms import ENGINE, Listen, encode_listen
+from flo.wire.run_terms import StepKind, StepStatus
+from tests.unit.node.run_kit import NS
+
+
+def take(runs, **fields):
+    return runs.ask(engine.EngineTake(ENGINE, 1, b"w", 10, **fields)).tasks
+
+
+def event(name, *listen, ms=None):
+    output = encode_listen(Listen(*listen))
+    return wire.NewStep(name, name, StepKind.EVENT, StepStatus.OPEN, output, ms)
+
+
+def listeners(runs, *matches, limit=100):
+    return runs.ask(engine.EventListeners(NS, 1, tuple(map(engine.Match._make, matches)), limit))
