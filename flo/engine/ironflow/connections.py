@@ -6,6 +6,7 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any, cast
 
+from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
@@ -82,6 +83,7 @@ class HttpConnection(HttpToolsProtocol):
         self._other_bytes = 0
         """Received for this request, and not of its body."""
         self._objection: ApiError | None = None
+        """Why reading has stopped. It is sent after the answers to earlier requests."""
         self._is_lost = False
         self._http_2 = http_2
         self._opening: bytes | None = b""
@@ -102,7 +104,7 @@ class HttpConnection(HttpToolsProtocol):
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
-        if self._is_lost:
+        if self._is_lost or self._objection is not None:
             return
         if self._opening is not None:
             data, self._opening = self._opening + data, None
@@ -113,19 +115,67 @@ class HttpConnection(HttpToolsProtocol):
                 self._opening, self._part = data, "head"
                 return
         self._other_bytes += len(data)
-        super().data_received(data)
+        self._unset_keepalive_if_required()
+        try:
+            self._parse(memoryview(data))
+        except HttpParserError as error:
+            cause = error.__context__  # What a callback has raised.
+            self._refuse(cause if isinstance(cause, ApiError) else _malformed(error))
         most = _FRAMING_BYTES_MAX if self._part == "body" else HEAD_BYTES_MAX
         if self._other_bytes > most:
             self._refuse(long_head())
+
+    def _parse(self, data: memoryview) -> None:
+        while data:
+            try:
+                self.parser.feed_data(data)
+                return
+            except HttpParserUpgrade as upgrade:
+                data = data[upgrade.args[0] :]
+            if self._should_upgrade():
+                self.handle_websocket_upgrade()
+                return
+            self._decline_upgrade()
+
+    def _offers_other_protocol(self) -> bool:
+        return self.parser.should_upgrade() and not self._should_upgrade()
+
+    def _decline_upgrade(self) -> None:
+        """The parser skips the body of a request that offers another protocol, as curl and Java do
+        with HTTP/2. So a new parser reads the head again, without the offer."""
+        version = self.parser.get_http_version().encode()
+        lines = [b"%b %b HTTP/%b" % (self.parser.get_method(), self.url, version)]
+        lines += [b"%b: %b" % each for each in self.headers if each[0] != b"upgrade"]
+        self.parser = HttpRequestParser(self)
+        self.parser.set_dangerous_leniencies(lenient_data_after_close=True)  # As uvicorn does.
+        self.parser.feed_data(b"\r\n".join([*lines, b"", b""]))
+
+    def _check_head(self) -> None:
+        size, hosts = len(self.url), 0
+        for name, value in self.headers:
+            size += len(name) + len(value) + 4
+            if name == b"host":
+                hosts += 1
+            elif name == b"transfer-encoding" and value.lower() != b"chunked":
+                message = "this Transfer-Encoding is not supported: send the body plain or chunked"
+                raise ApiError("unimplemented", message)
+        if size > HEAD_BYTES_MAX:
+            raise long_head()
+        if hosts > 1:
+            raise invalid("the request has several Host headers: send one")
+        if self.parser.get_method() == b"CONNECT":
+            raise invalid("this port is no proxy: send the request itself, not CONNECT")
 
     def on_message_begin(self) -> None:
         super().on_message_begin()
         self._part, self._looks = "head", 0
 
     def on_headers_complete(self) -> None:
-        if len(self.url) + sum([len(n) + len(v) + 4 for n, v in self.headers]) > HEAD_BYTES_MAX:
-            self._objection = long_head()
-            raise self._objection  # The parser stops, and `send_400_response` follows.
+        self._check_head()
+        if self._offers_other_protocol():
+            return
+        if self.expect_100_continue and self.parser.get_http_version() == "1.0":
+            self.expect_100_continue = False
         if self._is_serving():
             self._earlier.append(self.cycle)
         else:
@@ -134,12 +184,16 @@ class HttpConnection(HttpToolsProtocol):
         if getattr(self.cycle, "transport", None) is self.transport:  # A WebSocket has no cycle.
             self.cycle.transport = cast(asyncio.Transport, WholeAnswer(self.transport))
         self._part, self._looks = "body", 0
+        # uvicorn appends trailers to its list, where they would count as headers.
+        self.scope["headers"] = list(self.headers)
 
     def on_body(self, body: bytes) -> None:
         self._other_bytes -= len(body)
         super().on_body(body)
 
     def on_message_complete(self) -> None:
+        if self._offers_other_protocol():
+            return
         self._part, self._looks, self._other_bytes = "", 0, 0
         super().on_message_complete()
 
@@ -147,9 +201,8 @@ class HttpConnection(HttpToolsProtocol):
         self._task = None
         del self._earlier[:1]
         super().on_response_complete()
-
-    def send_400_response(self, msg: str) -> None:
-        self._refuse(self._objection or invalid("the request is no HTTP/1.1: check the port"))
+        if self._objection is not None:
+            self._refuse(self._objection)
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
@@ -184,10 +237,12 @@ class HttpConnection(HttpToolsProtocol):
             self._task = None
 
     def _refuse(self, error: ApiError) -> None:
-        is_in_turn = (
-            not self.cycle.response_started if self._part == "body" else not self._is_serving()
-        )
-        self._end(_last_answer(error) if is_in_turn and not self._earlier else b"")
+        self._objection = error = self._objection or error
+        is_in_body = self._part == "body"
+        if self._earlier or (self._is_serving() and not is_in_body):
+            self.flow.resume_reading()  # To notice a client that leaves.
+        else:
+            self._end(b"" if is_in_body and self.cycle.response_started else _last_answer(error))
 
     def _end(self, last: bytes) -> None:
         """The client closes. If we did while it still sends, it might not get the answer."""
@@ -214,6 +269,10 @@ def too_slow(part: str, seconds: int) -> ApiError:
 def long_head() -> ApiError:
     message = f"the head of the request is too long: at most {HEAD_BYTES_MAX} bytes"
     return ApiError("invalid_argument", message, status=431)
+
+
+def _malformed(error: HttpParserError) -> ApiError:
+    return invalid(f"the request is no HTTP/1.1: check the port, and its framing ({error})")
 
 
 def _last_answer(error: ApiError) -> bytes:

@@ -8,6 +8,7 @@ import asyncio
 import resource
 import socket
 from collections.abc import Callable, Sequence
+from email.utils import formatdate
 from pathlib import Path
 from typing import Any
 
@@ -81,6 +82,7 @@ class Server:
     async def run(self) -> None:
         try:
             while True:
+                self._state.default_headers = [(b"date", formatdate(usegmt=True).encode())]
                 self._loop.add_reader(self._listener.fileno(), self._accept)
                 await asyncio.sleep(LOOK_S)
                 self._look()
