@@ -5,6 +5,8 @@ import logging
 import sys
 import time
 
+from flo._display import EscapingFormatter
+
 _TIME = "%Y-%m-%dT%H:%M:%S"
 _LEVELS = {
     "flo": logging.INFO,
@@ -49,7 +51,9 @@ def log_to_stderr(*, as_json: bool = False) -> None:
     root = logging.getLogger()
     if root.handlers:
         return
-    formatter = logging.Formatter("%(asctime)s.%(msecs)03dZ %(levelname)s %(message)s", _TIME)
+    formatter: logging.Formatter = EscapingFormatter(
+        "%(asctime)s.%(msecs)03dZ %(levelname)s %(message)s", _TIME
+    )
     if as_json:
         formatter = _JsonLines()
         logging.captureWarnings(True)

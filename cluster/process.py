@@ -16,6 +16,7 @@ from cluster.engine.child import ChildEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
 from cluster.log_lines import is_json, log_to_stderr
 from cluster.node import NodeCore
+from flo._display import escaped
 from flo._stopping import StopSignals
 
 if TYPE_CHECKING:
@@ -116,4 +117,4 @@ def _say_why_it_ends(error: Exception) -> None:
 def _say(stream: TextIO, line: str) -> None:
     """Prints a line. If the output is on a full disk, the line is lost, but the node continues."""
     with suppress(OSError):
-        print(line, file=stream, flush=True)
+        print(escaped(line, keep="\n"), file=stream, flush=True)

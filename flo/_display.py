@@ -1,5 +1,6 @@
 """Turns users' text, times and durations into text that is safe and short on a terminal."""
 
+import logging
 import re
 import time
 from datetime import datetime
@@ -14,6 +15,18 @@ def escaped(text: str | bytes, keep: str = "") -> str:
     if isinstance(text, bytes):
         text = text.decode(errors="backslashreplace")
     return _CONTROLS.sub(lambda it: it[0] if it[0] in keep else ascii(it[0])[1:-1], text)
+
+
+def escaped_json(text: str) -> str:
+    """Equivalent JSON, with escapes for the controls that JSON allows inside strings."""
+    return _CONTROLS.sub(lambda it: it[0] if it[0] in "\n\t" else f"\\u{ord(it[0]):04X}", text)
+
+
+class EscapingFormatter(logging.Formatter):
+    """Escapes controls and indents later lines, so that no name or error can pass for a record."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return escaped(super().format(record), keep="\n\t").replace("\n", "\n  ")
 
 
 def now_ms() -> int:

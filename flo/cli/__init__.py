@@ -6,6 +6,7 @@ from flo._version import full_version
 from flo.cli.groups import TopGroup
 from flo.cli.output import need_server
 from flo.cli.settings import global_options
+from flo.cli.terminal import echo
 
 __all__ = ["main"]
 
@@ -23,7 +24,7 @@ def _main() -> None:
 
 def _print_version(ctx: click.Context, _: click.Parameter, asked: bool) -> None:
     if asked and not ctx.resilient_parsing:
-        click.echo(f"flo {full_version()}")
+        echo(f"flo {full_version()}")
         ctx.exit()
 
 

@@ -9,6 +9,7 @@ import click
 
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED, need_server
+from flo.cli.terminal import echo
 
 
 def need_benches() -> None:
@@ -27,7 +28,7 @@ def need_benches() -> None:
             " that module, or run Python where it is not found: `flo` and `python -P` leave out the"
             " current directory"
         )
-    click.echo(f"flo: {problem}", err=True)
+    echo(f"flo: {problem}", err=True)
     raise SystemExit(EXIT_FAILED)
 
 

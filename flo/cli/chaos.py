@@ -10,6 +10,7 @@ from flo.cli import output
 from flo.cli.bench import need_benches
 from flo.cli.parameters import duration_option, number_option
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 
 _HOURS_MAX = 6
 """The histories stay in memory until they are judged."""
@@ -81,7 +82,7 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
         if settings.output_format == "json":
             output.print_error_fields("CANNOT_START", problem)
         else:
-            click.echo(f"flo: {problem}", err=True)
+            echo(f"flo: {problem}", err=True)
         raise SystemExit(output.EXIT_FAILED)
     need_benches()
     from bench.chaos.command import Options, carry_out

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from flo._display import moment, span
+from flo._display import escaped, moment, span
 from flo.cli import cluster_changes, cluster_steps, output, overview
 from flo.cli.cluster_calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
 from flo.cli.connecting import with_client
@@ -12,6 +12,7 @@ from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.overview import Object, Partition, Replica, Views
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo, echo_unescaped
 from flo.client import FloClient
 from flo.wire.member_messages import PlanStep
 
@@ -135,9 +136,10 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
 def _print(views: Views, partitions: list[Partition], found: "list[Finding]") -> None:
     first = overview.best_informed(views)
     nodes = overview.nodes(first)
-    click.echo(
+    echo(
         f"cluster {first.get('cluster_id')}: {len(nodes)} nodes,"
-        f" {first.get('partition_count')} partitions, replication {first.get('replication')}\n"
+        f" {first.get('partition_count')} partitions, replication {first.get('replication')}",
+        "",
     )
     output.print_table(
         ("NODE", "ZONE", "CLIENT", "PEER", "STATE", "LEADS", "REPLICAS", "LAG", "VERSION", "BUILD"),
@@ -145,7 +147,7 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
         align=(">", "<", "<", "<", "<", ">", ">", ">", "<", "<"),
         colours=_COLOURS,
     )
-    click.echo()
+    echo()
     output.print_table(
         ("PARTITION", "NODE", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "WAITING", "LEVEL"),
         [row for each in partitions for row in _replica_rows(each)],
@@ -155,30 +157,30 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
     _print_changes(views)
     away = [node for node in views.errors if views.is_there(node)]
     if away:
-        click.echo("\nconnected to the cluster, but not reachable from here:")
+        echo("", "connected to the cluster, but not reachable from here:")
     for node in sorted(away):
-        click.echo(f"  node {node}: {views.errors[node]}")
+        echo(f"  node {node}: {views.errors[node]}")
     upgrade = overview.pending_upgrade(views)
     if upgrade is not None:
-        click.echo(f"\nthe upgrade is not complete: {upgrade}")
+        echo("", f"the upgrade is not complete: {upgrade}")
     newest = overview.newest_cut(views)
     if newest.last_cut_ms:
         every_ms = newest.backup_every_ms
         expected = f"one is expected every {span(every_ms)}" if every_ms else "no other is expected"
-        click.echo(f"\nlast backup: {moment(newest.last_cut_ms)}; {expected}")
+        echo("", f"last backup: {moment(newest.last_cut_ms)}; {expected}")
     if found:
-        click.echo("\nproblems:")
+        echo("", "problems:")
     for each in found:
-        click.echo(f"  {click.style(each.sentence, fg=_COLOURS[each.severity])}")
-        click.echo(f"    {each.advice}")
+        echo_unescaped(f"  {click.style(escaped(each.sentence), fg=_COLOURS[each.severity])}")
+        echo(f"    {each.advice}")
 
 
 def _print_changes(views: Views) -> None:
     plan, sentences = overview.plan(views), overview.changes(views)
     if sentences:
-        click.echo("\n" + "\n".join(sentences))
+        echo("", *sentences)
     if plan.moving:
-        click.echo()
+        echo()
         cluster_steps.print_steps(
             PlanStep(
                 each.partition,
@@ -190,7 +192,7 @@ def _print_changes(views: Views) -> None:
             for each in plan.moving
         )
     if plan.is_held:
-        click.echo("\nthe level is held: see `flo cluster upgrade`")
+        echo("", "the level is held: see `flo cluster upgrade`")
 
 
 def _node_row(node: Object, views: Views, partitions: list[Partition]) -> tuple[object, ...]:

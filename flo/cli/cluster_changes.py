@@ -11,6 +11,7 @@ from flo.cli.cluster_wait import Follower, Goal, follow
 from flo.cli.connecting import with_client
 from flo.cli.output import EXIT_FAILED, EXIT_OK
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.wire import member_messages as wire
 from flo.wire.member_messages import MembersChange, MembersChanged
@@ -261,7 +262,7 @@ def _run(settings: Settings, order: MembersChange, words: Words, goal: Goal | No
             }
             output.print_json(document)
         elif goal is not None:
-            click.echo(words.reached)
+            echo(words.reached)
         return EXIT_OK
 
     with_client(settings, work)
@@ -270,16 +271,16 @@ def _run(settings: Settings, order: MembersChange, words: Words, goal: Goal | No
 def _print_change(changed: MembersChanged, words: Words, *, is_dry: bool) -> None:
     if is_dry and changed.steps:
         cluster_steps.print_steps(changed.steps)
-        click.echo()
+        echo()
     summary = cluster_steps.summary(changed.steps)
     if not changed.is_changed:
-        click.echo("nothing to change")
+        echo("nothing to change")
     elif is_dry:
-        click.echo(f"dry run: {summary or 'the cluster would take this, and no data would move'}")
+        echo(f"dry run: {summary or 'the cluster would take this, and no data would move'}")
     else:
-        click.echo(f"{words.taken}: {summary}" if summary else words.taken)
+        echo(f"{words.taken}: {summary}" if summary else words.taken)
     for note in changed.notes:
-        click.echo(f"note: {note}")
+        echo(f"note: {note}")
 
 
 async def _show_level(client: FloClient, settings: Settings, goal: Goal | None) -> int:
@@ -295,13 +296,13 @@ async def _show_level(client: FloClient, settings: Settings, goal: Goal | None) 
         output.print_json({**levels, "waits_for": state.waits_for or None, "nodes": nodes})
         return EXIT_OK
     is_newest = state.level >= max(each.level for each in state.nodes)
-    click.echo(f"level {state.level}{', the newest that the nodes know' * is_newest}")
+    echo(f"level {state.level}{', the newest that the nodes know' * is_newest}")
     if state.waits_for:
-        click.echo(f"next: {state.waits_for}")
+        echo(f"next: {state.waits_for}")
     if state.is_held:
-        click.echo("the level is held: end that with --resume or --now")
+        echo("the level is held: end that with --resume or --now")
     if not is_newest:
-        click.echo()
+        echo()
         rows = [
             (each.node, "connected" if each.is_connected else "away", each.level or "-")
             for each in state.nodes

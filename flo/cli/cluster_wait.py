@@ -7,13 +7,12 @@ import time
 from contextlib import suppress
 from typing import NamedTuple
 
-import click
-
 from flo._display import span
 from flo.cli import cluster_calls, output, overview
 from flo.cli.cluster_calls import NODE_TIMEOUT_MS
 from flo.cli.cluster_steps import counted
 from flo.cli.settings import Settings
+from flo.cli.terminal import clear_line, echo, echo_in_place, echo_unescaped
 from flo.client import FloClient
 from flo.exceptions import FloError, UnauthorizedError
 from flo.wire.member_messages import CONTROL, MembersState
@@ -165,7 +164,7 @@ async def follow(settings: Settings, follower: Follower) -> bool:
     if settings.output_format == "json":
         output.print_error_fields("TIMEOUT", message, outcome="unknown", retryable=True)
     else:
-        click.echo(f"flo: {message}", err=True)
+        echo(f"flo: {message}", err=True)
     return False
 
 
@@ -189,16 +188,16 @@ class _Progress:
         self._text, self._next_s = left.text, now + _LINE_S
         if self._is_json:
             fields = {"done": self._done, "total": self._total, "waits_for": left.text}
-            click.echo(json.dumps({"progress": fields}), err=True)
+            echo_unescaped(json.dumps({"progress": fields}), err=True)
         elif self._in_place:
             filled = _BAR_WIDTH * self._done // max(1, self._total)
             line = f"[{'#' * filled:-<{_BAR_WIDTH}}] {left.text}"
             line = line[: shutil.get_terminal_size().columns - 1].ljust(self._width)
             self._width = len(line)
-            click.echo(f"\r{line}", err=True, nl=False)
+            echo_in_place(line)
         else:
-            click.echo(f"flo: {left.text}", err=True)
+            echo(f"flo: {left.text}", err=True)
 
     def clear(self) -> None:
         if self._width:
-            click.echo(f"\r{' ' * self._width}\r", err=True, nl=False)
+            clear_line(self._width)

@@ -3,6 +3,8 @@
 import click
 from click.shell_completion import get_completion_class
 
+from flo.cli.terminal import echo_unescaped
+
 PROGRAM = "flo"
 VARIABLE = "_FLO_COMPLETE"
 """The shell's script calls `flo` with this variable to get completions."""
@@ -25,4 +27,4 @@ def completion_command(ctx: click.Context, shell: str) -> None:
     """
     kind = get_completion_class(shell)
     assert kind is not None, "click knows the shells of the choice"
-    click.echo(kind(ctx.find_root().command, {}, PROGRAM, VARIABLE).source())
+    echo_unescaped(kind(ctx.find_root().command, {}, PROGRAM, VARIABLE).source())

@@ -10,4 +10,4 @@ class ConfigurationError(click.UsageError):
 
     def show(self, file: IO[str] | None = None) -> None:
         """Prints one line, without click's usage text, as the command line itself was correct."""
-        click.echo(f"flo: {self.format_message()}", file=file, err=True)
+        click.echo(f"flo: {self.format_message()}", file=file, err=True)  # noqa: TID251

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping
 
+from flo._display import escaped_json
 from flo._keys import looks_like_key
 from flo.cli.config import Configuration
 from flo.cli.config_errors import ConfigurationError
@@ -44,7 +45,7 @@ def _line(setting: Setting, value: Value | None, source: str) -> str:
 
 
 def _text(setting: Setting, text: str) -> str:
-    """Encodes a TOML basic string. JSON escapes are valid in TOML too; only DEL needs one more."""
+    """Encodes a TOML basic string. JSON escapes are valid in TOML too."""
     try:
         text.encode()
     except UnicodeEncodeError as error:
@@ -52,7 +53,7 @@ def _text(setting: Setting, text: str) -> str:
             f"{setting.place} is not UTF-8, which a TOML file must be: it can only be given as"
             f" {setting.flag} or {setting.environment}"
         ) from error
-    return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007F")
+    return escaped_json(json.dumps(text, ensure_ascii=False))
 
 
 def _comment(source: str) -> str:

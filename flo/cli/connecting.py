@@ -6,14 +6,13 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import NoReturn
 
-import click
-
 from flo._endpoints import parse_endpoints
 from flo._keys import ROOT_PREFIX
 from flo._observe import CallRetried, ClientEvent, Connected, ConnectFailed
 from flo.cli import output
 from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED
 from flo.cli.settings import Settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import ConnectionFailedError, FloError
 
@@ -40,7 +39,7 @@ def with_client(
         if error.errno == errno.EPIPE:
             # The reader of the output has closed the pipe.
             raise
-        click.echo(f"flo: cannot write the result: {error.strerror}", err=True)
+        echo(f"flo: cannot write the result: {error.strerror}", err=True)
         code = EXIT_FAILED
     raise SystemExit(code)
 

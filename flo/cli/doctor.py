@@ -13,6 +13,7 @@ from flo.cli.connecting import with_client
 from flo.cli.output import EXIT_FAILED, EXIT_NO, EXIT_OK
 from flo.cli.overview import Object, Views
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo, echo_unescaped
 from flo.client import FloClient
 from flo.exceptions import FloError
 
@@ -70,7 +71,7 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
         is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
         is_silence = is_silence and "certificate is not trusted" not in str(error)
         if is_silence and not answered and settings.output_format == "text":
-            click.echo(_NO_ANSWER.format(host=escaped(settings.host)), err=True)
+            echo_unescaped(_NO_ANSWER.format(host=escaped(settings.host)), err=True)
 
     with_client(settings, work, advise)
 
@@ -101,22 +102,22 @@ def _document(views: Views, found: "list[Finding]") -> Object:
 def _print(views: Views, found: "list[Finding]") -> None:
     for each in found:
         head = click.style(each.severity, fg=_COLOURS[each.severity], bold=True)
-        click.echo(f"{head} {click.style(each.code, bold=True)}")
-        click.echo(_indented(each.sentence))
-        click.echo(f"{_indented(f'To do: {each.advice}')}\n")
+        echo_unescaped(f"{head} {click.style(each.code, bold=True)}")
+        echo_unescaped(_indented(each.sentence))
+        echo_unescaped(f"{_indented(f'To do: {each.advice}')}\n")
     for node, error in sorted(views.errors.items()):
         if views.is_there(node):
-            click.echo(escaped(f"note: node {node} runs, but cannot be asked from here: {error}"))
+            echo(f"note: node {node} runs, but cannot be asked from here: {error}")
     upgrade = overview.pending_upgrade(views)
     if upgrade is not None:
-        click.echo(escaped(f"note: the upgrade is not complete: {upgrade}"))
+        echo(f"note: the upgrade is not complete: {upgrade}")
     for change in overview.changes(views):
-        click.echo(escaped(f"note: {change}"))
+        echo(f"note: {change}")
     asked = f"{len(views.documents)} of {len(_node_ids(views))} nodes answered"
     if found:
-        click.echo(f"{len(found)} finding{'s' * (len(found) > 1)}; {asked}")
+        echo(f"{len(found)} finding{'s' * (len(found) > 1)}; {asked}")
     else:
-        click.echo(f"{click.style('nothing is wrong', fg='green')}; {asked}")
+        echo_unescaped(f"{click.style('nothing is wrong', fg='green')}; {asked}")
 
 
 def _indented(text: str) -> str:

@@ -15,6 +15,7 @@ from flo.cli.output import EXIT_OK
 from flo.cli.parameters import file_option
 from flo.cli.run_inputs import input_of
 from flo.cli.settings import Settings, global_options, idempotency_option, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.functions._event_records import Event, decode_event, event_name, fits
 from flo.stream_types import StreamID, StreamReadOptions
@@ -61,9 +62,9 @@ def emit(
     async def work(client: FloClient) -> int:
         emitted = await client.emit(name, data, key=key)
         if emitted.existed and settings.output_format == "text":
-            click.echo("flo: an event with this key exists, so no other was emitted", err=True)
+            echo("flo: an event with this key exists, so no other was emitted", err=True)
         lines = [emitted.id, *(f"{run}\t{escaped(each)}" for each, run in emitted.runs.items())]
-        output.print_result(asdict(emitted), "\n".join(lines), settings.output_format)
+        output.print_result(asdict(emitted), "\n".join(lines), settings.output_format, keep="\n\t")
         return EXIT_OK
 
     with_client(settings, work)

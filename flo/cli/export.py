@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import NamedTuple
 
 import click
 
@@ -24,6 +24,7 @@ from flo.cli.export_lines import Scope, end_line, header_line, to_line
 from flo.cli.output import EXIT_FAILED, EXIT_OK
 from flo.cli.progress import Progress
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import ValidationError
 
@@ -145,7 +146,7 @@ class _Job:
             with target:
                 if begun is not None:
                     self._check_same(begun, origin.cluster_id, origin.cut_ms)
-                count = await _write(origin, target, scope, begun)
+                count = await _write(origin, target.write, scope, begun)
                 target.flush()
                 os.fsync(target.fileno())
                 size = target.tell()
@@ -155,11 +156,11 @@ class _Job:
             is_whole = True
             raise
         except OSError as error:
-            click.echo(f"flo: cannot write {file}: {error.strerror}", err=True)
+            echo(f"flo: cannot write {file}: {error.strerror}", err=True)
             return EXIT_FAILED
         finally:
             if not is_whole:
-                click.echo(f"flo: {file} is not complete: --resume goes on with it", err=True)
+                echo(f"flo: {file} is not complete: --resume goes on with it", err=True)
         document = {"file": str(file), "objects": count, "bytes": size}
         written = scope if begun is None else begun.scope
         # Shows the scope, so that a partial export is not mistaken for a full backup.
@@ -190,34 +191,36 @@ class _Job:
 
 async def _print(origin: _Origin, scope: Scope) -> int:
     try:
-        await _write(origin, sys.stdout.buffer, scope, None)
+        await _write(origin, output.print_json_lines, scope, None)
         sys.stdout.buffer.flush()
     except BrokenPipeError:
         raise
     except OSError as error:
-        click.echo(f"flo: cannot write the result: {error.strerror}", err=True)
+        echo(f"flo: cannot write the result: {error.strerror}", err=True)
         return EXIT_FAILED
     return EXIT_OK
 
 
-async def _write(origin: _Origin, target: BinaryIO, scope: Scope, begun: Begun | None) -> int:
+async def _write(
+    origin: _Origin, write: Callable[[bytes], object], scope: Scope, begun: Begun | None
+) -> int:
     """Writes the missing objects; returns the number of all objects in the file."""
     progress = Progress("exported", 0 if begun is None else begun.objects)
     after: Document | None = None
     if begun is None:
         at_ms = origin.cut_ms or time.time_ns() // 1_000_000
-        target.write(header_line(origin.cluster_id, scope, at_ms, of_cut=bool(origin.cut_ms)))
+        write(header_line(origin.cluster_id, scope, at_ms, of_cut=bool(origin.cut_ms)))
     elif begun.is_complete:
         return begun.objects
     else:
         scope, after = begun.scope, begun.after
     try:
         async for block, count in _blocks(origin.objects(scope, after)):
-            target.write(block)
+            write(block)
             progress.add(count)
     finally:
         progress.clear()
-    target.write(end_line(progress.count))
+    write(end_line(progress.count))
     return progress.count
 
 

@@ -8,8 +8,10 @@ from collections.abc import Callable, Mapping
 
 import click
 
+from flo._display import escaped
 from flo.cli import output
 from flo.cli.settings import Settings
+from flo.cli.terminal import echo_unescaped
 
 ALIASES: dict[str, str] = {
     "del": "delete",
@@ -44,7 +46,7 @@ class Group(click.Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         if not args and not ctx.resilient_parsing:
-            click.echo(ctx.get_help())
+            echo_unescaped(ctx.get_help())
             ctx.exit()
         return super().parse_args(ctx, args)
 
@@ -85,6 +87,12 @@ class TopGroup(Group):
         load = self.loaders.get(cmd_name)
         return None if load is None else load()
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        try:
+            return super().parse_args(ctx, args)
+        except click.UsageError as error:
+            raise _with_escapes(error) from None
+
     def invoke(self, ctx: click.Context) -> object:
         try:
             return super().invoke(ctx)
@@ -92,9 +100,15 @@ class TopGroup(Group):
             told = _told_about_dashes(error)
             settings = ctx.find_object(Settings)
             if settings is None or settings.output_format != "json":
-                raise told from None
+                raise _with_escapes(told) from None
             output.print_error_fields("WRONG_USAGE", told.format_message())
             ctx.exit(output.EXIT_USAGE)
+
+
+def _with_escapes(error: click.UsageError) -> click.UsageError:
+    """Click prints the message itself, and it may quote arguments."""
+    vars(error)["message"] = escaped(error.message)
+    return error
 
 
 def _told_about_dashes(error: click.UsageError) -> click.UsageError:

@@ -22,6 +22,7 @@ from flo.cli.import_file import ImportFile, open_file
 from flo.cli.output import EXIT_FAILED, EXIT_NO, EXIT_OK
 from flo.cli.progress import Progress
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import FloError, ValidationError
 from flo.export_types import ImportResult
@@ -137,7 +138,7 @@ def _import_backup(
             if goes_on:
                 # Without the time, a later cut would be another import.
                 at = f"{datetime.fromtimestamp(backup.cut_ms / 1000, UTC):%FT%T.%f}"[:-3]
-                click.echo(f"{_GOES_ON}, with --at {at}Z", err=True)
+                echo(f"{_GOES_ON}, with --at {at}Z", err=True)
         return _print_result(settings, directory, result)
 
     with opened_backup(settings, directory, at_ms, connect) as backup:
@@ -176,7 +177,7 @@ def _import_file(
             finally:
                 progress.clear()
                 if goes_on:
-                    click.echo(_GOES_ON, err=True)
+                    echo(_GOES_ON, err=True)
         return _print_result(settings, file, result)
 
     with_client(settings, work)
@@ -198,20 +199,20 @@ def _print_malformed(settings: Settings, file: Path, error: Exception, line: int
     if settings.output_format == "json":
         output.print_error_fields("MALFORMED_FILE", f"{message}{before}")
     else:
-        click.echo(f"flo: {message}{before}", err=True)
+        echo(f"flo: {message}{before}", err=True)
 
 
 def _print_result(settings: Settings, file: Path, result: ImportResult) -> int:
     for problem in result.problems:
-        click.echo(f"flo: {problem}", err=True)
+        echo(f"flo: {problem}", err=True)
     if result.existing:
-        click.echo(
+        echo(
             f"flo: {result.existing:,} existed and stayed as they are, {result.left:,} objects that"
             " belong to them are left out: --overwrite replaces them",
             err=True,
         )
     if result.refused:
-        click.echo(f"flo: {result.refused:,} objects do not fit to what is there", err=True)
+        echo(f"flo: {result.refused:,} objects do not fit to what is there", err=True)
     document = {
         "file": str(file),
         "written": result.written,

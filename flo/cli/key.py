@@ -4,13 +4,14 @@ from dataclasses import asdict
 
 import click
 
-from flo._display import escaped, moment, now_ms, relative
+from flo._display import moment, now_ms, relative
 from flo.cli import output
 from flo.cli.connecting import with_client
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_OK
 from flo.cli.parameters import duration_option, limit_option
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.key_types import AuditRecord, KeyInfo, KeyListResult, NewKey
@@ -277,4 +278,4 @@ def _late(nodes: tuple[int, ...]) -> str:
 
 
 def _say(text: str) -> None:
-    click.echo(escaped(f"flo: {text}"), err=True)
+    echo(f"flo: {text}", err=True)

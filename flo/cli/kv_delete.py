@@ -9,6 +9,7 @@ from flo.cli.connecting import with_client
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import cas_option, txn_option
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.types import DeleteOptions, ScanOptions
 from flo.wire.limits import V1_SCAN_LIMIT_MAX
@@ -81,7 +82,7 @@ async def _delete(client: FloClient, settings: Settings, key: str, options: _Opt
     if settings.output_format == "json":
         output.print_json({"key": key, "deleted": deleted})
     elif deleted:
-        click.echo("deleted")
+        echo("deleted")
     else:
         output.print_missing(key, settings.output_format)
     return EXIT_OK if deleted else EXIT_NO

@@ -112,7 +112,7 @@ def json_set(
     \b
     Example: flo kv jset user:7 '$.name' '"Ada"'
     """
-    part = data.value_of(value, file, "JSON")
+    part = data.value_of(value, file, "JSON", is_parsed=True)
 
     async def work(client: FloClient) -> int:
         stored = await client.kv.json_set(key, path, part)

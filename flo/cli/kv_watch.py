@@ -10,6 +10,7 @@ from flo.cli.connecting import with_client
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import number_option
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import NotFoundError
 from flo.kv_types import KVChange
@@ -96,7 +97,7 @@ def _print_change(settings: Settings, change: KVChange) -> None:
     if settings.output_format == "json":
         output.print_json(_fields(change))
     elif change.compacted:
-        click.echo(
+        echo(
             "flo: some changes are no longer known: all present keys follow, and those that do not"
             " are gone",
             err=True,

@@ -4,9 +4,8 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import NamedTuple
 
-import click
-
 from flo.cli import output
+from flo.cli.terminal import clear_line, echo_in_place
 from flo.client import FloClient
 from flo.exceptions import ServerError
 from flo.types import KVMGetOptions, MGetEntry, ScanOptions
@@ -138,10 +137,10 @@ class Progress:
     def add(self, count: int) -> None:
         self._count += count
         if self._shown and self._clock() >= self._quiet_until_s:
-            click.echo(f"\r{self._count:,} keys ...", err=True, nl=False)
+            echo_in_place(f"{self._count:,} keys ...")
             self._written = True
 
     def clear(self) -> None:
         """Deletes the progress line."""
         if self._written:
-            click.echo("\r" + " " * 40 + "\r", err=True, nl=False)
+            clear_line(40)

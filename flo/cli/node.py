@@ -23,6 +23,7 @@ from flo.cli.config_values import pairs_of
 from flo.cli.output import EXIT_FAILED, need_server
 from flo.cli.service_manager import ServiceManager
 from flo.cli.settings import Settings, check_host, config_option, option_of
+from flo.cli.terminal import echo, echo_unescaped
 
 if TYPE_CHECKING:
     from cluster.access_config import TlsConfig
@@ -86,7 +87,7 @@ def node_command(
         # The secret is not read; access = "required" only asks that there is one.
         secret = None if chosen["node.secret_file"].value is None else b"-" * 32
         config = build_config(chosen, secret=secret)
-        click.echo(to_toml(chosen, _effective(chosen, config)), nl=False)
+        echo_unescaped(to_toml(chosen, _effective(chosen, config)), nl=False)
         return
     chosen = load(NODE_TABLES, given)
     from cluster.log_lines import log_to_stderr
@@ -109,7 +110,7 @@ def _warn(warnings: list[str], *, as_json: bool = False) -> None:
         if as_json:
             logging.getLogger("flo.node").warning("%s", warning)
         else:
-            click.echo(f"flo node: warning: {warning}", err=True)
+            echo(f"flo node: warning: {warning}", err=True)
 
 
 def _typed(arguments: list[str]) -> str:
@@ -198,7 +199,7 @@ def _secret(chosen: Configuration, place: str, what: str) -> bytes | None:
     try:
         return load_secret(Path(str(path)), what)
     except SecretError as error:
-        click.echo(f"flo: {error} [{place}: {source}]", err=True)
+        echo(f"flo: {error} [{place}: {source}]", err=True)
         raise SystemExit(EXIT_FAILED) from error
 
 

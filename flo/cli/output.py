@@ -5,14 +5,16 @@ import json
 import shutil
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Literal
+from functools import lru_cache
+from typing import Literal, TextIO
 
 import click
 
 from flo._counters import MayCount
-from flo._display import escaped
+from flo._display import escaped, escaped_json
 from flo._server import check_server
 from flo.cli.settings import Format
+from flo.cli.terminal import echo, echo_unescaped
 from flo.exceptions import (
     ConflictError,
     FloError,
@@ -49,7 +51,7 @@ def need_server() -> None:
     try:
         check_server()
     except ImportError as clash:
-        click.echo(f"flo: {clash}", err=True)
+        echo(f"flo: {clash}", err=True)
         raise SystemExit(EXIT_FAILED) from clash
 
 
@@ -60,7 +62,7 @@ def print_error(error: FloError, output_format: Format, *, hint: str = "") -> No
         return
     unknown = " (outcome unknown)" * (error.outcome == "unknown")
     advice = f". {hint}" if hint else ""
-    click.echo(escaped(f"flo: {error}{unknown}{advice}"), err=True)
+    echo(f"flo: {error}{unknown}{advice}", err=True)
 
 
 def print_error_fields(
@@ -68,7 +70,7 @@ def print_error_fields(
 ) -> None:
     """Prints an error as JSON."""
     fields = {"code": code, "message": message, "outcome": outcome, "retryable": retryable}
-    click.echo(json.dumps({"error": fields}), err=True)
+    echo_unescaped(json.dumps({"error": fields}), err=True)
 
 
 def print_missing(key: str, output_format: Format) -> None:
@@ -84,17 +86,23 @@ def print_not_found(message: str, output_format: Format) -> None:
 def print_more(limit: int, things: str, *, more: bool) -> None:
     """Prints a message if `--limit` left some out."""
     if more:
-        click.echo(f"flo: there are more than {limit} {things}: raise --limit", err=True)
+        echo(f"flo: there are more than {limit} {things}: raise --limit", err=True)
 
 
 def is_terminal(name: Literal["stdout", "stderr"]) -> bool:
     """Whether a terminal is connected."""
-    return (sys.stdout if name == "stdout" else sys.stderr).isatty()
+    return _is_tty(sys.stdout if name == "stdout" else sys.stderr)
+
+
+@lru_cache(maxsize=2)
+def _is_tty(stream: TextIO | None) -> bool:
+    """Cached, since a listing would make a system call for each key."""
+    return stream is not None and stream.isatty()
 
 
 def print_json(document: Mapping[str, object]) -> None:
     """Prints one JSON object on one line."""
-    click.echo(json.dumps(document))
+    echo_unescaped(json.dumps(document))
 
 
 def print_with_json(document: Mapping[str, object], name: str, text: bytes) -> None:
@@ -102,20 +110,33 @@ def print_with_json(document: Mapping[str, object], name: str, text: bytes) -> N
     numbers."""
     # Line breaks can only be between the tokens of JSON, where a space has the same meaning.
     on_one_line = text.translate(bytes.maketrans(b"\r\n", b"  ")).strip()
-    print_raw(f'{json.dumps(document)[:-1]}, "{name}": '.encode() + on_one_line + b"}\n")
+    print_json_lines(f'{json.dumps(document)[:-1]}, "{name}": '.encode() + on_one_line + b"}\n")
 
 
-def print_result(document: Mapping[str, object], text: str, output_format: Format) -> None:
-    """Prints the object, or the text with the same meaning."""
+def print_result(
+    document: Mapping[str, object], text: str, output_format: Format, *, keep: str = ""
+) -> None:
+    """Prints the object, or the text with the same meaning. On a terminal, the text's control
+    characters are escaped, except those in `keep`."""
     if output_format == "json":
         print_json(document)
     else:
-        click.echo(text)
+        echo_unescaped(escaped(text, keep) if is_terminal("stdout") else text)
 
 
 def print_raw(value: bytes) -> None:
-    """Prints a value unchanged."""
+    """Prints a value: unchanged into a pipe or file, and with escapes on a terminal, because
+    values such as events contain names."""
+    if is_terminal("stdout"):
+        value = escaped(value.replace(b"\r\n", b"\n"), keep="\n\t").encode()
     sys.stdout.buffer.write(value)
+
+
+def print_json_lines(lines: bytes) -> None:
+    """Prints encoded JSON. The escapes for a terminal keep it valid."""
+    if is_terminal("stdout"):
+        lines = escaped_json(lines.decode(errors="replace")).encode()
+    sys.stdout.buffer.write(lines)
 
 
 def flush() -> None:
@@ -124,20 +145,22 @@ def flush() -> None:
 
 
 def print_value(value: bytes) -> None:
-    """Prints a value unchanged; on a terminal, a line break follows, so that the prompt is on its
-    own line."""
+    """Prints a value; on a terminal, a line break follows, so that the prompt has its own line."""
     print_raw(value)
     if is_terminal("stdout") and not value.endswith(b"\n"):
         print_raw(b"\n")
 
 
 def print_name(name: str, end: str = "\n") -> None:
-    """Prints a key unchanged, even if it is not UTF-8."""
-    print_raw(name.encode("utf-8", "surrogateescape") + end.encode())
+    """Prints a key: escaped on a terminal, else unchanged, even if it is not UTF-8."""
+    data = name.encode("utf-8", "surrogateescape")
+    sys.stdout.buffer.write(
+        (escaped(data).encode() if is_terminal("stdout") else data) + end.encode()
+    )
 
 
 def print_line(*columns: str, value: bytes) -> None:
-    """Prints columns separated by tabs, then the value unchanged."""
+    """Prints columns separated by tabs, then the value."""
     print_raw("".join(f"{column}\t" for column in columns).encode() + value + b"\n")
 
 
@@ -184,7 +207,7 @@ def print_table(
             _coloured(f"{cell:{side}{width}}", (colours or {}).get(cell))
             for cell, side, width in zip(line, align, widths, strict=True)
         )
-        click.echo("  ".join(cells).rstrip())
+        echo_unescaped("  ".join(cells).rstrip())
 
 
 def print_rows(
@@ -197,7 +220,7 @@ def print_rows(
         print_table(header, rows, align=["<"] * len(header), colours=colours, shorten=False)
         return
     for row in rows:
-        click.echo("\t".join(escaped(str(cell)) for cell in row))
+        echo_unescaped("\t".join(escaped(str(cell)) for cell in row))
 
 
 def _coloured(text: str, colour: str | None) -> str:

@@ -3,9 +3,8 @@
 import time
 from collections.abc import Callable
 
-import click
-
 from flo.cli import output
+from flo.cli.terminal import clear_line, echo, echo_in_place
 
 _LINE_S, _PLAIN_S = 0.2, 10.0
 """Intervals between updates on a terminal, and between lines in a log."""
@@ -45,12 +44,13 @@ class Progress:
         if self._in_place:
             text = text.ljust(self._width)
             self._width = len(text)
-        start = "\r" if self._in_place else "flo: "
-        click.echo(start + text, err=True, nl=not self._in_place)
+            echo_in_place(text)
+        else:
+            echo(f"flo: {text}", err=True)
         self._written = True
 
     def clear(self) -> None:
         """Deletes the progress line."""
         if self._written and self._in_place:
-            click.echo("\r" + " " * max(60, self._width) + "\r", err=True, nl=False)
+            clear_line(max(60, self._width))
             self._written = False

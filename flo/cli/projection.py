@@ -14,6 +14,7 @@ from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.progress import Progress
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.functions.projection_types import ProjectionInfo
 from flo.functions.projections import ProjectionOperations
@@ -55,7 +56,7 @@ def ls(settings: Settings) -> None:
         elif found:
             output.print_rows(_HEADER, map(_row, found), _COLOURS)
         elif output.is_terminal("stdout"):
-            click.echo("flo: there are no projections in this namespace", err=True)
+            echo("flo: there are no projections in this namespace", err=True)
         return EXIT_OK
 
     with_client(settings, work)
@@ -224,7 +225,7 @@ def _order(
         if changed or settings.output_format == "json":
             output.print_result({"name": name, "changed": changed}, done, settings.output_format)
         else:
-            click.echo(f"flo: the projection {name!r} {why_not}", err=True)
+            echo(f"flo: the projection {name!r} {why_not}", err=True)
         return EXIT_OK if changed else EXIT_NO
 
     with_client(settings, work)

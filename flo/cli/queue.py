@@ -115,7 +115,9 @@ def enqueue(
         else:
             sequences = await client.queue.enqueue_batch(queue, given, how)
         document = {"queue": queue, "seqs": sequences, **repeated}
-        output.print_result(document, "\n".join(map(str, sequences)), settings.output_format)
+        output.print_result(
+            document, "\n".join(map(str, sequences)), settings.output_format, keep="\n"
+        )
         return EXIT_OK
 
     with_client(settings, work)

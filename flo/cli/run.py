@@ -25,6 +25,7 @@ from flo.cli.run_reports import (
     state_option,
 )
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.functions.run import Run
 from flo.wire.run_terms import STEPS_MAX
@@ -70,7 +71,7 @@ def start(
             labels=options["labels"],
         )
         if run.existed and settings.output_format == "text":
-            click.echo("flo: a run with this key exists, so no other was started", err=True)
+            echo("flo: a run with this key exists, so no other was started", err=True)
         if options["wait"]:
             return await print_end(client, settings, run.id)
         output.print_result({"id": run.id, "existed": run.existed}, run.id, settings.output_format)
@@ -303,7 +304,7 @@ def _order(
         if changed or settings.output_format == "json":
             output.print_result({"id": run_id, "changed": changed}, done, settings.output_format)
         else:
-            click.echo(f"flo: run {run_id} {why_not}", err=True)
+            echo(f"flo: run {run_id} {why_not}", err=True)
         return EXIT_OK if changed else EXIT_NO
 
     with_client(settings, work)

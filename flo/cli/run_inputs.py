@@ -76,7 +76,7 @@ def input_of(
     """
     if value is None and file is None:
         return b""
-    data = value_of(value, file, name)
+    data = value_of(value, file, name, is_parsed=not raw)
     if raw:
         return data
     source = name if file is None else click.format_filename(file)

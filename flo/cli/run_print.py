@@ -7,6 +7,7 @@ import click
 
 from flo._display import escaped, moment, relative, span
 from flo.cli import output
+from flo.cli.terminal import echo, echo_unescaped
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
 COLOURS = {
@@ -63,10 +64,10 @@ def print_run(run: RunDetails, why: Sequence[str]) -> None:
     for name, at_ms in times.items():
         print_fact(name, at_ms and moment(at_ms))
     if run.steps:
-        click.echo()
+        echo()
         output.print_rows(_STEP_HEADER, (_step_row(status, step) for step in run.steps), COLOURS)
     if run.notes:
-        click.echo()
+        echo()
         rows = (
             (moment(note.at_ms), note.kind, brief(note.detail, _VALUE_CHARACTERS))
             for note in run.notes
@@ -75,7 +76,7 @@ def print_run(run: RunDetails, why: Sequence[str]) -> None:
 
 
 def print_changes(before: RunDetails, run: RunDetails, why: Sequence[str]) -> None:
-    click.echo()
+    echo()
     known = {*before.steps, *before.notes}
     for step in run.steps:
         if step not in known:
@@ -101,7 +102,7 @@ def _print_state(run: RunDetails, why: Sequence[str]) -> None:
 def print_fact(name: str, value: object, colour: str | None = None) -> None:
     if value not in (None, ""):
         text = escaped(str(value))
-        click.echo(f"{name:{_NAME_WIDTH}}{click.style(text, fg=colour) if colour else text}")
+        echo_unescaped(f"{name:{_NAME_WIDTH}}{click.style(text, fg=colour) if colour else text}")
 
 
 def _step_row(run: RunInfo, step: RunStep) -> tuple[str, ...]:

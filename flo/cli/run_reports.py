@@ -11,6 +11,7 @@ from flo.cli import output, run_print
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import number_option
 from flo.cli.settings import Settings
+from flo.cli.terminal import echo, echo_unescaped
 from flo.client import FloClient
 from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
 from flo.functions._reasons import read_reasons
@@ -86,9 +87,9 @@ async def print_end(client: FloClient, settings: Settings, run_id: str) -> int:
         output.print_json(run_print.fields(run, []))
     elif run.output is None:
         failure = RunFailedError(run_id, run.status.state, run.error or "no reason was given")
-        click.echo(escaped(f"flo: {failure}"), err=True)
+        echo(f"flo: {failure}", err=True)
     elif output.is_terminal("stdout"):
-        click.echo(escaped(run.output, keep="\n\t"))
+        echo_unescaped(escaped(run.output, keep="\n\t"))
     else:
         output.print_raw(run.output)
     return EXIT_NO if run.output is None else EXIT_OK
@@ -106,5 +107,5 @@ async def _ended(client: FloClient, run_id: str) -> RunDetails:
         if timeout is not None:
             why = await read_reasons(client, run)
             for line in (f"waiting for {run_id}, which goes on after Ctrl-C", *why):
-                click.echo(escaped(f"flo: {line}"), err=True)
+                echo(f"flo: {line}", err=True)
         timeout = None

@@ -13,6 +13,7 @@ from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.run_reports import print_end
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.functions.schedule_types import ScheduleInfo
 from flo.functions.schedules import ScheduleOperations
@@ -54,7 +55,7 @@ def ls(settings: Settings) -> None:
         elif found:
             output.print_rows(_HEADER, map(_row, found), _COLOURS)
         elif output.is_terminal("stdout"):
-            click.echo("flo: there are no schedules in this namespace", err=True)
+            echo("flo: there are no schedules in this namespace", err=True)
         return EXIT_OK
 
     with_client(settings, work)
@@ -174,7 +175,7 @@ def _order(
             document = {"function": function, "changed": changed}
             output.print_result(document, done, settings.output_format)
         else:
-            click.echo(f"flo: the schedule of {function!r} {why_not}", err=True)
+            echo(f"flo: the schedule of {function!r} {why_not}", err=True)
         return EXIT_OK if changed else EXIT_NO
 
     with_client(settings, work)

@@ -9,9 +9,11 @@ import click
 from flo._display import moment
 from flo.cli import output
 from flo.cli.connecting import with_client
+from flo.cli.data import warn_about_content
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import ValidationError
 from flo.functions._secrets import check_name
@@ -82,9 +84,11 @@ def _value(name: str, file: BinaryIO | None) -> str:
     if len(data) > SECRET_BYTES_MAX:
         raise click.UsageError(f"the value is too long: at most {SECRET_BYTES_MAX} bytes")
     try:
-        return data.decode()
+        text = data.decode()
     except UnicodeDecodeError:
         raise click.UsageError("the value is no UTF-8 text: encode it with base64") from None
+    warn_about_content(data, None if file is None else getattr(file, "name", "stdin"))
+    return text
 
 
 @secret_group.command("list")
@@ -108,7 +112,7 @@ def list_secrets(settings: Settings) -> None:
             rows = [(s.name, str(s.revision), moment(s.updated_ms), s.description) for s in found]
             output.print_rows(_HEADER, rows, {})
         elif output.is_terminal("stdout"):
-            click.echo("flo: there are no secrets in this namespace", err=True)
+            echo("flo: there are no secrets in this namespace", err=True)
         return EXIT_OK
 
     with_client(settings, work)
@@ -134,7 +138,7 @@ def delete(settings: Settings, name: str) -> None:
             document = {"name": name, "deleted": deleted}
             output.print_result(document, "deleted", settings.output_format)
         else:
-            click.echo(f"flo: there is no secret {name!r} in this namespace", err=True)
+            echo(f"flo: there is no secret {name!r} in this namespace", err=True)
         return EXIT_OK if deleted else EXIT_NO
 
     with_client(settings, work)

@@ -24,6 +24,7 @@ from flo.cli.credentials import (
     credentials_of,
 )
 from flo.cli.parameters import TAKES_UNITS
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import InvalidEndpointError
 
@@ -165,7 +166,7 @@ def pass_settings(
 def _resolve(settings: Settings) -> None:
     chosen = load(["client"], settings.given())
     for warning in unknown_variables(os.environ, near_only=True):
-        click.echo(f"flo: warning: {warning}", err=True)
+        echo(f"flo: warning: {warning}", err=True)
     settings.host = str(chosen["client.host"].value)
     settings.namespace = str(chosen["client.namespace"].value)
     settings.has_namespace = chosen["client.namespace"].source != DEFAULT

@@ -104,7 +104,9 @@ def append(
 
     async def work(client: FloClient) -> int:
         ids = [str(each) for each in await client.stream.append_batch(stream, items, how)]
-        output.print_result({"stream": stream, "ids": ids}, "\n".join(ids), settings.output_format)
+        output.print_result(
+            {"stream": stream, "ids": ids}, "\n".join(ids), settings.output_format, keep="\n"
+        )
         return EXIT_OK
 
     with_client(settings, work)

@@ -13,6 +13,7 @@ from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.parameters import Start, duration_option, retry_options
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import NotFoundError
 from flo.stream_types import (
@@ -335,10 +336,10 @@ def _print(group: str, found: GroupInfo) -> None:
         align=("<", "<", "<", ">", ">"),
     )
     if found.dead:
-        click.echo(f"{found.dead:,} dead letters: see flo stream group dlq list")
+        echo(f"{found.dead:,} dead letters: see flo stream group dlq list")
     if not found.consumers:
         return
-    click.echo()
+    echo()
     output.print_table(
         ("CONSUMER", "PENDING", "STATE"),
         [
@@ -348,4 +349,4 @@ def _print(group: str, found: GroupInfo) -> None:
         align=("<", ">", "<"),
     )
     if found.has_more:
-        click.echo("and others, which are not listed")
+        echo("and others, which are not listed")

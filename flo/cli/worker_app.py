@@ -6,9 +6,8 @@ import traceback
 from pathlib import Path
 from types import ModuleType
 
-import click
-
 from flo._display import escaped
+from flo.cli.terminal import echo_unescaped
 from flo.exceptions import ValidationError
 from flo.functions.app import App
 
@@ -52,6 +51,6 @@ def _import(name: str) -> ModuleType:
             ) from None
         frames = error.__traceback__.tb_next if error.__traceback__ else None
         lines = traceback.format_exception(type(error), error, frames)
-        click.echo(escaped("".join(lines), keep="\n\t"), err=True, nl=False)
+        echo_unescaped(escaped("".join(lines), keep="\n\t"), err=True, nl=False)
         raise ValidationError(f"the import of {name} failed: {error!r}") from None
     return sys.modules[name]

@@ -11,7 +11,7 @@ from typing import TypedDict
 
 import uvloop
 
-from flo._display import escaped
+from flo._display import EscapingFormatter
 from flo._signals import listening, watching
 from flo.cli import output
 from flo.cli.connecting import access_hint
@@ -103,7 +103,7 @@ async def _connect(client: FloClient) -> None:
 def _open_log(settings: Settings, level: str) -> None:
     """Leaves the log alone if the app's module has configured it."""
     handler = logging.StreamHandler()
-    text = _Text("%(asctime)s %(levelname)s %(name)s: %(message)s")
+    text = EscapingFormatter("%(asctime)s %(levelname)s %(name)s: %(message)s")
     handler.setFormatter(_Json() if settings.output_format == "json" else text)
     logging.basicConfig(level=level.upper(), handlers=[handler])
     if level == "info" and handler in logging.root.handlers:
@@ -113,13 +113,6 @@ def _open_log(settings: Settings, level: str) -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         # What functions print reaches a pipe in step with the log.
         sys.stdout.reconfigure(line_buffering=True)
-
-
-class _Text(logging.Formatter):
-    """Indents later lines, so that no text in an error can pass for a record."""
-
-    def format(self, record: logging.LogRecord) -> str:
-        return escaped(super().format(record), keep="\n\t").replace("\n", "\n  ")
 
 
 class _Json(logging.Formatter):

@@ -13,6 +13,7 @@ from flo.cli.data import STDIN, value_of
 from flo.cli.groups import Group
 from flo.cli.output import EXIT_NO, EXIT_OK
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo, echo_unescaped
 from flo.cli.workflow_check import check
 from flo.cli.workflow_runs import limit_option, version_option
 from flo.client import FloClient
@@ -51,7 +52,8 @@ def workflow_group() -> None:
 
 
 def _read(path: str) -> tuple[bytes, Heading]:
-    source = value_of(STDIN, None) if path == STDIN else value_of(None, Path(path))
+    argument, file = (STDIN, None) if path == STDIN else (None, Path(path))
+    source = value_of(argument, file, is_parsed=True)
     try:
         return source, heading_of(source)
     except ValidationError as error:
@@ -118,7 +120,7 @@ def sync(settings: Settings, paths: tuple[str, ...]) -> None:
                 known = await client.workflow.get_definition(done.name)
                 if known != source.decode(errors="replace"):
                     advice = "differs from the deployed text: give it a new version"
-                    click.echo(escaped(f"flo: {file} {advice}"), err=True)
+                    echo(f"flo: {file} {advice}", err=True)
         return EXIT_OK
 
     with_client(settings, work)
@@ -156,7 +158,7 @@ def definition(settings: Settings, name: str, version: str | None) -> None:
         if settings.output_format == "json":
             output.print_json({"name": name, "definition": found})
         elif output.is_terminal("stdout"):
-            click.echo(escaped(found.replace("\r\n", "\n").rstrip("\n"), keep="\n\t"))
+            echo_unescaped(escaped(found.replace("\r\n", "\n").rstrip("\n"), keep="\n\t"))
         else:
             output.print_raw(found.encode())
         return EXIT_OK

@@ -8,6 +8,7 @@ import click
 from flo._display import escaped
 from flo.cli import output
 from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.terminal import echo, echo_unescaped
 from flo.wire.workflow_terms import SOURCE_BYTES_MAX
 
 
@@ -39,7 +40,7 @@ def check(settings: Settings, files: tuple[str, ...]) -> None:
         try:
             mistakes = definition.check(_read(name))
         except OSError as error:
-            click.echo(escaped(f"flo: cannot read {name}: {error.strerror}"), err=True)
+            echo(f"flo: cannot read {name}: {error.strerror}", err=True)
             code = output.EXIT_USAGE
             continue
         code = max(code, output.EXIT_NO if mistakes else output.EXIT_OK)
@@ -48,9 +49,9 @@ def check(settings: Settings, files: tuple[str, ...]) -> None:
             continue
         for line, column, message in mistakes:
             place = click.style(escaped(f"{name}:{line}:{column}:"), fg="red")
-            click.echo(f"{place} {escaped(message)}")
+            echo_unescaped(f"{place} {escaped(message)}")
         if not mistakes and output.is_terminal("stdout"):
-            click.echo(f"{escaped(name)}: {click.style('no mistakes', fg='green')}")
+            echo_unescaped(f"{escaped(name)}: {click.style('no mistakes', fg='green')}")
     raise SystemExit(code)
 
 

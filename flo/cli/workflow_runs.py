@@ -15,6 +15,7 @@ from flo.cli.parameters import file_option
 from flo.cli.run_inputs import input_of
 from flo.cli.run_reports import print_end, run_argument
 from flo.cli.settings import Settings, global_options, idempotency_option, pass_settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.wire.workflow_messages import STATUSES
 from flo.workflow_types import (
@@ -207,7 +208,7 @@ def cancel(settings: Settings, run_id: str, reason: str | None) -> None:
         if ended == "cancelled" or settings.output_format == "json":
             output.print_result({"run_id": run_id, "status": ended}, ended, settings.output_format)
         else:
-            click.echo(escaped(f"flo: run {run_id} has ended already: {ended}"), err=True)
+            echo(f"flo: run {run_id} has ended already: {ended}", err=True)
         return EXIT_OK if ended == "cancelled" else EXIT_NO
 
     with_client(settings, work)

@@ -39,7 +39,7 @@ def print_report(
     start = "Start it:" if len(nodes) == 1 else "Start each node, with its directory:"
     notes += [_NEXT] if report.is_closed else [_OPEN, _NEXT]
     lines = [_summary(report), *notes, start, *(f"  {each['command']}" for each in nodes)]
-    output.print_result({}, escaped("\n".join(lines), "\n"), output_format)
+    output.print_result({}, "\n".join(map(escaped, lines)), output_format, keep="\n")
 
 
 def _row(copy: "Reach") -> tuple[object, ...]:

@@ -10,11 +10,11 @@ from typing import NoReturn, TypeVar
 import click
 
 from flo._backup.files import BackupError, DamagedError
-from flo._display import escaped
 from flo._durations import amount_of
 from flo.cli import output
 from flo.cli.progress import Progress
 from flo.cli.settings import Settings
+from flo.cli.terminal import echo
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _MIB = 1 << 20
@@ -121,7 +121,7 @@ class Meter:
 
 
 def warn(message: str) -> None:
-    click.echo(escaped(f"flo: {message}"), err=True)
+    echo(f"flo: {message}", err=True)
 
 
 def fail(settings: Settings, code: str, message: str, exit_code: int) -> NoReturn:

@@ -24,6 +24,7 @@ from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, S
 from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO, EXIT_OK
 from flo.cli.progress import Progress
 from flo.cli.settings import Settings
+from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.export_types import PROBLEMS_MAX
 
@@ -82,7 +83,7 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
             each_key.run(routes | _routes(source, selection, patient=True), comparing=True)
             return _print_result(settings, address, ledger)
     except KeyboardInterrupt:
-        click.echo("flo: not all is imported: the same command goes on", err=True)
+        echo("flo: not all is imported: the same command goes on", err=True)
         return EXIT_INTERRUPTED
     except sqlite3.OperationalError as error:
         code, message = "NO_TEMPORARY_FILE", f"cannot list the keys in TMPDIR: {error}"
@@ -92,7 +93,7 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
         retryable = code == "CONNECTION_FAILED"
         output.print_error_fields(code, message, outcome="unknown", retryable=retryable)
     else:
-        click.echo(escaped(f"flo: {message}"), err=True)
+        echo(f"flo: {message}", err=True)
     return EXIT_FAILED
 
 
@@ -196,12 +197,12 @@ def _print_result(settings: Settings, address: str, ledger: Ledger) -> int:
         named = [output.value_fields(key, "key") for key in keys]
         problems.append({"database": database, "cause": cause, "count": count, "keys": named})
         if settings.output_format == "text":
-            click.echo(escaped(f"flo: database {database}, {count:,} keys: {cause}"), err=True)
+            echo(f"flo: database {database}, {count:,} keys: {cause}", err=True)
             for key in keys[:PROBLEMS_MAX]:
                 cut = "..." * (len(key) > _SHOWN_BYTES_MAX)
-                click.echo(f"  '{escaped(key[:_SHOWN_BYTES_MAX])}{cut}'", err=True)
+                echo(f"  '{escaped(key[:_SHOWN_BYTES_MAX])}{cut}'", err=True)
             if count > PROBLEMS_MAX:
-                click.echo(f"  and {count - PROBLEMS_MAX:,} more", err=True)
+                echo(f"  and {count - PROBLEMS_MAX:,} more", err=True)
     counts = ledger.counts()
     parts = [f"imported and compared {counts['written']:,} keys"]
     parts += [f"{counts[name]:,} {words}" for name, words in _WORDS.items() if counts[name]]

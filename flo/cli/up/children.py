@@ -140,7 +140,7 @@ class Child:
             return "it said nothing"
         with suppress(ValueError, LookupError, TypeError):  # Unless the log is JSON.
             return str(json.loads(lines[-1])["message"]).splitlines()[-1]
-        return _PREFIX.sub("", lines[-1], count=1)
+        return _PREFIX.sub("", lines[-1].lstrip(), count=1)
 
     def _started(self) -> asyncio.subprocess.Process:
         assert self.process is not None, "start comes first"

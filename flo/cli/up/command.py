@@ -12,6 +12,7 @@ import click
 
 from cluster.config import PARTITIONS_MAX
 from flo.cli.output import EXIT_FAILED, EXIT_OK
+from flo.cli.terminal import echo
 from flo.cli.up import checks
 from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child
@@ -75,7 +76,7 @@ def up_command(
             founding = ("--cluster", members, "--partitions", str(size.partitions))
             asyncio.run(_up(children, founding, secret, plain=plain))
     except (UpError, FloError, OSError) as error:
-        click.echo(f"flo: {error}", err=True)
+        echo(f"flo: {error}", err=True)
         raise SystemExit(EXIT_FAILED) from error
     raise SystemExit(EXIT_OK)
 

@@ -5,6 +5,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
+from flo._display import escaped
 from flo.cli.overview import listed
 from flo.cli.up.picture import NodeRow, Picture
 
@@ -28,7 +29,7 @@ class LiveScreen:
 
     def say(self, line: str) -> None:
         # Do not cut long lines: they are commands to copy, and the terminal wraps them.
-        self._console.print(line, soft_wrap=True)
+        self._console.print(escaped(line), soft_wrap=True)
 
     def show(self, picture: Picture) -> None:
         self._live.update(render(picture), refresh=True)
@@ -67,7 +68,7 @@ def _number(value: float | None) -> str:
 
 def _foot(picture: Picture) -> Text:
     if picture.progress:
-        return Text(picture.progress, style="yellow")
+        return Text(escaped(picture.progress), style="yellow")
     if picture.leaderless:
         return Text(f"no leader: {listed('partition', picture.leaderless)}", style="red")
     writes = sum(row.writes_per_s or 0 for row in picture.rows)

@@ -6,8 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-import click
-
+from flo.cli.terminal import echo
 from flo.cli.up.picture import Picture
 
 _PROGRESS_INTERVAL_S = 2.0
@@ -33,7 +32,7 @@ def print_line(line: str) -> None:
     """Prints a line. If the reader closes the pipe, as in `flo up | head -1`, the nodes
     continue."""
     try:
-        click.echo(line)
+        echo(line)
     except BrokenPipeError:
         # Discard later output, and the rest of the buffer.
         nowhere = os.open(os.devnull, os.O_WRONLY)

@@ -203,7 +203,7 @@ def test_an_action_without_a_worker(live: Live) -> None:
     assert live.json("action", "list", "--limit", "1")["more"]
     once = ("action", "invoke", "a", "-", "--raw", "--idempotency-key", "k", "--priority", "7")
     run = live.text(*once, stdin=b"\xff").strip()
-    assert live.json(*once) == {"id": run}
+    assert live.json(*once, stdin=b"other") == {"id": run}
     status = live.json("action", "status", run)
     assert (status["input_base64"], status["priority"]) == ("/w==", 7)
     assert "No worker serves 'a'" in str(status["why"])
