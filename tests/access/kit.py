@@ -1,56 +1,28 @@
 """Nodes in the test's own event loop, whose keys are managed without a door."""
 
-import asyncio
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 
-from cluster import Node, NodeConfig
 from cluster.storage.wal_config import WalConfig
-from cluster.testing import HOST, free_ports
 from flo._keys import digest_of, new_key, root_key
 from flo.wire.access_messages import RIGHTS, KeyCreate, KeyRemove, KeysChanged
 from flo.wire.messages import CallContext
+from tests.support.nodes import EmbeddedNodes
 
 SECRET = b"0123456789abcdef" * 4
 ROOT_KEY = root_key(SECRET)
 PATIENCE_S = 60
 
 
-class Nodes:
+class Nodes(EmbeddedNodes):
     """`nodes[1]` is the running node 1."""
 
     def __init__(self, directory, count, **settings):
-        ports = free_ports(2 * count)
-        members = ",".join(f"{n}={HOST}:{ports[count + n - 1]}" for n in range(1, count + 1))
-        self.settings = {
-            n: {
-                "data_dir": directory / f"node-{n}",
-                "node_id": n,
-                "listen": f"{HOST}:{ports[n - 1]}",
-                "members": members,
-                "partition_count": 2,
-                "secret": SECRET,
-                "wal": WalConfig(segment_bytes=5 << 20),
-                **settings,
-            }
-            for n in range(1, count + 1)
-        }
-        self.nodes = {}
-
-    def endpoint(self, node=1):
-        return self.settings[node]["listen"]
+        defaults = {"secret": SECRET, "wal": WalConfig(segment_bytes=5 << 20)}
+        super().__init__(directory, count, **defaults | settings)
+        self.nodes = self.running
 
     def gate(self, node=1):
         return self.nodes[node]._core.router.admission.gate
-
-    async def start(self, node, **settings):
-        self.nodes[node] = Node(NodeConfig(**{**self.settings[node], **settings}))
-        await self.nodes[node].start()
-
-    async def stop(self, node):
-        await self.nodes.pop(node).stop()
-
-    async def stop_all(self):
-        await asyncio.gather(*map(self.stop, list(self.nodes)))
 
     async def ask(self, body, node=1):
         """The answer to a request with all rights."""
@@ -74,13 +46,9 @@ class Nodes:
 @asynccontextmanager
 async def running(directory, count=1, **settings):
     """`settings` are those of `NodeConfig`, for all nodes."""
-    nodes = Nodes(directory, count, **settings)
-    async with AsyncExitStack() as stack:
-        stack.push_async_callback(nodes.stop_all)
-        for node in nodes.settings:
-            await nodes.start(node)
-        for each in nodes.nodes.values():
-            await each.ready(PATIENCE_S)
+    async with Nodes(directory, count, **settings) as nodes:
+        await nodes.start(*nodes.founders)
+        await nodes.ready()
         yield nodes
 
 

@@ -26,6 +26,7 @@ from flo.wire.access_messages import KEYS_MAX, READ
 from tests.access.certificates import Authority, serial_of
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running
 from tests.integration.kit import eventually
+from tests.support.processes import child_environment
 from tests.support.waiting import until
 
 REVIEW = """
@@ -63,12 +64,12 @@ class Guarded(LocalCluster):
         self.files = self.authority.server()
 
     def _environment(self, node):
-        return os.environ | {
-            "FLO_ACCESS": "required",
-            "FLO_TLS_CERTIFICATE": str(self.files.certificate),
-            "FLO_TLS_KEY": str(self.files.key),
-            "FLO_TLS_CLIENT_CA": str(self.authority.path),
-        }
+        return child_environment(
+            FLO_ACCESS="required",
+            FLO_TLS_CERTIFICATE=str(self.files.certificate),
+            FLO_TLS_KEY=str(self.files.key),
+            FLO_TLS_CLIENT_CA=str(self.authority.path),
+        )
 
 
 @pytest.mark.parametrize("count", [1, pytest.param(2, marks=pytest.mark.long)])

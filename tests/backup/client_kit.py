@@ -11,13 +11,11 @@ from tempfile import TemporaryDirectory
 import pytest
 from click.testing import CliRunner
 
-from cluster.config import Limits, NodeConfig
+from cluster.config import Limits
 from cluster.control.topology import CONTROL
-from cluster.node import NodeCore
 from cluster.primitives.kv.commands import kv_get
 from cluster.restore.replay import replayed
 from cluster.storage.wal_config import WalConfig
-from cluster.testing import HOST, HeldPorts
 from flo import FloClient
 from flo._backup.addresses import Addresses
 from flo._backup.following import Follower
@@ -27,6 +25,7 @@ from flo._backup.source import Source
 from flo._backup.target import Target
 from flo._endpoints import parse_endpoints
 from flo.cli import connecting, main
+from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until
 
 PATIENCE_MS = 60_000
@@ -40,41 +39,18 @@ SMALL = {
 """A log that a few hundred writes compact."""
 
 
-class Cluster:
-    """`settings` are those of `NodeConfig`, by node."""
-
-    def __init__(self, directory, ports, settings):
-        count = len(ports) // 2
-        members = ",".join(f"{n}={HOST}:{port}" for n, port in enumerate(ports[count:], 1))
-        self.settings = {
-            n: {
-                "data_dir": directory / f"node-{n}",
-                "node_id": n,
-                "listen": f"{HOST}:{port}",
-                "members": members,
-                "partition_count": 2,
-                **SMALL,
-                **settings,
-            }
-            for n, port in enumerate(ports[:count], 1)
-        }
-        self.running = {}
-        self.clocks = {}
-        self.failures = []
+class Cluster(InProcessNodes):
+    """Methods that are given no nodes apply to all."""
 
     def address(self, *nodes):
-        return ",".join(self.settings[node]["listen"] for node in nodes or self.settings)
+        return ",".join(map(self.endpoint, nodes or self.settings))
 
     async def start(self, *nodes):
-        for node in nodes or self.settings:
-            config, clock = NodeConfig(**self.settings[node]), self.clocks.get(node)
-            core = NodeCore(config, clock=clock, on_failure=self.failures.append)
-            await core.start()
-            self.running[node] = core
+        await super().start(*nodes or self.settings)
 
     async def kill(self, *nodes):
         """They hand nothing over."""
-        await asyncio.gather(*(self.running.pop(n).stop() for n in nodes or list(self.running)))
+        await self.stop(*nodes or self.running)
 
     async def found_anew(self):
         await self.kill()
@@ -126,16 +102,12 @@ class Cluster:
 
 @asynccontextmanager
 async def cluster_of(directory, count=1, *, prepare=None, **settings):
-    with HeldPorts(2 * count) as ports:
-        cluster = Cluster(directory, ports.numbers, settings)
+    async with Cluster(directory, count, **SMALL | settings) as cluster:
         if prepare is not None:
             prepare(cluster)
-        try:
-            await cluster.start()
-            await cluster.led()
-            yield cluster
-        finally:
-            await cluster.kill()
+        await cluster.start()
+        await cluster.led()
+        yield cluster
     assert not cluster.failures
 
 

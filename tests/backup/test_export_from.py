@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -18,6 +17,7 @@ from flo._backup.sets import choose
 from flo._import import _Import
 from tests.access.kit import running
 from tests.backup.every_object import TIMEOUT_MS, flo, objects_in
+from tests.support.processes import child_environment
 
 MESSAGES = 1200
 
@@ -121,7 +121,7 @@ def test_mistakes_are_named_and_write_no_file(made, tmp_path):
 
 def test_sigterm_leaves_no_unpacked_backup(made, tmp_path):
     words = [sys.executable, "-m", "flo", "export", "--from", str(made.backup)]
-    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    environment = child_environment(TMPDIR=str(tmp_path))
     with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment) as export:
         assert export.stdout.read(1)  # The rest does not fit into the pipe.
         assert list(tmp_path.iterdir())

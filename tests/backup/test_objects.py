@@ -9,7 +9,6 @@ from math import inf
 
 import pytest
 
-from cluster import Node, NodeConfig
 from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.restore.offline import Offline
 from cluster.restore.repartition import repartitioned
@@ -64,11 +63,9 @@ async def restored(source, folder, partitions, *options, count=1):
     words += ["--partitions", partitions, *options]
     made = await asyncio.to_thread(flo, "--format", "json", "restore", source.backup, *words)
     assert made.exit_code == 0, made.output
-    clock = ClockOfCut(source)
+    nodes.clocks = dict.fromkeys(nodes.founders, ClockOfCut(source))
     try:
-        for node, settings in nodes.settings.items():
-            nodes.nodes[node] = Node(NodeConfig(**settings), clock=clock)
-            await nodes.nodes[node].start()
+        await nodes.start(*nodes.founders)
         await nodes.nodes[1].ready(PATIENCE_S)
         async with FloClient(nodes.endpoint(), timeout_ms=kit.TIMEOUT_MS) as client:
             yield client, json.loads(made.stdout)

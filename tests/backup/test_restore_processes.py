@@ -12,10 +12,11 @@ from tests.access.kit import running
 from tests.backup.restore_kit import back_up, client_of, files_of, fill, flo, has_all, restored
 from tests.integration.kit import EXPECTED, eventually
 from tests.support.ports import free_base_port
+from tests.support.processes import child_environment
 
 
 def paste(line, stack, log):
-    environment = {name: each for name, each in os.environ.items() if not name.startswith("FLO_")}
+    environment = child_environment()
     environment["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     process = subprocess.Popen(
         ["sh", "-c", f"exec {line}"], env=environment, stderr=log, stdout=log

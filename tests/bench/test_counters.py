@@ -1,7 +1,6 @@
 """What calls cost, in things that can be counted: no more than was agreed on."""
 
 import json
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -20,6 +19,7 @@ from bench.counters import (
 )
 from bench.counters_cluster import COUNTERS
 from bench.counters_workloads import PAYLOAD, WORKLOADS
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 ROWS = [(name, outstanding) for name in WORKLOADS for outstanding in OUTSTANDING]
@@ -58,7 +58,7 @@ def test_counts_do_not_depend_on_the_order_of_hashes() -> None:
         subprocess.run(
             (sys.executable, "-c", program),
             cwd=ROOT,
-            env=os.environ | {"PYTHONHASHSEED": seed},
+            env=child_environment(PYTHONHASHSEED=seed),
             check=True,
             capture_output=True,
             text=True,

@@ -27,6 +27,7 @@ from bench.chaos.loads.catalog import LOADS
 from bench.chaos.result import Round
 from bench.chaos.rounds import Settings
 from flo.cli import main
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 REPORT = {"report.html", "report.json", "timeline.svg"}
@@ -53,7 +54,7 @@ def test_a_good_run_leaves_its_report_alone_and_touches_no_other_cluster(tmp_pat
         done = subprocess.run(
             [*FLO, "chaos", "--seed", "5", "--rounds", "2", "--faults", "freeze", "--json"],
             cwd=tmp_path,
-            env={**os.environ, "FLO_HOST": f"127.0.0.1:{other.getsockname()[1]}"},
+            env=child_environment(FLO_HOST=f"127.0.0.1:{other.getsockname()[1]}"),
             capture_output=True,
             text=True,
             check=False,

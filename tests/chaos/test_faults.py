@@ -24,6 +24,7 @@ from bench.chaos.member_faults import MEMBER_FAULTS
 from bench.chaos.proofs import until
 from bench.chaos.rounds import Rounds, Settings, run_faults, schedule
 from bench.chaos.waiting import eventually
+from tests.support.processes import child_environment
 
 ALL = Settings(7, rounds_max=1, names=possible(GROUPS, Path("shim"))[0], together=0.3)
 
@@ -269,11 +270,7 @@ async def test_a_node_has_its_own_session_and_settings_and_ends_with_the_harness
     (tmp_path / "cluster.py").write_text("raise ImportError")
     harness = await asyncio.create_subprocess_exec(
         *(sys.executable, "-P", "-c", HARNESS, str(tmp_path / "run")),
-        env={
-            **os.environ,
-            "FLO_BENCH_PYTHON": "none",
-            "PYTHONPATH": str(Path(__file__).parents[2]),
-        },
+        env=child_environment(FLO_BENCH_PYTHON="none", PYTHONPATH=str(Path(__file__).parents[2])),
         cwd=tmp_path,
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,

@@ -4,12 +4,12 @@ Programs are CommonJS (`require("ioredis")`), since `import` does not search NOD
 Node.js and npm the calling test is skipped; where CI is set, it fails.
 """
 
-import os
 import subprocess
 from pathlib import Path
 
 from bench.apart import installed_from_npm
 from tests.support.prerequisites import require_packages, require_program
+from tests.support.processes import child_environment
 
 # They work on Node.js 18, which Debian 12 has, although some of them ask for 20.
 PACKAGES = (
@@ -44,7 +44,7 @@ def start_node(script: Path, *arguments: object) -> "subprocess.Popen[str]":
         modules = installed_from_npm(*PACKAGES)
     return subprocess.Popen(
         ["node", str(script), *map(str, arguments)],
-        env=os.environ | {"NODE_PATH": str(modules)},
+        env=child_environment(NODE_PATH=str(modules)),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

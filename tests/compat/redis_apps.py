@@ -13,6 +13,7 @@ from subprocess import PIPE
 from bench.apart import installed
 from tests.compat.kit import PROGRAMS
 from tests.support.prerequisites import require_packages
+from tests.support.processes import child_environment
 
 PACKAGES = (
     "celery==5.7.0",
@@ -119,7 +120,7 @@ async def running(apps, ports, directory, *, patience_s):
     }
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-S", "-P", "-m", "programs.redis_apps", *apps),
-        env=os.environ | settings,
+        env=child_environment() | settings,
         cwd=directory,
         stdin=PIPE,
         stdout=PIPE,

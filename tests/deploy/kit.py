@@ -1,7 +1,6 @@
 """The files of deploy/ as data, and the programs that check them."""
 
 import json
-import os
 import re
 import shlex
 import subprocess
@@ -11,6 +10,7 @@ from pathlib import Path
 import yaml
 
 from tests.support.prerequisites import require_program
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
@@ -26,7 +26,7 @@ def output_of(*command, **options):
 
 def plain_environment():
     """That of the tests, without settings of Flo."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("FLO_")}
+    kept = child_environment()
     return {name: value for name, value in kept.items() if "proxy" not in name.lower()}
 
 

@@ -20,6 +20,7 @@ from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
 from tests.support.led_cluster import led_cluster
+from tests.support.processes import child_environment
 
 DOCUMENTED_PORTS: tuple[int, ...] = (9000, 9001, 9002)
 _ADDRESS = re.compile(r"\b(localhost|127\.0\.0\.1):(\d{4,5})\b")
@@ -63,7 +64,7 @@ class Site:
 
     def environment(self) -> dict[str, str]:
         """For commands: `flo` is on the PATH, and finds the cluster where it looks unasked."""
-        kept = {name: value for name, value in os.environ.items() if not name.startswith("FLO_")}
+        kept = child_environment()
         return {
             **kept,
             "PATH": f"{self.programs}:{os.environ['PATH']}",

@@ -7,20 +7,15 @@ import shutil
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 from bench.cluster_view import ask
-from cluster.config import Limits, NodeConfig
-from cluster.node import NodeCore
+from cluster.config import Limits
 from cluster.storage.wal_config import WalConfig
-from cluster.testing import HeldPorts
 from flo import FloClient
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import eventually
+from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until
-
-if TYPE_CHECKING:
-    from cluster.errors import NodeFailedError
 
 SEGMENT_BYTES = 512 << 10
 LOG_BYTES_MAX = 4 * SEGMENT_BYTES
@@ -39,46 +34,18 @@ LIMITS = Limits(
 )
 
 
-class NodesHere:
+class NodesHere(InProcessNodes):
     """Three founding nodes, or as many as given; those with higher ids join when they start."""
 
     def __init__(self, directory: Path, founders: int = 3) -> None:
-        self.held = HeldPorts(2 * NODES_MAX)
-        ports = self.held.numbers
-        self._directory = directory
-        self._founders = range(1, founders + 1)
-        self._listen = {n: f"127.0.0.1:{port}" for n, port in enumerate(ports[:NODES_MAX], 1)}
-        self.peers = {n: f"127.0.0.1:{port}" for n, port in enumerate(ports[NODES_MAX:], 1)}
-        self._members = ",".join(f"{n}={self.peers[n]}" for n in self._founders)
-        self.running: dict[int, NodeCore] = {}
-        self.failures: list[NodeFailedError] = []
+        settings = {"partition_count": PARTITIONS, "limits": LIMITS, "wal": WAL}
+        super().__init__(directory, founders, joining=NODES_MAX - founders, **settings)
+        for node in self.founders:
+            self.settings[node]["peer_listen"] = self.peers[node]
 
     @property
     def endpoints(self) -> str:
-        return ",".join(self._listen[n] for n in sorted({*self._founders, *self.running}))
-
-    def data_dir(self, node: int) -> Path:
-        return self._directory / f"node-{node}"
-
-    def config(self, node: int, **changed: Any) -> NodeConfig:
-        place: dict[str, Any] = {"join": [self.peers[n] for n in {*self._founders, *self.running}]}
-        if node in self._founders:
-            place = {"node_id": node, "members": self._members, "partition_count": PARTITIONS}
-        settings = {
-            "data_dir": self.data_dir(node),
-            "listen": self._listen[node],
-            "peer_listen": self.peers[node],
-            "limits": LIMITS,
-            "wal": WAL,
-        }
-        return NodeConfig(**(settings | place | changed))
-
-    async def start(self, *nodes: int, **changed: Any) -> None:
-        """`changed` are arguments of `NodeConfig`."""
-        for node in nodes:
-            starting = NodeCore(self.config(node, **changed), on_failure=self.failures.append)
-            await starting.start()
-            self.running[node] = starting
+        return ",".join(map(self.endpoint, sorted({*self.founders, *self.running})))
 
     async def stop(self, *nodes: int) -> None:
         for node in nodes:
@@ -145,14 +112,10 @@ class NodesHere:
 
 @asynccontextmanager
 async def nodes_here(directory: Path, *start: int, founders: int = 3) -> AsyncGenerator[NodesHere]:
-    nodes = NodesHere(directory, founders)
-    try:
+    async with NodesHere(directory, founders) as nodes:
         await nodes.start(*(start or range(1, founders + 1)))
         yield nodes
         assert not nodes.failures
-    finally:
-        await nodes.stop(*nodes.running)
-        nodes.held.close()
 
 
 async def write(nodes: NodesHere, count: int, *, tag: str = "key", keys: int = 6) -> None:

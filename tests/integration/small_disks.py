@@ -17,6 +17,7 @@ from bench.local_cluster import LocalCluster
 from flo import FloClient, FloError
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import eventually
+from tests.support.processes import child_environment
 
 LOG_BYTES_MAX = 16 << 20
 SEGMENT_BYTES = 8 << 20
@@ -67,7 +68,7 @@ class SmallDiskCluster(LocalCluster):
     """Its nodes have a short log."""
 
     def _environment(self, node: int) -> dict[str, str] | None:
-        return {**os.environ, **SETTINGS}
+        return {**child_environment(), **SETTINGS}
 
     def put_on_small_disk(self, node: int, part: str, size: str) -> SmallDisk:
         """Stops the node, moves a part of its data, "" for all, and starts it."""

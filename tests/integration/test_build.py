@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.prerequisites import require_program
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 
@@ -68,7 +69,7 @@ def wheel_of(sources, **environment):
     return subprocess.run(
         [*pip, "--wheel-dir", str(sources.parent / "wheels"), "."],
         cwd=sources,
-        env={**os.environ, "CC": "no-such-compiler -O1", **environment},
+        env={**child_environment(), "CC": "no-such-compiler -O1", **environment},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -109,7 +110,7 @@ def check_benches(wheel, sources):
         module.write_text("raise SystemExit('a module of the user was imported')")
     # -S keeps the editable installation away. Nodes have it, but PYTHONPATH comes first.
     path = os.pathsep.join((str(site), sysconfig.get_path("platlib")))
-    environment = {**os.environ, "PYTHONPATH": path, "HOME": str(home), "FLO_ACCESS": "required"}
+    environment = child_environment(PYTHONPATH=path, HOME=str(home), FLO_ACCESS="required")
 
     def python(*words):
         command = (sys.executable, "-S", "-P", *words)

@@ -1,7 +1,6 @@
 """The example of a web application: three workers in this process, and three real ones."""
 
 import asyncio
-import os
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -14,6 +13,7 @@ import pytest
 from cluster.testing import HeldPorts
 from examples.webapp.app import create_app, node_config
 from tests.integration.kit import eventually
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 WORKERS = (1, 2, 3)
@@ -110,7 +110,7 @@ class Processes:
             self._running[worker] = subprocess.Popen(
                 [*command, "--port", str(self._workers.web_ports[worker])],
                 cwd=ROOT,
-                env={**os.environ, **self._workers.environment(worker)},
+                env={**child_environment(), **self._workers.environment(worker)},
                 stdout=log,
                 stderr=log,
             )

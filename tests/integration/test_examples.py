@@ -1,7 +1,6 @@
 """Each program of examples/, as a process of its own, against three nodes."""
 
 import asyncio
-import os
 import sys
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncGenerator, Iterator
@@ -13,6 +12,7 @@ import pytest
 from bench.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster
 from tests.docs.docstrings import prints
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -30,7 +30,7 @@ async def running(program: str, endpoints: str) -> AsyncGenerator[Process]:
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-u", "-W", "error", f"examples/{program}", endpoints),
         cwd=ROOT,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        env=child_environment(PYTHONPATH=str(ROOT)),
         stdout=PIPE,
         stderr=PIPE,
     )

@@ -113,7 +113,7 @@ async def test_a_removed_node_never_counts_again(tmp_path):
         )
         assert 3 not in nodes.running[1]._network._dialers._tasks
 
-        options = ("--id", 3, "--cluster", nodes._members, "--partitions", PARTITIONS)
+        options = ("--id", 3, "--cluster", nodes.members, "--partitions", PARTITIONS)
         process = await flo_node(nodes.config(3), *options)
         _, said = await asyncio.wait_for(process.communicate(), 60)
         assert process.returncode == 5
@@ -260,7 +260,7 @@ async def test_an_address_that_a_node_has_told_survives_a_restart(tmp_path):
         await write(nodes, 1)
         await until(lambda: nodes.running[1]._data.directory.level >= 14, "level 14")
         await nodes.stop(2, 3)
-        moved = nodes._members.replace(nodes.peers[3], nodes.peers[7])
+        moved = nodes.members.replace(nodes.peers[3], nodes.peers[7])
         await nodes.start(3, members=moved, peer_listen=nodes.peers[7])
         await until((nodes.data_dir(1) / "addresses.json").exists, "it is stored")
         await nodes.stop(1, 3)

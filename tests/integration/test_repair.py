@@ -108,7 +108,7 @@ async def test_the_former_directory_is_kept_out_while_its_successor_runs(
         await nodes.start(3)
         await repaired(nodes, 3)
         await write(nodes, 50, tag="after")
-        await nodes.start(7, data_dir=former, node_id=3, members=nodes._members)
+        await nodes.start(7, data_dir=former, node_id=3, members=nodes.members)
         await until(lambda: "node 3 is running with another data" in caplog.text, "it is refused")
         assert not nodes.running[7]._network.connected(1)
         await nodes.stop(7)

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -11,6 +10,7 @@ from bench.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.messages import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import check_replicas_agree, eventually
+from tests.support.processes import child_environment
 
 
 class RepairingCluster(LocalCluster):
@@ -19,7 +19,7 @@ class RepairingCluster(LocalCluster):
     repairing: frozenset[int] = frozenset()
 
     def _environment(self, node: int) -> dict[str, str]:
-        return {**os.environ, "FLO_LIMITS_TAKEOVER_WAIT_S": "0.1"}
+        return child_environment(FLO_LIMITS_TAKEOVER_WAIT_S="0.1")
 
     def _command(self, node: int) -> list[str]:
         return [*super()._command(node), *(["--repair"] if node in self.repairing else [])]

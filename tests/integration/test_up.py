@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.ports import free_base_port
+from tests.support.processes import child_environment
 
 NODES = 3
 
@@ -151,7 +152,7 @@ def test_a_node_that_was_killed_can_be_started_again_as_it_says(up: Up) -> None:
 
 def test_on_a_terminal_there_is_a_table_and_the_terminal_comes_back(tmp_path: Path) -> None:
     master, terminal = pty.openpty()
-    environment = {**os.environ, "TERM": "xterm", "COLUMNS": "100"}
+    environment = child_environment(TERM="xterm", COLUMNS="100")
     environment.pop("CI", None)
     command = [sys.executable, "-m", "flo.cli", "up", "--data-dir", str(tmp_path)]
     command += ["--base-port", str(free_base_port())]

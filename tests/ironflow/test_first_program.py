@@ -1,7 +1,6 @@
 """The first program of docs/ironflow.md, and the command below it."""
 
 import asyncio
-import os
 import subprocess
 import sys
 
@@ -9,13 +8,14 @@ from tests.docs.console import commands
 from tests.docs.execute import like
 from tests.docs.pages import ROOT, blocks
 from tests.integration.kit import eventually
+from tests.support.processes import child_environment
 
 
 def test_the_worker_answers_the_command(url, env, http, tmp_path):
     program, console, *_ = blocks(ROOT / "docs" / "ironflow.md")
     (command,) = commands(console)
     (tmp_path / "greet.py").write_text(program.text)
-    settings = {**os.environ, "IRONFLOW_SERVER_URL": url, "IRONFLOW_ENV": env}
+    settings = child_environment(IRONFLOW_SERVER_URL=url, IRONFLOW_ENV=env)
 
     async def is_registered():
         assert worker.poll() is None

@@ -5,7 +5,6 @@ and everything else from the present environment. `MixedCluster` has nodes of bo
 """
 
 import fcntl
-import os
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -15,6 +14,7 @@ import pytest
 
 from bench.local_cluster import LocalCluster
 from tests.support.prerequisites import require
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 COMMIT = "5df20b33356324895dd9b36efe207b498bbcf47b"
@@ -33,7 +33,7 @@ class OldRelease:
     @property
     def environment(self) -> dict[str, str]:
         """For any Python program that shall import this release. No FLO_ variable is handed on."""
-        kept = {name: value for name, value in os.environ.items() if not name.startswith("FLO_")}
+        kept = child_environment()
         # The second one keeps the current directory off the path: it may hold the present version.
         return {**kept, "PYTHONPATH": str(self.source), "PYTHONSAFEPATH": "1"}
 

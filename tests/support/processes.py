@@ -1,7 +1,18 @@
 """The child processes of tests."""
 
+import os
 from contextlib import suppress
 from pathlib import Path
+
+
+def child_environment(**variables):
+    """The tests' environment plus `variables`, without Flo's settings, and with Python's output
+    buffered as it is for users."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("FLO_") and name != "PYTHONUNBUFFERED"
+    } | variables
 
 
 def children_of(pid):

@@ -1,6 +1,5 @@
 """A real Redis, to compare with and to import from."""
 
-import os
 import socket
 import subprocess
 import time
@@ -10,6 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.support.prerequisites import require_program
+from tests.support.processes import child_environment
 
 START_SECONDS_MAX = 60
 ATTEMPTS_MAX = 5
@@ -23,7 +23,7 @@ def redis_server(*options: str) -> Iterator[int]:
     test is skipped, except in CI.
     """
     program = require_program("redis-server")
-    environment = os.environ | {"LC_ALL": "C"}  # SORT ALPHA follows the locale.
+    environment = child_environment(LC_ALL="C")  # SORT ALPHA follows the locale.
     # Redis cannot choose a port itself, and another process may take a free one first.
     for _ in range(ATTEMPTS_MAX):
         port = _free_port()

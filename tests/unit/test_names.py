@@ -1,10 +1,11 @@
 """Other modules named `flo` or `cluster`: the error names the clash, and the way out."""
 
-import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+
+from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
 
@@ -14,7 +15,7 @@ def said(folder: Path, *arguments: str, path: str = "") -> tuple[int, str]:
     ended = subprocess.run(
         [sys.executable, *arguments],
         cwd=folder,
-        env={**os.environ, "PYTHONPATH": path or str(ROOT)},
+        env=child_environment(PYTHONPATH=path or str(ROOT)),
         capture_output=True,
         text=True,
     )

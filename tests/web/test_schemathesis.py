@@ -1,7 +1,6 @@
 """Schemathesis makes requests from /openapi.json, and compares the answers with it."""
 
 import asyncio
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +9,7 @@ import pytest
 
 from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
+from tests.support.processes import child_environment
 
 LEFT_OUT = (
     "follow",  # Its answer has no end.
@@ -44,12 +44,11 @@ unexpected-methods = ["GET", "PUT", "POST", "DELETE", "PATCH"]
 )
 def test_schemathesis_finds_nothing(tmp_path, options):
     (tmp_path / "schemathesis.toml").write_text(CONFIG)
-    environment = {
-        **os.environ,
-        "PYTHONPATH": str(Path(__file__).parents[2]),
-        "SCHEMATHESIS_HOOKS": "tests.web.short_waits",
-        "NO_PROXY": "127.0.0.1",
-    }
+    environment = child_environment(
+        PYTHONPATH=str(Path(__file__).parents[2]),
+        SCHEMATHESIS_HOOKS="tests.web.short_waits",
+        NO_PROXY="127.0.0.1",
+    )
     with LocalCluster(nodes=1, partitions=4, parent_dir=tmp_path, keep=True) as node:
         asyncio.run(wait_until_led(node))
         command = [sys.executable, "-m", "schemathesis.cli", "run", *options]

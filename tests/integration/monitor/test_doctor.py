@@ -1,7 +1,6 @@
 """What `flo doctor` prints, and a node whose log is JSON."""
 
 import json
-import os
 import shutil
 import subprocess
 import sys
@@ -16,6 +15,7 @@ from flo.cli import main
 from flo.cli.overview import ask_all
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched
+from tests.support.processes import child_environment
 
 
 async def test_it_says_that_all_is_well_and_then_what_is_not(three: Watched) -> None:
@@ -72,7 +72,7 @@ def test_with_json_also_the_last_words_of_a_node_are_json(tmp_path: Path) -> Non
     node = ["node", "--log-format", "json", "--data-dir", str(tmp_path / "file" / "data")]
     ran = subprocess.run(
         [sys.executable, "-m", "flo.cli", *node],
-        env={**os.environ, "FLO_LOG_FROMAT": "json"},
+        env=child_environment(FLO_LOG_FROMAT="json"),
         capture_output=True,
         check=False,
     )

@@ -13,14 +13,13 @@ from pathlib import Path
 from click.testing import CliRunner, Result
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster.config import Limits, NodeConfig
+from cluster.config import Limits
 from cluster.errors import NodeRemovedError
-from cluster.node import NodeCore
-from cluster.testing import HeldPorts
 from flo import FloClient, FloError
 from flo.cli import main
 from tests.integration.kit import eventually
 from tests.integration.nodes_here import LIMITS, PARTITIONS, WAL
+from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until
 
 ACTING: ContextVar[int] = ContextVar("acting", default=0)
@@ -53,65 +52,30 @@ class Scrape:
         return sum(each.value for each in self.of(name, **labels))
 
 
-class Watched:
+class Watched(InProcessNodes):
     def __init__(self, directory: Path, founders: int, *, joining: int = 0) -> None:
         """The nodes after the `founders` join when they are started, which must be in order."""
-        count = founders + joining
-        self._founders = founders
-        self._held = HeldPorts(2 * count)
-        self.ports = dict(enumerate(self._held.numbers[:count], 1))
-        self.peer_ports = dict(enumerate(self._held.numbers[count:], 1))
+        super().__init__(directory, founders, joining=joining, partition_count=PARTITIONS, wal=WAL)
         self.clocks = {node: SetClock() for node in self.ports}
-        self.running: dict[int, NodeCore] = {}
-        self._directory = directory
-        self._failures: list[Exception] = []
-
-    async def __aenter__(self) -> "Watched":
-        return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.stop(*self.running)
-        self._held.close()
-        assert not [each for each in self._failures if not isinstance(each, NodeRemovedError)]
+        await super().__aexit__()
+        assert not [each for each in self.failures if not isinstance(each, NodeRemovedError)]
 
     @property
     def endpoints(self) -> str:
         return ",".join(f"127.0.0.1:{self.ports[node]}" for node in self.running)
 
-    def data_dir(self, node: int) -> Path:
-        return self._directory / f"node-{node}"
-
     def client(self, timeout_ms: int = 30_000) -> FloClient:
         return FloClient(self.endpoints, timeout_ms=timeout_ms)
 
-    async def start(self, *nodes: int, limits: Limits = LIMITS, engine=None, **settings) -> None:
-        peers = {node: f"127.0.0.1:{port}" for node, port in self.peer_ports.items()}
-        founders = ",".join(f"{n}={peers[n]}" for n in range(1, self._founders + 1))
+    async def start(self, *nodes: int, limits: Limits = LIMITS, **settings) -> None:
         for node in nodes:
-            place = {"node_id": node, "members": founders, "partition_count": PARTITIONS}
-            if node > self._founders:
-                place = {"peer_listen": peers[node], "join": [peers[n] for n in self.running]}
-            config = NodeConfig(
-                self.data_dir(node),
-                listen=f"127.0.0.1:{self.ports[node]}",
-                limits=replace(limits, takeover_wait_s=0.1),
-                wal=WAL,
-                **place,
-                **settings,
-            )
-            core = NodeCore(
-                config, clock=self.clocks[node], on_failure=self._failures.append, engine=engine
-            )
             token = ACTING.set(node)
             try:
-                await core.start()
+                await super().start(node, limits=replace(limits, takeover_wait_s=0.1), **settings)
             finally:
                 ACTING.reset(token)
-            self.running[node] = core
-
-    async def stop(self, *nodes: int) -> None:
-        for node in nodes:
-            await self.running.pop(node).stop()
 
     def keep_places(self) -> None:
         """The running nodes let no other directory take the id of a node that stops from now on."""

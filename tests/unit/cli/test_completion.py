@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from flo.cli import main
 from tests.support.prerequisites import require
+from tests.support.processes import child_environment
 
 BASH = shutil.which("bash")
 
@@ -32,12 +33,9 @@ def test_scripts(shell: str, line: str) -> None:
 
 def _complete(*words: str) -> list[str]:
     """What fits in the place of the last word."""
-    environment = {
-        **os.environ,
-        "_FLO_COMPLETE": "bash_complete",
-        "COMP_WORDS": " ".join(words),
-        "COMP_CWORD": str(len(words) - 1),
-    }
+    environment = child_environment(
+        _FLO_COMPLETE="bash_complete", COMP_WORDS=" ".join(words), COMP_CWORD=str(len(words) - 1)
+    )
     command = [sys.executable, "-m", "flo.cli"]
     asked = subprocess.run(command, capture_output=True, text=True, check=True, env=environment)
     return [line.partition(",")[2] for line in asked.stdout.splitlines()]
@@ -72,6 +70,6 @@ def test_bash_completes(tmp_path: Path) -> None:
         capture_output=True,
         text=True,
         check=True,
-        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"},
+        env=child_environment(PATH=f"{tmp_path}:{os.environ['PATH']}"),
     )
     assert (ran.stdout, ran.stderr) == ("found: get\n", "")

@@ -1,7 +1,6 @@
 """How `flo up` watches the processes of its nodes."""
 
 import asyncio
-import os
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from flo.cli.up import children
+from tests.support.processes import child_environment
 from tests.unit.cli.up_kit import started
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def test_nodes_run_the_program_that_starts_them(tmp_path, monkeypatch):
     for directory in (tmp_path, sources):
         monkeypatch.chdir(directory)
         command = (*children.node_program()[:-2], "--version")
-        environment = {**os.environ, "PYTHONPATH": "" if directory == sources else str(sources)}
+        environment = child_environment(PYTHONPATH="" if directory == sources else str(sources))
         ended = subprocess.run(
             command, env=environment, capture_output=True, text=True, check=False
         )

@@ -21,6 +21,7 @@ from cluster.state.errors import CorruptState, StoreFull
 from cluster.state.store import Table
 from cluster.storage.files import DiskFailed, SyncFailed
 from cluster.storage.lmdb_store import LmdbStore, read_boot_id
+from tests.support.processes import child_environment
 from tests.unit.state.helpers import START_MS, Bench, commands_entry, put
 
 if TYPE_CHECKING:
@@ -409,7 +410,7 @@ def test_the_environment_does_not_choose_the_format(path: Path) -> None:
         "from cluster.storage.lmdb_store import LmdbStore\n"
         "LmdbStore(sys.argv[1], boot_id=None).close()\n"
     )
-    surroundings = {**os.environ, "LMDB_DEFAULT_LIB_VERSION": "1"}
+    surroundings = child_environment(LMDB_DEFAULT_LIB_VERSION="1")
     subprocess.run([sys.executable, "-c", program, str(path)], env=surroundings, check=True)
     header = (path / "data.mdb").read_bytes()[:24]
     assert header[16:] == bytes.fromhex("dec0efbe01000000"), "the format of LMDB 0.9"
