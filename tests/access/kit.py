@@ -26,7 +26,7 @@ class Nodes(EmbeddedNodes):
 
     async def ask(self, body, node=1):
         """The answer to a request with all rights."""
-        context = CallContext(deadline_ms=PATIENCE_S * 1000)
+        context = CallContext()
         return await self.nodes[node]._connector.ask(body, context)
 
     async def create_key(self, name, right="write", namespace="", *, node=1, **more):

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from cluster.gate.refusals import not_served
 from flo._keys import new_key
-from flo.cli import cluster, connecting, credentials, doctor, main
+from flo.cli import credentials, main
 from flo.cli.config import load
 from flo.cli.import_redis.command import _node_urls
 from flo.cli.import_redis.servers import ImportFailedError, Server
@@ -27,9 +27,6 @@ def _here(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name in [each for each in os.environ if each.startswith("FLO_")]:
         monkeypatch.delenv(name)
-    monkeypatch.setattr(connecting, "FIRST_ANSWER_MS", PATIENCE_S * 1000)
-    for module in (cluster, doctor):
-        monkeypatch.setattr(module, "NODE_TIMEOUT_MS", PATIENCE_S * 1000)
     (tmp_path / "secret").write_bytes(SECRET + b"\n" + b"a former secret " * 4 + b"\n")
     (tmp_path / "key").write_text("flo_file\n")
     (tmp_path / "short").write_text("short")
@@ -40,7 +37,7 @@ def commands_at(host):
     """Runs `flo LINE`, and checks its exit code."""
 
     async def flo(line, code=0, **environment):
-        arguments = ["--host", host, "--timeout", f"{PATIENCE_S}s", *line.split()]
+        arguments = ["--host", host, *line.split()]
         done = await asyncio.to_thread(CliRunner().invoke, main, arguments, env=environment)
         assert done.exit_code == code, (line, done.output, done.exception)
         return done
@@ -144,7 +141,7 @@ async def test_options_for_tls_also_hold_for_the_target_of_an_import(tmp_path):
 
         def ping(password):
             files = credentials.TlsFiles("authority.pem", "client.pem", "client.key")
-            settings = Settings(nodes.endpoint(), "default", timeout_ms=PATIENCE_S * 1000)
+            settings = Settings(nodes.endpoint(), "default", timeout_ms=5000)
             settings.credentials = credentials.Credentials(key.strip(), files)
             target = Server("Flo", _node_urls(settings), PATIENCE_S, password)
             try:

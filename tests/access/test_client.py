@@ -19,8 +19,6 @@ from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeCluster, Lose, Park
 
-PATIENT = {"timeout_ms": PATIENCE_S * 1000}
-
 
 def answering_auth(*answers, then=None):
     """A script for a fake node; the last answer stays."""
@@ -54,7 +52,7 @@ async def test_nothing_is_sent_before_the_key_is_accepted():
     async with FakeCluster() as cluster:
         (node,) = cluster.nodes
         node.script = answering_auth(Park(), wire.Done())
-        client = FloClient(node.address, key=" flo_a\n", **PATIENT)
+        client = FloClient(node.address, key=" flo_a\n")
         connecting = asyncio.create_task(client.connect())
         await node.until(lambda it: it.requests)
         await asyncio.sleep(0.02)
@@ -68,7 +66,7 @@ async def test_nothing_is_sent_before_the_key_is_accepted():
 
 
 async def test_without_a_key_none_is_sent():
-    async with FakeCluster() as cluster, FloClient(cluster.endpoints, **PATIENT) as client:
+    async with FakeCluster() as cluster, FloClient(cluster.endpoints) as client:
         await client.kv.put("k", b"v")
         assert not cluster.nodes[0].of_type(Auth)
 
@@ -81,7 +79,7 @@ async def test_without_a_key_none_is_sent():
 async def test_it_goes_on(answers):
     async with FakeCluster() as cluster:
         cluster.nodes[0].script = answering_auth(*answers)
-        async with FloClient(cluster.endpoints, key="flo_a", **PATIENT) as client:
+        async with FloClient(cluster.endpoints, key="flo_a") as client:
             assert (await client.kv.put("k", b"v")).version == 1
 
 
@@ -98,7 +96,7 @@ async def test_another_node_may_accept_the_key(refusal, monkeypatch):
     async with FakeCluster(2) as cluster:
         first, second = cluster.nodes
         first.script, second.script = answering_auth(refusal), answering_auth(Park(), wire.Done())
-        client = FloClient(cluster.endpoints, key="flo_a", **PATIENT)
+        client = FloClient(cluster.endpoints, key="flo_a")
         connecting = asyncio.create_task(client.connect())
         await first.until(lambda it: it.requests and not it.connections)
         await second.until(lambda it: it.requests)
@@ -156,7 +154,7 @@ async def test_a_refused_client_recovers_when_its_key_is_accepted(monkeypatch):
     async with FakeCluster() as cluster:
         (node,) = cluster.nodes
         node.script = answering_auth(wire.Done(), refusals.WRONG_KEY)
-        async with FloClient(node.address, key="flo_a", **PATIENT) as client:
+        async with FloClient(node.address, key="flo_a") as client:
             client.interrupt()
             with pytest.raises(UnauthorizedError):
                 await client.ping()
@@ -172,7 +170,7 @@ async def test_a_lost_answer_to_a_new_key_is_unknown():
     async with FakeCluster() as cluster:
         cluster.nodes[0].script = lambda it: Lose(False) if type(it.body) is KeyCreate else None
         retry = flo.RetryPolicy(max_attempts=2)
-        async with FloClient(cluster.endpoints, retry=retry, **PATIENT) as client:
+        async with FloClient(cluster.endpoints, retry=retry) as client:
             with pytest.raises(flo.UnexpectedEofError) as lost:
                 await client.keys.create("web", "write")
         assert lost.value.outcome == "unknown"
@@ -187,7 +185,7 @@ async def test_the_list_has_all_pages():
         name = request.body.after + b"a"
         return KeyPage((KeyRow(name, 1, b"", 1, "x", 0, 0),), len(name) < 3, True)
 
-    async with FakeCluster() as cluster, FloClient(cluster.endpoints, **PATIENT) as client:
+    async with FakeCluster() as cluster, FloClient(cluster.endpoints) as client:
         cluster.nodes[0].script = pages
         assert [each.name for each in (await client.keys.list()).keys] == ["a", "aa", "aaa"]
 
@@ -217,7 +215,7 @@ async def test_the_secret_goes_to_the_given_endpoints_only():
     async with FakeCluster(2) as cluster:
         given, other = cluster.nodes
         given.script = answering_auth(wire.Done())
-        async with FloClient(given.address, key=ROOT_KEY, **PATIENT) as client:
+        async with FloClient(given.address, key=ROOT_KEY) as client:
             await asyncio.gather(*(client.kv.put(name, b"v") for name in "abcdefgh"))
             with pytest.raises(ConnectionFailedError, match="is not asked: without TLS"):
                 await client.cluster_status(other.address)
@@ -230,7 +228,7 @@ async def test_the_secret_is_not_sent_to_another_machine(check, connections, mon
     async with FakeCluster() as cluster:
         (node,) = cluster.nodes
         with pytest.raises(ConnectionFailedError, match="not sent there without TLS"):
-            await FloClient(node.address, key=ROOT_KEY, **PATIENT).connect()
+            await FloClient(node.address, key=ROOT_KEY).connect()
         await node.until(lambda it: it.connections_total == connections and not it.connections)
         assert node.requests == []
 
@@ -266,8 +264,8 @@ def _waiting_for_ever(client):
 async def test_everything_that_waits_ends_when_its_key_is_removed(tmp_path, caplog):
     async with running(tmp_path) as nodes:
         key = await nodes.create_key("web")
-        admin = FloClient(nodes.endpoint(), key=ROOT_KEY, **PATIENT)
-        async with admin, FloClient(nodes.endpoint(), key=key, **PATIENT) as client:
+        admin = FloClient(nodes.endpoint(), key=ROOT_KEY)
+        async with admin, FloClient(nodes.endpoint(), key=key) as client:
             lock = admin.lock("held", ttl="1h")
             assert await lock.acquire()
             tasks = [asyncio.ensure_future(each) for each in _waiting_for_ever(client)]
@@ -298,10 +296,10 @@ async def test_keys_are_given_to_a_running_cluster_without_a_failed_call(tmp_pat
         )
         assert not [each.exception() for each in load if each.done()]
 
-    async with running(tmp_path, 3) as nodes, FloClient(nodes.endpoint(2), **PATIENT) as keyless:
+    async with running(tmp_path, 3) as nodes, FloClient(nodes.endpoint(2)) as keyless:
         made = await keyless.keys.create("web", "write", namespace="default", keep_open=True)
         assert (made.required, made.key in repr(made)) == (False, False)
-        async with FloClient(nodes.endpoint(), key=made.key, **PATIENT) as client:
+        async with FloClient(nodes.endpoint(), key=made.key) as client:
             load = [asyncio.create_task(count(client, each)) for each in range(len(counts))]
             try:
                 await all_go_on()
@@ -323,7 +321,7 @@ async def _another(nodes):
     """Makes a key with the blocking client."""
 
     def create():
-        with flo.sync.FloClient(nodes.endpoint(3), key=ROOT_KEY, **PATIENT) as admin:
+        with flo.sync.FloClient(nodes.endpoint(3), key=ROOT_KEY) as admin:
             made = admin.keys.create("other", "read", expires="1h")
             assert [each.name for each in admin.keys.list().keys] == ["other", "web"]
             assert admin.keys.audit(limit=1).records[0].who == "(secret)"

@@ -7,15 +7,13 @@ import pytest
 from flo import FloClient, FloError, RetryPolicy, ValidationError
 from flo._connection import TcpConnector
 from tests.access.certificates import Authority
-from tests.access.kit import PATIENCE_S, ROOT_KEY, running
+from tests.access.kit import ROOT_KEY, running
 from tests.support.waiting import until
-
-PATIENT = {"timeout_ms": PATIENCE_S * 1000}
 
 
 async def refusal(endpoint, **options):
     with pytest.raises(FloError) as refused:
-        await FloClient(endpoint, retry=RetryPolicy(max_attempts=1), **PATIENT, **options).connect()
+        await FloClient(endpoint, retry=RetryPolicy(max_attempts=1), **options).connect()
     return str(refused.value)
 
 
@@ -39,14 +37,14 @@ async def test_certificates_and_names_are_verified(tmp_path, monkeypatch):
     async with running(tmp_path, tls=authority.server(hosts=["localhost"]).config()) as nodes:
         by_address = nodes.endpoint()
         by_name = by_address.replace("127.0.0.1", "localhost")
-        async with FloClient(by_name, tls=context, key=ROOT_KEY, **PATIENT) as client:
+        async with FloClient(by_name, tls=context, key=ROOT_KEY) as client:
             await client.kv.put("k", b"v" * 300_000)
         assert "by a name that the certificate has" in await refusal(by_address, tls=context)
         assert "name its authority with --tls-ca" in await refusal(by_name, tls=True)
         for key in (None, "flo_a"):
             assert "connect with flos://" in await refusal(by_address, key=key)
         monkeypatch.setenv("SSL_CERT_FILE", str(authority.path))
-        async with FloClient(f"flos://{by_name}", **PATIENT) as client:
+        async with FloClient(f"flos://{by_name}") as client:
             assert (await client.kv.get("k")).value == b"v" * 300_000
 
 
@@ -64,6 +62,6 @@ async def test_with_its_certificate_and_the_secret_a_client_reaches_all_nodes(tm
             said = await refusal(nodes.endpoint(), tls=authority.client_context(), key=key)
             assert "--tls-cert" in said
         context = authority.client_context(authority.client())
-        async with FloClient(nodes.endpoint(), tls=context, key=ROOT_KEY, **PATIENT) as client:
+        async with FloClient(nodes.endpoint(), tls=context, key=ROOT_KEY) as client:
             await until(lambda: not nodes.gate(2).is_behind)
             assert (await client.cluster_status(nodes.endpoint(2)))["node_id"] == 2

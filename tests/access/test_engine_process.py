@@ -78,7 +78,7 @@ async def test_workflows_and_the_api_run_on_a_closed_cluster_with_tls(tmp_path, 
         trust = cluster.authority.client_context(cluster.authority.client())
         address = cluster.ironflow_urls[1].removeprefix("http://")
         last = f"{HOST}:{cluster.client_ports[count]}"
-        options = {"key": ROOT_KEY, "tls": trust, "timeout_ms": PATIENCE_S * 1000}
+        options = {"key": ROOT_KEY, "tls": trust}
         async with FloClient(last, **options) as root:
             key = (await root.keys.create("web", allow="write", namespace="shop")).key
             async with api(f"https://{address}", key, trust) as http:

@@ -20,7 +20,7 @@ from flo._keys import new_key
 from flo.cli import main
 from flo.wire.messages import KvGet
 from tests.access.certificates import Authority, write
-from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running
+from tests.access.kit import ROOT_KEY, Nodes, running
 from tests.access.tls_kit import plain_address, served
 from tests.integration.monitor.watched import Scrape, SetClock
 from tests.support.prerequisites import require, require_program
@@ -66,7 +66,7 @@ async def findings(nodes, codes, *options):
     counted = (await scrape(nodes)).of("flo_findings")
     assert {each.labels["code"] for each in counted if each.value} == set(codes)
     options = options or ("--host", nodes.endpoint())
-    command = [*options, "--timeout", f"{PATIENCE_S}s", "doctor", "--json"]
+    command = [*options, "doctor", "--json"]
     ran = await asyncio.to_thread(CliRunner().invoke, main, command, env={"FLO_KEY": ROOT_KEY})
     found = json.loads(ran.stdout)["findings"]
     assert ([each["code"] for each in found], ran.exit_code) == (codes, int(bool(codes)))
@@ -137,7 +137,7 @@ async def test_keys_in_clear(tmp_path):
         assert not before.of("flo_certificate_expiry_timestamp_seconds")
         assert before.sum("flo_refused_total", reason="access") == 0
         with pytest.raises(FloError, match="key is unknown"):
-            await FloClient(nodes.endpoint(), key=new_key(), timeout_ms=60_000).connect()
+            await FloClient(nodes.endpoint(), key=new_key()).connect()
         assert (await scrape(nodes)).sum("flo_refused_total", reason="access") >= 1
 
         await nodes.stop(1)

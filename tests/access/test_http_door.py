@@ -37,7 +37,7 @@ _numbers = count()
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def nodes(tmp_path_factory):
-    settings = {"http": HttpConfig(origins=[SHOP]), "request_timeout_ms": PATIENCE_S * 1000}
+    settings = {"http": HttpConfig(origins=[SHOP])}
     async with running(tmp_path_factory.mktemp("door"), **settings) as started:
         await started.create_key("first", "admin")
         yield started
@@ -271,10 +271,7 @@ async def test_keys_are_managed_from_an_open_cluster_on(tmp_path):
 
 async def test_in_another_program_the_clients_key_decides(nodes, name):
     key = await nodes.create_key(name, "read", name)
-    timeout_ms = PATIENCE_S * 1000
-    async with FloClient(
-        nodes.endpoint(), namespace=name, key=key, timeout_ms=timeout_ms
-    ) as client:
+    async with FloClient(nodes.endpoint(), namespace=name, key=key) as client:
         transport = httpx.ASGITransport(create_app(client))
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
             ok(await http.get("/v1/kv"))

@@ -76,7 +76,6 @@ def client_of(nodes, name, namespace=A):
         nodes.endpoint(),
         key=nodes.keys[name],
         namespace=namespace.decode(),
-        timeout_ms=PATIENCE_S * 1000,
     )
 
 

@@ -29,7 +29,7 @@ PATIENT = CallContext(deadline_ms=PATIENCE_S * 1000)
 
 
 def client_of(nodes, key, node=1, **more):
-    return FloClient(nodes.endpoint(node), key=key, timeout_ms=PATIENCE_S * 1000, **more)
+    return FloClient(nodes.endpoint(node), key=key, **more)
 
 
 def names(nodes, node):

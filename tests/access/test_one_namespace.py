@@ -31,7 +31,7 @@ async def nodes(tmp_path_factory):
 
 
 def client_of(nodes, key, namespace="shop"):
-    return FloClient(nodes.endpoint(), key=key, namespace=namespace, timeout_ms=PATIENCE_S * 1000)
+    return FloClient(nodes.endpoint(), key=key, namespace=namespace)
 
 
 @pytest_asyncio.fixture(loop_scope="module")

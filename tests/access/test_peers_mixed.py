@@ -67,7 +67,7 @@ async def test_it_dials_is_dialed_shares_secrets_and_reads_why_it_is_refused(bef
             True,
             False,
         ]
-        async with FloClient(nodes.endpoint(2), timeout_ms=PATIENCE_S * 1000) as client:
+        async with FloClient(nodes.endpoint(2)) as client:
             await client.kv.put("k", b"v")
         for sealer, opener in ((1, 2), (2, 3)):
             sealed = await ask_node(sealer, SecretSeal(b"n", b"s", b"v"))

@@ -77,9 +77,9 @@ async def test_beyond_the_trusted_networks_a_client_needs_a_key_there(tmp_path):
     async with served(tmp_path, plain_listen=plain, trusted_networks=["10.0.0.0/8 admin"]) as node:
         key = await node.nodes.create_key("web")
         with pytest.raises(FloError, match="needs an API key"):
-            async with FloClient(plain, timeout_ms=PATIENCE_S * 1000) as client:
+            async with FloClient(plain) as client:
                 await client.kv.get("a")
-        async with FloClient(plain, key=key, timeout_ms=PATIENCE_S * 1000) as client:
+        async with FloClient(plain, key=key) as client:
             assert await client.kv.get("a") is None
 
 
@@ -91,7 +91,7 @@ async def test_our_client_is_not_sent_to_the_addresses_with_tls(tmp_path, caplog
         await nodes.start(2)
         for node in nodes.nodes.values():
             await node.ready(PATIENCE_S)
-        async with FloClient(plain, timeout_ms=PATIENCE_S * 1000) as client:
+        async with FloClient(plain) as client:
             await asyncio.gather(*(client.kv.put(f"key {n}", b"v") for n in range(20)))
             table = await client._open_caller().partition_table()
             assert {row.replicas for row in table.partitions} == {("", "")}

@@ -38,7 +38,7 @@ class Served:
 
     def client(self, context=None, **options):
         tls = context or self.context
-        return FloClient(self.nodes.endpoint(), tls=tls, timeout_ms=PATIENCE_S * 1000, **options)
+        return FloClient(self.nodes.endpoint(), tls=tls, **options)
 
     def connect(self, context=None):
         return connected(self.port, ssl=context or self.context)

@@ -24,11 +24,12 @@ from flo._backup.sets import chain_to, choose
 from flo._backup.source import Source
 from flo._backup.target import Target
 from flo._endpoints import parse_endpoints
-from flo.cli import connecting, main
+from flo.cli import main
 from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until
 
-PATIENCE_MS = 60_000
+TIMEOUT_MS = 5000
+"""The default of `--timeout`."""
 DAY_MS = 86_400_000
 SMALL = {
     "wal": WalConfig(
@@ -71,7 +72,7 @@ class Cluster(InProcessNodes):
         await until(lambda: all(map(self.leader, numbers)))
 
     def client(self, **options):
-        return FloClient(self.address(*self.running), timeout_ms=PATIENCE_MS, **options)
+        return FloClient(self.address(*self.running), **options)
 
     async def put(self, values, **options):
         async with self.client(**options) as client:
@@ -90,8 +91,8 @@ class Cluster(InProcessNodes):
                 for number in range(8):
                     await client.kv.put(f"filler-{number}", bytes(30_000))
 
-    async def flo(self, *arguments, through=(), timeout_ms=PATIENCE_MS):
-        options = ("--host", self.address(*through), "--timeout", timeout_ms)
+    async def flo(self, *arguments, through=()):
+        options = ("--host", self.address(*through))
         return await asyncio.to_thread(flo, *options, *arguments)
 
     async def create(self, directory, *arguments, through=()):
@@ -113,10 +114,8 @@ async def cluster_of(directory, count=1, *, prepare=None, **settings):
 
 def flo(*arguments):
     """Any traceback fails the test."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(connecting, "FIRST_ANSWER_MS", PATIENCE_MS)
-        words = [str(each) for each in arguments]
-        return CliRunner().invoke(main, words, prog_name="flo", catch_exceptions=False)
+    words = [str(each) for each in arguments]
+    return CliRunner().invoke(main, words, prog_name="flo", catch_exceptions=False)
 
 
 def checked(directory, *arguments):
@@ -189,7 +188,7 @@ async def following(cluster, directory, *, keep_ms=DAY_MS, **options):
     """What `flo backup follow` runs, with its `cuts` and `warnings`."""
     cuts, warnings = [], []
     async with cluster.client(**options) as client:
-        source = Source(client._open_caller(), parse_endpoints(cluster.address()), PATIENCE_MS)
+        source = Source(client._open_caller(), parse_endpoints(cluster.address()), TIMEOUT_MS)
         await source.refresh()
         with Target(directory) as target:
             recorder = Recorder(source, target, lambda _: None, warnings.append)

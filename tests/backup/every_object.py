@@ -22,7 +22,6 @@ from tests.support.waiting import until
 RELEASE = runpy.run_path(str(HERE / "0.8.0" / "write.py"))
 SHOP, TICKING, SPARE = "shop", "ticking", "spare"
 PARTITIONS = 8
-TIMEOUT_MS = 60_000
 LATE = range(-8, 0)
 """Orders of which there is only an event, which is still a post at the cut."""
 APPROVAL = """
@@ -119,7 +118,7 @@ async def back_up_under_load(folder):
         for node in nodes.nodes.values():
             _Strike(node._core._parts.postman, refused)
         source.endpoints = ",".join(nodes.endpoint(node) for node in nodes.nodes)
-        async with FloClient(source.endpoints, timeout_ms=TIMEOUT_MS) as client:
+        async with FloClient(source.endpoints) as client:
             await RELEASE["write"](client)
             await RELEASE["end"](client)
             await _write_spare(client.with_namespace(SPARE), source)
@@ -193,8 +192,6 @@ async def _back_up(client, source, refused):
             flo,
             "--host",
             source.endpoints,
-            "--timeout",
-            TIMEOUT_MS,
             "backup",
             "create",
             source.backup,

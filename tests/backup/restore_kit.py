@@ -13,13 +13,13 @@ from cluster.state.store import Table
 from cluster.storage.lmdb_store import read_copy
 from flo import FloClient
 from flo.cli import main
-from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, Nodes
+from tests.access.kit import ROOT_KEY, SECRET, Nodes
 
 APART = 1_000_000_000
 
 
 def flo(*arguments):
-    words = ["--timeout", "30000", *map(str, arguments)]
+    words = [*map(str, arguments)]
     return CliRunner().invoke(main, words, prog_name="flo", catch_exceptions=False)
 
 
@@ -48,7 +48,7 @@ async def back_up(nodes, directory):
 
 def client_of(nodes, key=ROOT_KEY):
     endpoints = ",".join(map(nodes.endpoint, nodes.nodes))
-    return FloClient(endpoints, key=key, timeout_ms=PATIENCE_S * 1000)
+    return FloClient(endpoints, key=key)
 
 
 @asynccontextmanager

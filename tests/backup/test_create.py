@@ -56,7 +56,7 @@ async def test_three_nodes_are_read_at_followers_also_with_one_down_but_not_with
 
         await cluster.kill(max(cluster.running))
         with tapped() as requests:
-            ran = await cluster.flo("backup", "create", tmp_path / "none", timeout_ms=1500)
+            ran = await cluster.flo("--timeout", 1500, "backup", "create", tmp_path / "none")
     assert ran.exit_code == 3
     assert "partition" in ran.stderr
     assert "most replicas of each partition" in ran.stderr
@@ -82,7 +82,7 @@ async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_sa
                 cluster.settings[2]["advertise"] = f"{HOST}:{nowhere.numbers[0]}"
 
             async with cluster_of(tmp_path, 3, prepare=misdirect, partition_count=1) as cluster:
-                async with FloClient(cluster.address(1), timeout_ms=60_000) as client:
+                async with FloClient(cluster.address(1)) as client:
                     client._open_caller()._router.pool._stays = True
                     client._open_caller()._router.pool.set_known(())
                     for key, value in VALUES.items():
@@ -216,7 +216,7 @@ async def test_the_largest_values_and_entries_pass_through_another_node(tmp_path
 async def test_a_backup_leaves_the_way_back_to_the_former_release_open(tmp_path):
     kept, backups = Kept(HERE / "0.7.0" / "three", tmp_path), tmp_path / "backups"
     async with running(kept, HeldClock(kept.at_ms)) as (_, nodes):
-        host = ("--host", nodes[0].config.client_address, "--timeout", 60_000)
+        host = ("--host", nodes[0].config.client_address)
         for command in (("create", backups, "--expect-every", "1d"), ("forget",)):
             ran = await asyncio.to_thread(flo, *host, "backup", *command)
             assert ran.exit_code == 0, ran.stderr
@@ -229,7 +229,7 @@ async def test_a_backup_leaves_the_way_back_to_the_former_release_open(tmp_path)
 def test_a_node_of_an_earlier_release_is_told_apart(old_release, tmp_path):
     with MixedCluster({1: old_release}, tmp_path, nodes=1, partitions=1) as cluster:
         for command in ("create", "follow"):
-            options = ("--host", cluster.endpoints, "--timeout", 60_000)
+            options = ("--host", cluster.endpoints)
             ran = flo(*options, "backup", command, tmp_path / "backups")
             assert ran.exit_code == 3
             assert "Backups need release 0.8.0 or later" in ran.stderr
@@ -240,7 +240,7 @@ def test_a_node_of_an_earlier_release_is_told_apart(old_release, tmp_path):
 def test_a_leader_of_an_earlier_release_is_named(before_runs, tmp_path):
     with MixedCluster({2: before_runs, 3: before_runs}, tmp_path) as cluster:
         cluster_host = f"{HOST}:{cluster.client_ports[1]}"
-        ran = flo("--host", cluster_host, "--timeout", 60_000, "backup", "create", tmp_path / "b")
+        ran = flo("--host", cluster_host, "backup", "create", tmp_path / "b")
     assert ran.exit_code == 3
     assert "needs Flo 0.8.0 or newer on node" in ran.stderr
 

@@ -91,7 +91,7 @@ async def test_kill_9_leaves_earlier_cuts_whole(node, backups, syncs):
     await node.create(backups)
     for count in syncs:
         before = published(backups)
-        words = [str(count), "--host", node.address(), "--timeout", "60000", "backup", "create"]
+        words = [str(count), "--host", node.address(), "backup", "create"]
         process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", _KILLED, *words, backups, stdout=asyncio.subprocess.DEVNULL
         )

@@ -16,7 +16,7 @@ from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose
 from flo._import import _Import
 from tests.access.kit import running
-from tests.backup.every_object import TIMEOUT_MS, flo, objects_in
+from tests.backup.every_object import flo, objects_in
 from tests.support.processes import child_environment
 
 MESSAGES = 1200
@@ -31,7 +31,7 @@ class Made(NamedTuple):
 
 
 async def at(nodes, *arguments):
-    options = ("--host", nodes.endpoint(), "--timeout", TIMEOUT_MS)
+    options = ("--host", nodes.endpoint())
     return await asyncio.to_thread(flo, *options, *arguments)
 
 

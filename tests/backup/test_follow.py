@@ -24,7 +24,7 @@ from flo.wire.backup_messages import BackupNote, SnapshotRead, SnapshotTake
 from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import (
     DAY_MS,
-    PATIENCE_MS,
+    TIMEOUT_MS,
     checked,
     cluster_of,
     following,
@@ -71,7 +71,7 @@ async def _running(follower):
 async def test_the_command_cuts_at_intervals_ends_with_sigterm_and_resumes(node, backups):
     await node.create(backups)
     await node.put(some("key"))
-    words = ["--host", node.address(), "--timeout", "60000", "--format", "json", "backup", "follow"]
+    words = ["--host", node.address(), "--format", "json", "backup", "follow"]
     pipes = {"stdout": asyncio.subprocess.PIPE, "stderr": asyncio.subprocess.PIPE}
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "flo.cli", *words, backups, "--every", "1s", **pipes
@@ -132,7 +132,7 @@ async def test_it_goes_on_through_the_loss_of_a_node_and_of_all(tmp_path, backup
         await cluster.kill()
         follower.warnings.clear()
         await until(lambda: follower.warnings)
-        follower._source._timeout_ms = PATIENCE_MS
+        follower._source._timeout_ms = TIMEOUT_MS
         await cluster.start()
         await cluster.put(some("again"))
         await next_cut()

@@ -167,7 +167,7 @@ async def test_an_emptied_node_that_has_met_nobody_is_no_other_cluster(tmp_path)
         await cluster.kill()
         shutil.rmtree(cluster.settings[1]["data_dir"])
         await cluster.start(1)
-        ran = await cluster.flo("backup", "create", tmp_path / "backups", timeout_ms=200)
+        ran = await cluster.flo("--timeout", 200, "backup", "create", tmp_path / "backups")
     assert ran.exit_code
     assert "another cluster" not in ran.stderr
 

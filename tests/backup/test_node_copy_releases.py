@@ -28,7 +28,7 @@ async def restored(kept, path):
     node = NodeCore(config, clock=HeldClock(kept.at_ms), on_failure=pytest.fail)
     await node.start()
     try:
-        async with FloClient(listen, timeout_ms=60_000) as client:
+        async with FloClient(listen) as client:
             yield client
     finally:
         await node.stop()

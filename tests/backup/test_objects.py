@@ -67,7 +67,7 @@ async def restored(source, folder, partitions, *options, count=1):
     try:
         await nodes.start(*nodes.founders)
         await nodes.nodes[1].ready(PATIENCE_S)
-        async with FloClient(nodes.endpoint(), timeout_ms=kit.TIMEOUT_MS) as client:
+        async with FloClient(nodes.endpoint()) as client:
             yield client, json.loads(made.stdout)
     finally:
         await nodes.stop_all()

@@ -20,7 +20,7 @@ from flo.wire.routing import partition_of
 from flo.wire.run_ids import new_id
 from flo.wire.run_terms import Next
 from flo.wire.status import Reason, Refusal
-from tests.access.kit import PATIENCE_S, running
+from tests.access.kit import running
 from tests.backup.restore_kit import (
     APART,
     back_up,
@@ -42,7 +42,7 @@ TAKE = wire.RunTake(NS, 1, (wire.Served(b"f", None),), b"w")
 
 
 async def count_up(nodes, session, sequence):
-    context = CallContext(session, sequence, 1, deadline_ms=PATIENCE_S * 1000)
+    context = CallContext(session, sequence, 1)
     return await nodes.nodes[1]._connector.ask(KvIncr(NS, b"counter"), context)
 
 

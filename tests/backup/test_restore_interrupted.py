@@ -30,7 +30,7 @@ MEMBERS = "1=127.0.0.1:9500,2=127.0.0.1:9501"
 
 
 async def live(folder):
-    async with running(folder) as nodes, FloClient(nodes.endpoint(), timeout_ms=60_000) as client:
+    async with running(folder) as nodes, FloClient(nodes.endpoint()) as client:
         source = Source(client._open_caller(), parse_endpoints(nodes.endpoint()), 60_000)
         await source.refresh()
         with Target(folder / "backups") as target:

@@ -59,7 +59,7 @@ async def test_they_start_nodes_of_which_the_last_has_all_acknowledged_writes(tm
         # From here on, nothing is acknowledged without the second node.
         processes[0].kill()
         processes[0].wait()
-        async with FloClient(endpoints, timeout_ms=60_000) as client:
+        async with FloClient(endpoints) as client:
             writing = asyncio.create_task(write(client))
             await eventually("two nodes take writes", has_written)
             stack.close()

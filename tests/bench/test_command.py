@@ -25,7 +25,6 @@ from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.access.tls_kit import served
 
 BRIEFLY = ("--count", "1", "--warmup", "0", "--repetitions", "1", "--outstanding", "2")
-PATIENTLY = ("--timeout", f"{PATIENCE_S}s")
 
 
 def flo(*arguments: object, **environment: str) -> Result:
@@ -126,7 +125,7 @@ async def test_a_cluster_with_tls_and_keys_is_measured_and_left_as_it_was(tmp_pa
                 flo,
                 *("--host", node.nodes.endpoint(), "--tls-ca", node.authority.path, "bench", "run"),
                 *("-n", "shop", "--operations", "all", "--clients", "leaders", "--keys", 4000),
-                *("--json", path, *BRIEFLY, *PATIENTLY),
+                *("--json", path, *BRIEFLY),
                 FLO_KEY=key,
             )
             assert ran.exit_code == 0, ran.output
@@ -143,7 +142,7 @@ async def test_a_cluster_with_tls_and_keys_is_measured_and_left_as_it_was(tmp_pa
 async def test_a_key_that_could_not_clean_up_is_refused_first(tmp_path: Path) -> None:
     async with running(tmp_path) as nodes:
         key = await nodes.create_key("web", "write", "shop")
-        run = ("bench", "run", "--host", nodes.endpoint(), *PATIENTLY)
+        run = ("bench", "run", "--host", nodes.endpoint())
         for more, code, advice in (
             ((), 3, "Give it with FLO_KEY"),
             (("--key", key), 2, "name its namespace with --namespace"),
@@ -164,12 +163,12 @@ async def test_an_address_that_leads_nowhere_and_an_interruption(
     monkeypatch.setattr(runner, "line", interrupt)
     with HeldPorts(1) as ports:
         async with running(tmp_path, advertise=f"{HOST}:{ports.numbers[0]}") as nodes:
-            run = ("bench", "run", "--host", nodes.endpoint(), "--keys", 100, *BRIEFLY, *PATIENTLY)
+            run = ("bench", "run", "--host", nodes.endpoint(), "--keys", 100, *BRIEFLY)
             ran = await asyncio.to_thread(flo, *run, FLO_NAMESPACE="shop")
             assert ran.exit_code == 130, ran.output
             assert "in the namespace flo-bench" in ran.stdout
             assert "`leaders` is left out" in ran.stdout
-            async with FloClient(nodes.endpoint(), timeout_ms=PATIENCE_S * 1000) as client:
+            async with FloClient(nodes.endpoint()) as client:
                 assert await contents(client) == []
 
 
@@ -180,7 +179,17 @@ async def test_no_transaction_is_left_open(tmp_path: Path) -> None:
         ran = await asyncio.to_thread(
             flo,
             *("bench", "run", "--host", nodes.endpoint(), "--operations", "txn3", "--json", path),
-            *("--outstanding", 600, "--count", 1, "--warmup", 0, "--repetitions", 1, *PATIENTLY),
+            *(
+                "--outstanding",
+                600,
+                "--count",
+                1,
+                "--warmup",
+                0,
+                "--repetitions",
+                1,
+            ),
+            *("--timeout", f"{PATIENCE_S}s"),  # So many transactions overload the node.
         )
     assert ran.exit_code == 0, ran.output
     assert [row["errors"] for row in load(path)["rows"]] == [0, 0]

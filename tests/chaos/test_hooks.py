@@ -63,7 +63,7 @@ async def somebodys(directory, commands=COMMANDS):
 
     with LocalCluster(3, 2, directory, keep=True) as cluster:
         await wait_until_led(cluster)
-        async with FloClient(cluster.endpoints, timeout_ms=60_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             cluster_id = (await client.cluster_status())["cluster_id"]
         (directory / "hook.sh").write_text(HOOK)
         (directory / "hook.sh").chmod(0o755)
@@ -96,7 +96,7 @@ async def test_the_named_cluster_is_hurt_healed_and_left_as_it_was(tmp_path):
         other.write_text(file.read_text().replace('cluster = "', 'cluster = "x'))
         code, _, err = await flo_chaos(cluster, other)
         assert (code, "another cluster answers" in err) == (2, True), err
-        async with FloClient(cluster.endpoints, timeout_ms=60_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             await client.kv.put("mine", b"stays")
             code, out, err = await flo_chaos(
                 cluster, file, "--rounds", "1", "--loads", "transactions"
@@ -118,7 +118,7 @@ async def test_all_loads_meet_all_faults_that_signals_make(tmp_path):
     async with somebodys(tmp_path) as (cluster, file):
         code, out, err = await flo_chaos(cluster, file, "--rounds", "4")
         assert code == 0, err + out
-        async with FloClient(cluster.endpoints, timeout_ms=60_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             assert not (await client.namespaces.list()).namespaces, err
 
 
@@ -128,7 +128,7 @@ async def test_key_and_certificates_reach_the_loads_but_no_report(tmp_path, monk
     monkeypatch.setattr(command, "run_apart", lambda work: plans.append(work.args[0]) or 0)
     async with running(tmp_path, 3, tls=tls, access="required") as nodes:
         context = authority.client_context(own)
-        async with FloClient(nodes.endpoint(), tls=context, key=ROOT_KEY, timeout_ms=60_000) as c:
+        async with FloClient(nodes.endpoint(), tls=context, key=ROOT_KEY) as c:
             await until(lambda: not any(nodes.gate(node).is_behind for node in nodes.nodes))
             cluster_id = (await c.cluster_status())["cluster_id"]
             weak = await c.keys.create("weak", "write")
@@ -137,7 +137,7 @@ async def test_key_and_certificates_reach_the_loads_but_no_report(tmp_path, monk
         file.write_text(f'cluster = "{cluster_id}"\n{hooks}')
         given = ["--hurt", file, "--out", tmp_path / "out", "--host", nodes.endpoint()]
         given += ["--tls-ca", authority.path, "--tls-cert", own.certificate, "--tls-key", own.key]
-        given = ["chaos", *map(str, given), "--timeout", "60s", "--key"]
+        given = ["chaos", *map(str, given), "--key"]
         done = await asyncio.to_thread(CliRunner().invoke, main, [*given, weak.key])
         assert (done.exit_code, "the right admin" in done.output) == (3, True), done.output
         done = await asyncio.to_thread(CliRunner().invoke, main, [*given, ROOT_KEY])

@@ -39,7 +39,6 @@ async def one_node(directory, **settings):
             listen=f"127.0.0.1:{port}",
             peer_listen=f"127.0.0.1:{peer_port}",
             partition_count=2,
-            request_timeout_ms=PATIENCE_S * 1000,
             wal=WalConfig(segment_bytes=5 << 20),
             **settings,
         )

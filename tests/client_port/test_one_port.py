@@ -127,7 +127,7 @@ async def follower(browser, port):
 
 async def leader_of_events(cluster, clients):
     """The node that the subscriptions depend on; the clients leave it out from now on."""
-    async with FloClient(cluster.endpoints, timeout_ms=PATIENCE_MS) as client:
+    async with FloClient(cluster.endpoints) as client:
         rows = (await client.cluster_status())["partitions"]
     node = rows[partition_of(b"default", b"events", PARTITIONS)]["leader"] or 1
     del clients.ports[node]
@@ -147,7 +147,7 @@ async def check_pushes(page, confirmed):
 
 
 async def check_keys(cluster, confirmed):
-    async with FloClient(cluster.endpoints, timeout_ms=PATIENCE_MS) as client:
+    async with FloClient(cluster.endpoints) as client:
         for _, name in confirmed["curl"] + confirmed["official"]:
             assert (await client.kv.get(name)).value == name.encode()
         for _, name in confirmed["redis"]:

@@ -61,7 +61,7 @@ def js(request, nodes, prefix):
 
 @pytest.fixture
 async def client(nodes):
-    async with nodes.client("redis0", timeout_ms=30_000) as client:
+    async with nodes.client("redis0") as client:
         yield client
 
 

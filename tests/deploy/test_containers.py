@@ -14,7 +14,6 @@ SECRET = b"0123456789abcdef" * 4 + b"\n"
 NAMESPACE = "shop"
 ZONE_LABEL = "metadata.labels['topology.kubernetes.io/zone']"
 READY = ("python", "/opt/flo/healthcheck.py", "/ready")
-PATIENT = ("--timeout", str(PATIENCE_S * 1000))
 
 
 @pytest.fixture
@@ -56,7 +55,7 @@ def start(machines):
 def create_key(machine, name, right, *options):
     secret = machine.path(machine.environment["FLO_SECRET_FILE"])
     create = ("key", "create", name, "--allow", right, "--secret-file", secret)
-    return machine.run("flo", "--host", "localhost:9000", *PATIENT, *options, *create).strip()
+    return machine.run("flo", "--host", "localhost:9000", *options, *create).strip()
 
 
 def expect(status, machine, url, *options):
@@ -112,7 +111,7 @@ def test_the_pods_form_a_cluster_and_restart_unnoticed(net, tmp_path, variant, r
     key = create_key(pods[0], "admin", "admin", *tls)
     expect("200", net.outside, url, *trust, "--oauth2-bearer", key)
 
-    status = ("flo", "--host", f"{service}:9000", *PATIENT, *tls, "--format", "json", "cluster")
+    status = ("flo", "--host", f"{service}:9000", *tls, "--format", "json", "cluster")
     told = [f'"client_address": "{each.name}.{domain}:9000"' for each in pods]
     net.outside.until(*status, "status", FLO_KEY=key, printed=lambda t: all(a in t for a in told))
     restart_under_load(net, pods[:restarted], nodes[:restarted], key, f"{service}:9000", *trusted)
@@ -126,7 +125,7 @@ def test_a_further_pod_joins(net):
         net.publish(each, f"{each.name}.flo.{NAMESPACE}.svc")
     start(pods)
     pods[3].until(*READY)
-    status = ("flo", "--host", "localhost:9000", *PATIENT, "--format", "json", "cluster", "status")
+    status = ("flo", "--host", "localhost:9000", "--format", "json", "cluster", "status")
     told = (f'"client_address": "flo-3.flo.{NAMESPACE}.svc:9000"', '"zone-0"', '"zone-3"')
     key = create_key(pods[3], "admin", "admin")
     pods[0].until(*status, FLO_KEY=key, printed=lambda text: all(each in text for each in told))

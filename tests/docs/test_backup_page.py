@@ -37,8 +37,7 @@ class Machine(Site):
         return {}
 
     def environment(self) -> dict[str, str]:
-        patience = {"FLO_TIMEOUT_MS": str(TIMEOUT_S * 500)}
-        return {**super().environment(), **patience, **self.variables}
+        return {**super().environment(), **self.variables}
 
 
 class SetClock(SystemClock):

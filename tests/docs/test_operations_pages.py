@@ -41,7 +41,6 @@ class Network(Site):
     def environment(self) -> dict[str, str]:
         return {
             **super().environment(),
-            "FLO_TIMEOUT_MS": str(TIMEOUT_S * 500),
             "FLO_LIMITS_TAKEOVER_WAIT_S": "0.5",
             "FLO_SECRET_FILE": str(self.directory / "secret"),
         }
@@ -196,10 +195,10 @@ def test_the_commands_print_what_stands_below_them(story: str, machines: Machine
             step(machines)
         if not key:
             key = create_key(site)
-            with FloClient(site.endpoints, key=key, timeout_ms=30_000) as client:
+            with FloClient(site.endpoints, key=key) as client:
                 for name, value in KEYS.items():
                     client.kv.put(name, value)
-    with FloClient(site.endpoints, key=key, timeout_ms=30_000) as client:
+    with FloClient(site.endpoints, key=key) as client:
         assert {name: client.kv.get(name).value for name in KEYS} == KEYS
 
 

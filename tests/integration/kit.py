@@ -111,7 +111,7 @@ class HasEndpoints(Protocol):
 
 async def check_account(cluster: HasEndpoints, account: Account) -> None:
     """Every acknowledged write is there, each increment exactly once."""
-    async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(cluster.endpoints) as client:
         for key, value in account.acknowledged_puts.items():
             found = await client.kv.get(key)
             assert found is not None, f"acknowledged {key} is gone"

@@ -120,7 +120,7 @@ async def nodes_here(directory: Path, *start: int, founders: int = 3) -> AsyncGe
 
 async def write(nodes: NodesHere, count: int, *, tag: str = "key", keys: int = 6) -> None:
     """Overwrites so few keys that the state, with their history, stays small. The log grows."""
-    async with FloClient(nodes.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(nodes.endpoints) as client:
         limit = asyncio.Semaphore(32)
 
         async def one(number: int) -> None:
@@ -135,7 +135,7 @@ async def write(nodes: NodesHere, count: int, *, tag: str = "key", keys: int = 6
 
 async def check_written(nodes: NodesHere, count: int, *, tag: str = "key", keys: int = 6) -> None:
     """Each key has one of the values written to it."""
-    async with FloClient(nodes.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(nodes.endpoints) as client:
         for number in range(min(count, keys)):
             found = await client.kv.get(f"{tag}-{number}")
             assert found is not None, f"{tag}-{number} is gone"

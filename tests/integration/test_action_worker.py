@@ -29,7 +29,7 @@ from tests.integration.kit import eventually
 
 @pytest.fixture
 async def client(flo_cluster: EmbeddedCluster, flo_namespace: str) -> AsyncIterator[FloClient]:
-    async with FloClient(flo_cluster.endpoints, namespace=flo_namespace, timeout_ms="1m") as client:
+    async with FloClient(flo_cluster.endpoints, namespace=flo_namespace) as client:
         await client.action.register("a")
         yield client
 
@@ -133,9 +133,7 @@ async def test_bad_options(client: FloClient, options: dict[str, Any], words: st
 
 
 def test_the_blocking_client(flo_cluster: EmbeddedCluster, flo_namespace: str) -> None:
-    with flo.sync.FloClient(
-        flo_cluster.endpoints, namespace=flo_namespace, timeout_ms="1m"
-    ) as client:
+    with flo.sync.FloClient(flo_cluster.endpoints, namespace=flo_namespace) as client:
         action, largest = client.action, bytes(1 << 20)
         action.register("a", options=ActionRegisterOptions(timeout_ms="1m", owner="me"))
         assert action.list().actions == [ActionInfo("a", ActionType.USER, 60_000, 3, "me")]

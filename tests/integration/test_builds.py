@@ -24,7 +24,7 @@ def interpreted(tmp_path):
 
 
 async def builds(cluster):
-    async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(cluster.endpoints) as client:
         return [
             (await client.cluster_status(endpoint))["build"]
             for endpoint in cluster.endpoints.split(",")
@@ -36,7 +36,7 @@ async def test_replicas_of_both_builds_are_equal_and_nodes_may_change_theirs(int
     cluster = MixedCluster({1: interpreted}, tmp_path, partitions=4)
     with cluster:
         assert await builds(cluster) == ["interpreted", "compiled", "compiled"]
-        async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             await WRITE(client)
             await check_replicas_agree(cluster)
         async with Traffic(cluster.endpoints) as traffic:

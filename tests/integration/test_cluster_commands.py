@@ -4,7 +4,6 @@ import asyncio
 import json
 from contextlib import asynccontextmanager, suppress
 
-import pytest
 from click.testing import CliRunner
 
 from cluster import Node, NodeConfig
@@ -15,7 +14,7 @@ from cluster.routing.control_calls import control_relay
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
-from flo.cli import connecting, main
+from flo.cli import main
 from flo.wire import member_messages as wire
 from flo.wire.access_messages import AuditRead
 from flo.wire.engine_messages import SystemChange, SystemCommit
@@ -25,7 +24,7 @@ from tests.access.kit import PATIENCE_S, SECRET
 from tests.support.waiting import until
 
 PARTITIONS = 4
-CONTEXT = CallContext(deadline_ms=PATIENCE_S * 1000)
+CONTEXT = CallContext()
 
 
 class Cluster:
@@ -60,7 +59,7 @@ class Cluster:
         return await self.nodes[node]._connector.ask(body, CONTEXT)
 
     async def flo(self, line, code=0, *, at=1):
-        options = ["--host", self.listen[at], "--timeout", f"{PATIENCE_S}s", "cluster"]
+        options = ["--host", self.listen[at], "cluster"]
         done = await asyncio.to_thread(CliRunner().invoke, main, [*options, *line.split()])
         assert done.exit_code == code, (line, done.output, done.exception)
         return done.stderr if code else done.stdout
@@ -85,11 +84,6 @@ async def founded(directory, founders):
             yield cluster
         finally:
             await asyncio.gather(*map(cluster.stop, list(cluster.nodes)))
-
-
-@pytest.fixture(autouse=True)
-def _patient(monkeypatch):
-    monkeypatch.setattr(connecting, "FIRST_ANSWER_MS", PATIENCE_S * 1000)
 
 
 async def test_one_node_grows_to_three_and_seven_and_back_to_three(tmp_path):

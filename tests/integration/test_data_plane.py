@@ -216,7 +216,7 @@ class TestStreams:
         self, nodes: EmbeddedCluster, namespace: str
     ) -> None:
         """Nothing is left out, and nothing comes twice."""
-        async with nodes.client(namespace, timeout_ms=PATIENCE_S * 1000) as client:
+        async with nodes.client(namespace) as client:
             seen: list[StreamRecord] = []
 
             async def follow() -> None:
@@ -333,7 +333,7 @@ class TestWorkers:
                 raise ValueError("once more")
 
         async with (
-            nodes.client(namespace, timeout_ms=PATIENCE_S * 1000) as client,
+            nodes.client(namespace) as client,
             asyncio.TaskGroup() as tasks,
             client.new_stream_worker(stream="s", group="g", handler=handle) as first,
             client.new_stream_worker(

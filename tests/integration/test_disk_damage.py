@@ -69,7 +69,7 @@ def cluster(tmp_path: Path) -> Iterator[TypedCluster]:
 async def test_damaged_log_stops_the_start_and_is_repaired_as_printed(
     cluster: TypedCluster,
 ) -> None:
-    async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(cluster.endpoints) as client:
         ledger = Ledger(client)
         for _ in range(30):
             assert await ledger.write() is None
@@ -121,7 +121,7 @@ async def test_damaged_value_is_never_served_and_its_state_is_rebuilt(
 async def test_damaged_snapshot_stops_the_start_and_is_repaired_as_printed(
     cluster: TypedCluster,
 ) -> None:
-    async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(cluster.endpoints) as client:
         ledger = Ledger(client)
         folder = cluster.directory / "node-3"
         for _ in range(3 * LOG_BYTES_MAX // VALUE_BYTES):
@@ -148,7 +148,7 @@ async def test_damaged_snapshot_stops_the_start_and_is_repaired_as_printed(
 async def test_a_node_that_is_alone_is_not_told_to_learn_from_others(tmp_path: Path) -> None:
     with TypedCluster(1, 1, tmp_path) as cluster:
         await wait_until_led(cluster)
-        async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             for _ in range(3):
                 assert await Ledger(client).write() is None
         cluster.stop(1)

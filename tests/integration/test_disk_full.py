@@ -57,7 +57,7 @@ async def test_a_node_whose_output_is_full_serves_and_ends_as_always(tmp_path: P
 
         async def serves() -> bool:
             try:
-                async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+                async with FloClient(cluster.endpoints) as client:
                     await client.kv.put("key", b"value")
             except ConnectionFailedError:
                 return False

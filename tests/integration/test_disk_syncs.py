@@ -106,7 +106,7 @@ async def test_failed_sync_of_a_snapshot_stops_the_node(disks: FaultyDisks) -> N
 
 
 async def test_state_that_a_stop_could_not_sync_is_rebuilt(disks: FaultyDisks) -> None:
-    async with FloClient(disks.endpoints, timeout_ms=20_000) as client:
+    async with FloClient(disks.endpoints) as client:
         ledger = Ledger(client)
         for _ in range(20):
             assert await ledger.write() is None

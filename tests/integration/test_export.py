@@ -88,7 +88,7 @@ def without_versions(objects: list[dict[str, object]]) -> list[dict[str, object]
 async def test_a_cluster_with_other_partitions_gets_the_same(
     flo_cluster: EmbeddedCluster, flo_namespace: str, tmp_path: Path
 ) -> None:
-    async with flo_cluster.client(flo_namespace, timeout_ms=30_000) as client:
+    async with flo_cluster.client(flo_namespace) as client:
         await fill_with_everything(client)
         objects = [each async for each in client.export(flo_namespace)]
     port = free_ports(1)[0]

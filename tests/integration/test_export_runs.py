@@ -15,7 +15,7 @@ from tests.support.old_release import PRESENT, MixedCluster
 
 async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_path):
     with LocalCluster(1, 4, tmp_path) as first:
-        async with FloClient(first.endpoints, timeout_ms=30_000) as client:
+        async with FloClient(first.endpoints) as client:
             await write_runs(client)
             driver = Driver(client)
             large = bytes(1 << 20)
@@ -31,7 +31,7 @@ async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_pat
         (held,) = [each for each in objects if each.get("state") == "held"]
         held["state"] = "ready"
         assert objects_of(flo(PRESENT, second, "export")) == objects
-        async with FloClient(second.endpoints, timeout_ms=30_000) as client:
+        async with FloClient(second.endpoints) as client:
             driver = Driver(client)
             again = wire.RunStart(NS, driver.id_of(b"completed"), b"completed", b"")
             assert (await driver.ask(again)).existed
@@ -46,7 +46,7 @@ async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_pat
 
 async def test_a_cluster_with_nodes_before_runs_is_exported(before_runs, tmp_path):
     with MixedCluster(dict.fromkeys((1, 2), before_runs), tmp_path, partitions=6) as cluster:
-        async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             await client.kv.put("key", b"value")
             assert [each["key"] async for each in client.export()] == ["key"]
 
@@ -74,12 +74,12 @@ async def test_a_function_keeps_its_steps_and_calls_a_missing_child_again(tmp_pa
 
     objects = []
     with LocalCluster(1, 2, tmp_path) as first:
-        async with FloClient(first.endpoints, timeout_ms=30_000) as client, working(client, app):
+        async with FloClient(first.endpoints) as client, working(client, app):
             await client.start(parent, key="one")
             await eventually("the parent waits", is_calling)
     done.append("exported")
     with LocalCluster(1, 4, tmp_path) as second:
-        async with FloClient(second.endpoints, timeout_ms=30_000) as client:
+        async with FloClient(second.endpoints) as client:
             assert (await client.import_objects(objects, source="parent")).written == 2
             async with working(client, app):
                 run = await client.start(parent, key="one")

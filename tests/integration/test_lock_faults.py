@@ -136,7 +136,7 @@ async def holder(endpoints: str) -> AsyncIterator[tuple[Process, int]]:
 
 
 async def test_a_holder_that_stands_still_is_ended_when_it_goes_on(nodes: EmbeddedCluster) -> None:
-    async with nodes.client(timeout_ms=20_000) as client, holder(nodes.endpoints) as (held, token):
+    async with nodes.client() as client, holder(nodes.endpoints) as (held, token):
         held.send_signal(signal.SIGSTOP)
         async with client.lock("report") as lock:
             assert lock.token > token
@@ -147,7 +147,7 @@ async def test_a_holder_that_stands_still_is_ended_when_it_goes_on(nodes: Embedd
 
 
 async def test_the_lock_of_a_killed_holder_ends(nodes: EmbeddedCluster) -> None:
-    async with nodes.client(timeout_ms=20_000) as client, holder(nodes.endpoints) as (held, token):
+    async with nodes.client() as client, holder(nodes.endpoints) as (held, token):
         held.kill()
         async with client.lock("report") as lock:
             assert lock.token > token
@@ -169,7 +169,7 @@ async def test_a_holder_that_is_cut_off_ends_before_the_next_begins(
 ) -> None:
     connector = CutConnector()
     away = FloClient(nodes.endpoints, connector=connector)
-    async with nodes.client(timeout_ms=20_000) as client, away:
+    async with nodes.client() as client, away:
         held, lost = asyncio.Event(), asyncio.Event()
 
         async def hold() -> None:

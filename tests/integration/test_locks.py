@@ -31,7 +31,7 @@ def nodes() -> Iterator[EmbeddedCluster]:
 
 @pytest.fixture
 async def client(nodes: EmbeddedCluster, request) -> AsyncIterator[FloClient]:
-    async with nodes.client(request.node.name[:60], timeout_ms=20_000) as client:
+    async with nodes.client(request.node.name[:60]) as client:
         yield client
 
 
@@ -58,7 +58,7 @@ async def test_one_holder_at_a_time_in_order_with_growing_tokens(client: FloClie
 async def test_another_client_is_told_of_a_release(
     nodes: EmbeddedCluster, client: FloClient
 ) -> None:
-    async with nodes.client(client.namespace, timeout_ms=20_000) as other:
+    async with nodes.client(client.namespace) as other:
         async with client.lock("report", owner="Ada"):
             assert not await other.lock("report", wait=0).acquire()
             waiting = asyncio.create_task(other.lock("report").acquire())
@@ -192,7 +192,7 @@ async def test_an_election(client: FloClient) -> None:
 
 
 def test_the_blocking_client(nodes: EmbeddedCluster) -> None:
-    with BlockingClient(nodes.endpoints, namespace="blocking", timeout_ms=20_000) as client:
+    with BlockingClient(nodes.endpoints, namespace="blocking") as client:
         with client.lock("report", "3s") as lock:
             time.sleep(3.2)
             lock.check()

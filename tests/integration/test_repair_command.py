@@ -29,7 +29,7 @@ async def test_a_node_that_lost_its_disk_is_repaired(tmp_path: Path) -> None:
     cluster = RepairingCluster(nodes=3, partitions=2, parent_dir=tmp_path, keep=True)
     with cluster:
         await wait_until_led(cluster)
-        async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             for number in range(50):
                 await client.kv.put(f"key-{number}", b"value")
             cluster.kill(3)

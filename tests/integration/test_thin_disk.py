@@ -54,7 +54,7 @@ async def test_state_whose_file_was_cut_short_ends_the_node_once(tmp_path: Path)
     """Reading what is no longer there is a SIGBUS."""
     with LocalCluster(1, 1, parent_dir=tmp_path, keep=True) as cluster:
         state = cluster.directory / "node-1" / "state" / "0000" / "data.mdb"
-        async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             for number in range(10):
                 await client.kv.put(f"key-{number}", bytes(20_000))
 
@@ -72,7 +72,7 @@ async def test_state_whose_file_was_cut_short_ends_the_node_once(tmp_path: Path)
         assert "Bus error" in log.read_text(), "it says why"
         cluster.start(1)
         assert "the disk has lost some" in log.read_text()
-        async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             for number in range(10):
                 found = await client.kv.get(f"key-{number}")
                 assert found is not None

@@ -7,7 +7,6 @@ import pytest
 
 from cluster import testing
 from flo.wire.routing import partition_of
-from tests.ironflow.conftest import TIMEOUT_S
 
 
 @pytest.fixture
@@ -27,7 +26,7 @@ def three(monkeypatch):
 
 async def leader_of(nodes, env, home):
     while True:
-        async with nodes.client(timeout_ms=1000 * TIMEOUT_S) as flo:
+        async with nodes.client() as flo:
             partitions = (await flo.cluster_status())["partitions"]
         if leader := partitions[partition_of(env.encode(), home, len(partitions))]["leader"]:
             return leader

@@ -46,7 +46,7 @@ class Closed:
         self.gate = served.node._core.router.admission.gate
 
     def ask(self, body):
-        work = self.served.node._connector.ask(body, CallContext(deadline_ms=PATIENCE_S * 1000))
+        work = self.served.node._connector.ask(body, CallContext())
         return asyncio.run_coroutine_threadsafe(work, self.served.loop).result(2 * PATIENCE_S)
 
     def key(self, right, namespace="", **more):

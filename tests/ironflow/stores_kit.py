@@ -33,7 +33,7 @@ def with_flo(endpoint, env, work):
     """The result of `await work(client)`."""
 
     async def run():
-        async with FloClient(endpoint, namespace=env, timeout_ms=1000 * TIMEOUT_S) as flo:
+        async with FloClient(endpoint, namespace=env) as flo:
             return await work(flo)
 
     return asyncio.run(run())

@@ -70,7 +70,7 @@ async def shop(url, env, endpoint):
     options = {"timeout": TIMEOUT_S, "trust_env": False, "verify": False}
     with port.socket:
         async with (
-            FloClient(endpoint, namespace=env, timeout_ms="1m") as flo,
+            FloClient(endpoint, namespace=env) as flo,
             httpx.AsyncClient(base_url=url, headers=headers, **options) as http,
         ):
             yield Shop(url, env, flo, http, port)

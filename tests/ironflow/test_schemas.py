@@ -160,7 +160,7 @@ def test_whether_a_schema_asserts(schema, asserts):
 async def test_the_limits_of_an_environment_and_of_a_report(sdk, endpoint, env, monkeypatch):
     monkeypatch.setattr(registry, "SCHEMAS_MAX", 2)
     monkeypatch.setattr(traffic, "EVENTS_MAX", 2)
-    async with FloClient(endpoint, namespace=env, timeout_ms="1m") as flo:
+    async with FloClient(endpoint, namespace=env) as flo:
         gateway = flo.runs._gateway
         puts = [registry.put(gateway, registry.Schema("a", n, "", 0, "{}")) for n in (1, 2, 3)]
         results = await asyncio.gather(*puts, return_exceptions=True)

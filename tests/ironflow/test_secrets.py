@@ -6,13 +6,12 @@ import time
 import flo.sync
 from flo.functions._secrets import reveal
 from flo.functions._topics import TOPICS
-from tests.ironflow.conftest import TIMEOUT_S
 
 SECRETS = "/api/v1/secrets"
 
 
 async def revealed(endpoint, env, *names):
-    async with flo.FloClient(endpoint, namespace=env, timeout_ms=TIMEOUT_S * 1000) as own:
+    async with flo.FloClient(endpoint, namespace=env) as own:
         return await reveal(own.secrets._gateway, names)
 
 
@@ -63,7 +62,7 @@ def test_each_change_is_announced_once_without_the_value(http, endpoint, env):
     http.patch(f"{SECRETS}/A", json={})
     http.patch(f"{SECRETS}/A", json={"name": "B"})
     http.delete(f"{SECRETS}/B")
-    with flo.sync.FloClient(endpoint, namespace=env, timeout_ms=TIMEOUT_S * 1000) as own:
+    with flo.sync.FloClient(endpoint, namespace=env) as own:
         while len(records := own.stream.read(TOPICS.decode()).records) < 5:
             time.sleep(0.01)
     messages = [json.loads(each.payload) for each in records]

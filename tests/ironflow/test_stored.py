@@ -36,7 +36,7 @@ def write(http, client):
 
 
 def flo(node, *arguments):
-    command = [sys.executable, "-m", "flo", "--host", node.endpoint, "--timeout", "60s"]
+    command = [sys.executable, "-m", "flo", "--host", node.endpoint]
     subprocess.run([*command, *arguments], check=True, capture_output=True)
 
 

@@ -31,7 +31,7 @@ def line(url, env):
 
 @pytest.fixture
 async def flo(endpoint, env):
-    async with FloClient(endpoint, namespace=env, timeout_ms=1000 * TIMEOUT_S) as client:
+    async with FloClient(endpoint, namespace=env) as client:
         yield client
 
 
@@ -286,7 +286,7 @@ async def test_python_follows_replays_and_resumes(flo, rpc):
 
 
 def test_the_blocking_twin(endpoint, env, rpc):
-    with sync.FloClient(endpoint, namespace=env, timeout_ms=1000 * TIMEOUT_S) as client:
+    with sync.FloClient(endpoint, namespace=env) as client:
         with client.subscribe("topic:a") as messages:
             publish(rpc, "a", 1)
             publish(rpc, "a", 2)

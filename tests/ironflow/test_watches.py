@@ -92,7 +92,7 @@ async def test_watches_share_a_feed_and_skip_foreign_records(client, endpoint, e
     async with aclosing(client.watch_kv("b")) as staying:
         async with aclosing(client.watch_kv("b")) as leaving:
             await asyncio.gather(take(staying, 1), take(leaving, 1))
-        async with FloClient(endpoint, namespace=env, timeout_ms=60_000) as flo:
+        async with FloClient(endpoint, namespace=env) as flo:
             for payload in (b"\xff", b'["","\\u0000","k","put",0]\n'):
                 await flo.stream.append("@bucket/b", payload)
         revision = put(client, "k", 1)

@@ -238,7 +238,7 @@ async def test_the_log_is_bounded_and_rejections_displace_no_others(endpoint, en
     for stream, limits in list(deliveries._LIMITS.items()):
         monkeypatch.setitem(deliveries._LIMITS, stream, limits._replace(max_len=60))
     source, other = (sources.Source(32 * digit, "p", 0, 0) for digit in "01")
-    async with FloClient(endpoint, namespace=env, timeout_ms="1m") as flo:
+    async with FloClient(endpoint, namespace=env) as flo:
         gateway, recorder = flo.runs._gateway, deliveries.Recorder(None)
 
         async def flood(one):
@@ -322,7 +322,7 @@ def test_mistakes_in_other_calls(http):
 
 async def test_concurrent_creations_stop_at_the_limit(endpoint, env, monkeypatch):
     monkeypatch.setattr(sources, "SOURCES_MAX", 3)
-    async with FloClient(endpoint, namespace=env, timeout_ms="1m") as flo:
+    async with FloClient(endpoint, namespace=env) as flo:
         gateway = flo.runs._gateway
         adding = [sources.add(gateway, sources.Source(32 * n, "p", 0, 0)) for n in "01234"]
         errors = list(filter(None, await asyncio.gather(*adding, return_exceptions=True)))

@@ -143,7 +143,7 @@ async def running(
             stack.push_async_callback(node.stop)
             nodes.append(node)
         endpoints = ",".join(str(node.config.client_address) for node in nodes)
-        yield await stack.enter_async_context(FloClient(endpoints, timeout_ms=20_000)), nodes
+        yield await stack.enter_async_context(FloClient(endpoints)), nodes
     assert not failures
 
 

@@ -30,7 +30,7 @@ async def test_a_cluster_goes_on_with_all_that_it_had(tmp_path, monkeypatch):
         kept = Kept(source, cluster.directory)
         with cluster:
             async with (
-                FloClient(cluster.endpoints, timeout_ms=20_000) as client,
+                FloClient(cluster.endpoints) as client,
                 Traffic(cluster.endpoints) as traffic,
             ):
                 await use_queues_and_streams(client)

@@ -15,7 +15,7 @@ async def test_the_first_release_opens_what_the_present_one_has_closed(old_relea
     cluster = MixedCluster({}, tmp_path, nodes=1, partitions=4)
     kept = Kept(source, cluster.directory)
     with cluster:
-        async with FloClient(cluster.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             for number in range(_WRITTEN):
                 await client.kv.put(f"new:{number}", b"by the present version")
             cluster.stop(1)

@@ -27,7 +27,7 @@ async def test_keys_come_without_the_wait_for_the_level_and_without_a_failed_cal
             while True:
                 counted.append((await client.kv.incr("n")).value)
 
-        async with FloClient(endpoints, namespace="new", key=made.key, timeout_ms=60_000) as client:
+        async with FloClient(endpoints, namespace="new", key=made.key) as client:
             counting = asyncio.create_task(count(client))
             await until(lambda: counted or counting.done())
             await admin.keys.require()

@@ -103,7 +103,7 @@ class SmallLogs(MixedCluster):
 
 async def test_snapshots_travel_both_ways_and_the_former_release_opens_all(before_runs, tmp_path):
     with SmallLogs(dict.fromkeys((1, 2, 3), before_runs), tmp_path, partitions=1) as cluster:
-        async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
+        async with FloClient(cluster.endpoints) as client:
             await client.kv.put("first", b"of 0.4.0")
             await cluster.send_snapshot_to(PRESENT, client)
             cluster.restart(PRESENT, 1, 2)

@@ -56,13 +56,13 @@ class Upgraded(MixedCluster):
     async def flo(self, *arguments, through=None, exit_code=0):
         """What the present command line prints."""
         host = self.endpoints if through is None else f"127.0.0.1:{self.client_ports[through]}"
-        ran = await asyncio.to_thread(PRESENT.flo, "--host", host, "--timeout", "50000", *arguments)
+        ran = await asyncio.to_thread(PRESENT.flo, "--host", host, *arguments)
         assert ran.returncode == exit_code, ran.stderr
         return ran.stdout + ran.stderr
 
     async def statuses(self):
         """The status document of each node."""
-        async with FloClient(self.endpoints, timeout_ms=20_000) as client:
+        async with FloClient(self.endpoints) as client:
             return {
                 node: await client.cluster_status(f"127.0.0.1:{port}")
                 for node, port in self.client_ports.items()

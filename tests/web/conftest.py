@@ -4,7 +4,7 @@ import pytest
 
 from cluster.testing import EmbeddedCluster
 from flo.sync import FloClient
-from tests.web.support import PATIENCE_S, checked_client
+from tests.web.support import checked_client
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +21,5 @@ def api(web_cluster, flo_namespace):
 
 @pytest.fixture
 def sdk(web_cluster, flo_namespace):
-    timeout_ms = PATIENCE_S * 1000
-    with FloClient(web_cluster.endpoints, namespace=flo_namespace, timeout_ms=timeout_ms) as client:
+    with FloClient(web_cluster.endpoints, namespace=flo_namespace) as client:
         yield client

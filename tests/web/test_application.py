@@ -21,7 +21,7 @@ SHOP = "https://shop.example"
 
 @pytest.fixture
 async def client(web_cluster, flo_namespace):
-    async with web_cluster.client(flo_namespace, timeout_ms=PATIENCE_S * 1000) as connected:
+    async with web_cluster.client(flo_namespace) as connected:
         yield connected
 
 
@@ -198,7 +198,7 @@ async def test_without_a_cluster():
 
 
 async def test_mounted_under_a_prefix(web_cluster, flo_namespace):
-    client = web_cluster.client(flo_namespace, timeout_ms=PATIENCE_S * 1000)
+    client = web_cluster.client(flo_namespace)
     inner = Starlette(routes=[Mount("/flö", create_app(client))])
     try:
         async with through(
@@ -222,7 +222,7 @@ async def test_the_prefix_alone_leads_to_the_console(client):
 
 
 async def test_under_uvicorn(web_cluster, client, flo_namespace):
-    own = web_cluster.client(flo_namespace, timeout_ms=PATIENCE_S * 1000)
+    own = web_cluster.client(flo_namespace)
     server = uvicorn.Server(
         uvicorn.Config(create_app(own), lifespan="on", log_config=None, ws="none")
     )

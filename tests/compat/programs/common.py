@@ -23,7 +23,7 @@ class Cluster:
         self.namespace = namespace
 
     def client(
-        self, node: int = 0, *, timeout_ms: int = 20_000, retry: RetryPolicy = DEFAULT_RETRY_POLICY
+        self, node: int = 0, *, timeout_ms: int = 5_000, retry: RetryPolicy = DEFAULT_RETRY_POLICY
     ) -> FloClient:
         return FloClient(
             self.endpoints[node], namespace=self.namespace, timeout_ms=timeout_ms, retry=retry

@@ -6,9 +6,12 @@ from flo import FloError, RetryPolicy, StreamContext, is_connection_error
 
 from .common import PATIENCE_S, Cluster, Seen, eventually, failure, text_of
 
+OUTAGE_MS = 20_000
+"""These calls must outlast the restart of a node."""
+
 
 async def a_node_is_killed_and_comes_back(cluster: Cluster) -> Seen:
-    async with cluster.client() as client:
+    async with cluster.client(timeout_ms=OUTAGE_MS) as client:
         await client.kv.put("k", b"before")
         await cluster.please("kill node 1")
         try:
@@ -26,7 +29,7 @@ async def a_node_hangs(cluster: Cluster) -> Seen:
     # So many that some are in the partitions which the node leads.
     keys = [f"k-{number}" for number in range(100)]
     await cluster.please("wait for leader on node 1")
-    async with cluster.client() as patient:
+    async with cluster.client(timeout_ms=OUTAGE_MS) as patient:
         for key in keys:
             await patient.kv.put(key, b"v")
     # Shorter than our client takes to go around the node.
@@ -52,7 +55,7 @@ async def a_node_hangs(cluster: Cluster) -> Seen:
 async def the_other_nodes_go_on_when_one_is_killed(cluster: Cluster) -> Seen:
     """Writes through a node that lives, to partitions that the killed one led."""
     await cluster.please("wait for leader on node 1")
-    async with cluster.client(1) as client:
+    async with cluster.client(1, timeout_ms=OUTAGE_MS) as client:
         for number in range(20):
             await client.kv.put(f"k-{number}", b"1")
         await cluster.please("kill node 1")
@@ -67,7 +70,7 @@ async def without_a_majority_calls_are_refused_and_retried(cluster: Cluster) -> 
     once = RetryPolicy(max_attempts=1)
     async with (
         cluster.client(2, retry=once, timeout_ms=5_000) as impatient,
-        cluster.client(2) as patient,
+        cluster.client(2, timeout_ms=OUTAGE_MS) as patient,
     ):
         await impatient.kv.put("k", b"1")
         await cluster.please("kill node 1")
@@ -88,7 +91,10 @@ async def without_a_majority_calls_are_refused_and_retried(cluster: Cluster) -> 
 async def a_worker_goes_on_when_its_node_comes_back(cluster: Cluster) -> Seen:
     """Records come at least once, so what counts is which."""
     await cluster.please("wait for leader on node 1")
-    async with cluster.client() as client, cluster.client(1) as other:
+    async with (
+        cluster.client(timeout_ms=OUTAGE_MS) as client,
+        cluster.client(1, timeout_ms=OUTAGE_MS) as other,
+    ):
         handled: set[bytes] = set()
 
         async def handle(ctx: StreamContext) -> None:
@@ -122,5 +128,5 @@ async def a_worker_goes_on_when_its_node_comes_back(cluster: Cluster) -> Seen:
 
 async def refusals(cluster: Cluster) -> Seen:
     """The node follows a script: see the test."""
-    async with cluster.client() as client:
+    async with cluster.client(timeout_ms=OUTAGE_MS) as client:
         return await failure(client.kv.put("k", b"v"))

@@ -11,9 +11,6 @@ from click.testing import CliRunner, Result
 from bench.local_cluster import LocalCluster
 from flo.cli import main
 from tests.support.led_cluster import led_cluster
-from tests.unit.cli.conftest import TIMEOUT_MS, patient
-
-__all__ = ["patient"]
 
 Document: TypeAlias = dict[str, object]
 
@@ -23,7 +20,7 @@ class Live:
 
     def __init__(self, endpoints: str) -> None:
         self.namespace = uuid4().hex
-        self.options = ("--host", endpoints, "-n", self.namespace, "--timeout", TIMEOUT_MS)
+        self.options = ("--host", endpoints, "-n", self.namespace)
 
     def __call__(self, *arguments: str, stdin: bytes = b"") -> Result:
         """What a command did."""

@@ -16,9 +16,7 @@ def changing(cluster: LocalCluster, live: Live, key: str) -> Generator[None]:
     enough = Event()
 
     async def write(until: Callable[[], bool]) -> None:
-        async with FloClient(
-            cluster.endpoints, namespace=live.namespace, timeout_ms=30_000
-        ) as client:
+        async with FloClient(cluster.endpoints, namespace=live.namespace) as client:
             while not until():
                 await client.kv.put(key, b"changed")
 

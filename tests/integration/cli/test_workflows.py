@@ -107,7 +107,7 @@ def test_mistakes(live, arguments, exit_code, words):
 
 
 async def test_the_client(live_cluster, flo_namespace):
-    async with flo.FloClient(live_cluster.endpoints, timeout_ms=60_000) as base:
+    async with flo.FloClient(live_cluster.endpoints) as base:
         workflow = base.with_namespace(flo_namespace).workflow
         await workflow.sync(GATE + "idempotency: required\n")
         with pytest.raises(flo.BadRequestError, match="requires an idempotency key"):

@@ -110,7 +110,7 @@ async def real_node(directory):
             stderr=log,
             start_new_session=True,
         )
-        client = FloClient(listen, timeout_ms=30_000)
+        client = FloClient(listen)
         try:
             await client.reconnect(timeout=PATIENCE_S)
             yield node, client

@@ -4,16 +4,14 @@ import json
 
 from flo import App
 from flo.sync import FloClient
-from tests.integration.cli.conftest import Live, patient
-
-__all__ = ["patient"]
+from tests.integration.cli.conftest import Live
 
 
 def test_events_are_emitted_and_listed(flo_cluster):
     live, app = Live(flo_cluster.endpoints), App()
     assert live.json("event", "ls") == {"events": [], "more": False}
     app.function(name="fulfil", on="order.*")(lambda order: None)
-    with FloClient(flo_cluster.endpoints, namespace=live.namespace, timeout_ms=30_000) as client:
+    with FloClient(flo_cluster.endpoints, namespace=live.namespace) as client:
         client.new_worker(app).announce()
         first = client.emit("order.placed", {"id": 7}, key="7")
         client.stream.append("@events", b"no event")

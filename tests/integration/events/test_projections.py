@@ -18,10 +18,8 @@ from flo.functions._gateway import Gateway
 from flo.retry import RetryPolicy
 from flo.wire.engine_messages import SystemCommit
 from flo.wire.stream_messages import StreamAppend, StreamItem
-from tests.integration.cli.conftest import Live, patient
+from tests.integration.cli.conftest import Live
 from tests.integration.kit import PATIENCE_S, eventually
-
-__all__ = ["patient"]
 
 
 @dataclass

@@ -16,7 +16,7 @@ from flo.functions._schedules import Memo, Place, Schedule, run_of_slot, set_sch
 from flo.wire.run_ids import format_id, slot_of_id
 from flo.wire.run_messages import Task
 from flo.wire.run_terms import Next
-from tests.integration.functions.kit import PATIENCE_S, seen
+from tests.integration.functions.kit import seen
 
 HOUR = 3_600_000
 HOURLY = Schedule("@hourly", input=b'{"kind": "sales"}')
@@ -165,7 +165,7 @@ async def test_the_commands_and_the_blocking_client(node, client, gateway):
     await set_schedule(gateway, b"report", Schedule(interval_ms=90 * 60_000, input=b"7"))
 
     def flo_schedule(*arguments):
-        options = ["--host", node.endpoint, "--timeout", f"{PATIENCE_S}s", "schedule"]
+        options = ["--host", node.endpoint, "schedule"]
         ran = CliRunner().invoke(main, [*options, *arguments])
         return ran.exit_code, ran.output
 
@@ -176,7 +176,7 @@ async def test_the_commands_and_the_blocking_client(node, client, gateway):
         assert json.loads(flo_schedule("ls", "--format", "json")[1])["schedules"][0]["paused"]
         run_id = flo_schedule("run", "report")[1].strip()
         assert flo_schedule("resume", "report") == (0, "resumed\n")
-        with flo.sync.FloClient(node.endpoint, timeout_ms=PATIENCE_S * 1000) as blocking:
+        with flo.sync.FloClient(node.endpoint) as blocking:
             assert blocking.runs.get(run_id).details().input == b"7"
             assert blocking.schedules.run("report").details().input == b"7"
         assert flo_schedule("delete", "report") == (0, "deleted\n")

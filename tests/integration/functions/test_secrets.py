@@ -85,7 +85,7 @@ async def test_the_commands_and_the_blocking_client(node, client, tmp_path):
     (tmp_path / "pem").write_text("two\nlines\n")
 
     def flo_secret(*arguments, given=None):
-        options = ["--host", node.endpoint, "--timeout", f"{PATIENCE_S}s", "secret"]
+        options = ["--host", node.endpoint, "secret"]
         ran = CliRunner().invoke(main, [*options, *arguments], input=given)
         assert "hidden" not in ran.output
         return ran.exit_code, ran.output
@@ -102,7 +102,7 @@ async def test_the_commands_and_the_blocking_client(node, client, tmp_path):
         ):
             code, output = flo_secret("set", *arguments, given=given)
             assert (code, message in output) == (2, True)
-        with flo.sync.FloClient(node.endpoint, timeout_ms=PATIENCE_S * 1000) as blocking:
+        with flo.sync.FloClient(node.endpoint) as blocking:
             assert blocking.secrets.set("C", "hidden").revision == 1
         assert [line[:3] for line in flo_secret("ls")[1].splitlines()] == ["A\t1", "B\t1", "C\t1"]
         listed = json.loads(flo_secret("list", "--format", "json")[1])

@@ -63,11 +63,9 @@ async def driver(setup, port, prefix):
             yield redis_driver(client, prefix=prefix)
             return
         if "blocking" in setup:
-            client = flo.sync.FloClient(f"127.0.0.1:{port}", timeout_ms=30_000)
+            client = flo.sync.FloClient(f"127.0.0.1:{port}")
             await to_thread(client.connect)
             stack.push_async_callback(to_thread, client.close)
         else:
-            client = await stack.enter_async_context(
-                flo.FloClient(f"127.0.0.1:{port}", timeout_ms=30_000)
-            )
+            client = await stack.enter_async_context(flo.FloClient(f"127.0.0.1:{port}"))
         yield flo_driver(client, 2, prefix=prefix)

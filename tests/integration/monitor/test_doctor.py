@@ -52,8 +52,8 @@ async def test_it_asks_nodes_that_the_first_one_has_never_met(three: Watched) ->
     await three.stop(3)
     shutil.rmtree(three.data_dir(3))
     await three.start(3)
-    async with FloClient(f"127.0.0.1:{three.ports[3]}", timeout_ms=30_000) as client:
-        views = await ask_all(client, timeout_ms=30_000, hosts=three.endpoints)
+    async with FloClient(f"127.0.0.1:{three.ports[3]}") as client:
+        views = await ask_all(client, timeout_ms=5000, hosts=three.endpoints)
     assert (views.first["node_id"], sorted(views.documents), views.errors) == (3, [1, 2, 3], {})
 
 

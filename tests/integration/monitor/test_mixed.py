@@ -24,7 +24,7 @@ async def test_both_releases_read_each_others_reports(
             return ran.exit_code == 0 and (await http.get("/ready")).status_code == 200
 
         async def old_has_report() -> bool:
-            async with FloClient(old, timeout_ms=30_000) as client:
+            async with FloClient(old) as client:
                 status = await client.cluster_status(old)
             return 1 in [each["node_id"] for each in status["reports"]]
 

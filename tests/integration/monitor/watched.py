@@ -66,8 +66,8 @@ class Watched(InProcessNodes):
     def endpoints(self) -> str:
         return ",".join(f"127.0.0.1:{self.ports[node]}" for node in self.running)
 
-    def client(self, timeout_ms: int = 30_000) -> FloClient:
-        return FloClient(self.endpoints, timeout_ms=timeout_ms)
+    def client(self, **options) -> FloClient:
+        return FloClient(self.endpoints, **options)
 
     async def start(self, *nodes: int, limits: Limits = LIMITS, **settings) -> None:
         for node in nodes:

@@ -52,7 +52,7 @@ async def test_all_of_a_durable_function_works(node, client, app, port):
 
 async def test_it_is_a_route_of_fastapi_and_opens_and_closes_its_client(node, client, app, port):
     app.function(name="job")(lambda: "done")
-    own = FloClient(node.endpoint, timeout_ms="1m")
+    own = FloClient(node.endpoint)
     endpoint = own.new_endpoint(app, url=f"{port.url}/flo", unsigned=True)
     api = FastAPI(lifespan=endpoint.lifespan)
     api.add_route("/flo", endpoint)

@@ -50,7 +50,7 @@ class Scripted:
 @asynccontextmanager
 async def scripted() -> AsyncGenerator[Scripted]:
     """Such a client, connected."""
-    async with FakeCluster() as cluster, FloClient(cluster.endpoints, timeout_ms=60_000) as client:
+    async with FakeCluster() as cluster, FloClient(cluster.endpoints) as client:
         yield Scripted(client, cluster.nodes[0])
 
 

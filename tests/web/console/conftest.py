@@ -10,7 +10,7 @@ from playwright.async_api import Browser
 from cluster.testing import EmbeddedCluster
 from flo import FloClient
 from tests.support.browser import chromium
-from tests.web.console.console import PATIENCE_MS, Console, opened
+from tests.web.console.console import Console, opened
 
 _numbers = count()
 
@@ -40,7 +40,7 @@ def namespace() -> str:
 
 @pytest_asyncio.fixture(loop_scope="module")
 async def client(nodes: EmbeddedCluster, namespace: str) -> AsyncIterator[FloClient]:
-    async with nodes.client(namespace, timeout_ms=PATIENCE_MS) as connected:
+    async with nodes.client(namespace) as connected:
         yield connected
 
 

@@ -7,7 +7,7 @@ from playwright.async_api import Browser, expect
 
 from flo import FloClient
 from tests.access.kit import running
-from tests.web.console.console import PATIENCE_MS, Console, opened
+from tests.web.console.console import Console, opened
 from tests.web.console.looks import looks_right
 from tests.web.console.snippets import RUNNERS, run_text, snippet
 
@@ -87,9 +87,7 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
             await console.open(path)
             await console.shows(text)
 
-        async with FloClient(
-            nodes.endpoint(), namespace="shop", key=boss, timeout_ms=PATIENCE_MS
-        ) as client:
+        async with FloClient(nodes.endpoint(), namespace="shop", key=boss) as client:
             await client.kv.put("greeting", "hello")
             monkeypatch.setenv("FLO_KEY", report)
             await console.open("try", call="get")

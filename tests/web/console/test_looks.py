@@ -27,7 +27,7 @@ from flo import (
     WorkflowStartOptions,
 )
 from tests.docs.pages import ROOT
-from tests.web.console.console import PATIENCE_MS, Console, opened
+from tests.web.console.console import Console, opened
 from tests.web.console.looks import CONTRAST_MIN, TOO_WIDE, WEAKEST
 from tests.web.console.shop import ORDER, Shop
 
@@ -65,7 +65,7 @@ async def fill_shop(client: FloClient) -> str:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def failed_run(nodes: EmbeddedCluster) -> str:
-    async with nodes.client("shop", timeout_ms=PATIENCE_MS) as client:
+    async with nodes.client("shop") as client:
         await client.queue.enqueue(LONG, LONG)
         await client.stream.append(LONG, LONG)
         await client.kv.put(LONG, LONG.encode() + b"\xff")
@@ -181,7 +181,7 @@ async def test_the_pictures_of_the_documentation(
         await take("workflow")
         await page.set_viewport_size(desk["viewport"])
 
-        async with nodes.client("visits", timeout_ms=PATIENCE_MS) as client, customers(client):
+        async with nodes.client("visits") as client, customers(client):
             await console.open()
             if folder != tmp_path:
                 await asyncio.sleep(60)
