@@ -12,6 +12,7 @@ import cluster
 import flo
 import flo.sync
 from flo import pytest_plugin
+from flo.engine.workflows.definition import check
 from tests.docs.conftest import Site
 from tests.docs.docstrings import Example
 from tests.docs.execute import Code
@@ -56,6 +57,13 @@ def run_example(example: Example, site: Site) -> None:
         asyncio.run(_with_node(code, site, **names))
     else:
         code.run(**names)
+
+
+def check_workflow(block: Block) -> None:
+    """A part of a definition gets the required keys that it lacks."""
+    required = {"kind": "Workflow", "name": "part", "version": "1", "start": "{sleep: 0}"}
+    lacking = [f"{k}: {v}\n" for k, v in required.items() if f"\n{k}:" not in f"\n{block.text}"]
+    assert check("".join([block.text, *lacking]).encode()) == []
 
 
 def _start_an_order(site: Site) -> None:

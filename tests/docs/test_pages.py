@@ -5,11 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from flo.engine.workflows.definition import check
 from tests.docs.conftest import Site
 from tests.docs.console import commands_of, run_command
 from tests.docs.pages import ROOT, Block, all_blocks, anchors, blocks, links, page_id, pages
-from tests.docs.programs import run_program
+from tests.docs.programs import check_workflow, run_program
 
 LANGUAGES = {"python", "console", "toml", "sh", "yaml", "text"}
 """All are run, or at least parsed, but `text`: pictures and the like."""
@@ -53,10 +52,7 @@ def test_the_configuration_is_accepted(block: Block, site: Site) -> None:
 
 @pytest.mark.parametrize("block", all_blocks("yaml"), ids=lambda block: block.id)
 def test_the_workflow_has_no_mistake(block: Block) -> None:
-    """A part of a definition gets the required keys that it lacks."""
-    required = {"kind": "Workflow", "name": "part", "version": "1", "start": "{sleep: 0}"}
-    lacking = [f"{k}: {v}\n" for k, v in required.items() if f"\n{k}:" not in f"\n{block.text}"]
-    assert check("".join([block.text, *lacking]).encode()) == []
+    check_workflow(block)
 
 
 @pytest.mark.parametrize("block", all_blocks("sh"), ids=lambda block: block.id)
