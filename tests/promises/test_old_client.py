@@ -1,4 +1,4 @@
-"""Clients and nodes of the first release and of the present one work with each other."""
+"""Clients and nodes of earlier releases and of the present one work with each other."""
 
 import asyncio
 import json
@@ -11,37 +11,54 @@ import pytest
 
 from bench.cluster_view import wait_until_led
 from bench.local_cluster import LocalCluster
-from tests.support.old_release import PRESENT, MixedCluster, OldRelease
+from tests.promises.compare import broken
+from tests.promises.write import LISTS, listed
+from tests.support.led_cluster import led_cluster
+from tests.support.old_release import COMMIT, PRESENT, MixedCluster, OldRelease
 
 PROGRAMS = Path(__file__).parent / "programs"
 _PATIENCE_S = 120
 
 
 @pytest.fixture(scope="module")
-def old_nodes(
-    old_release: OldRelease, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[MixedCluster]:
-    """Three nodes of the first release."""
-    releases = {1: old_release, 2: old_release, 3: old_release}
-    with MixedCluster(releases, tmp_path_factory.mktemp("old-nodes")) as running:
+def cluster(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+    """Present nodes, new for each release, since the programs expect an empty namespace."""
+    with led_cluster(tmp_path_factory.mktemp(commit)) as running:
+        yield running
+
+
+@pytest.fixture
+def old_nodes(release: OldRelease, tmp_path: Path) -> Iterator[MixedCluster]:
+    with MixedCluster({1: release, 2: release, 3: release}, tmp_path) as running:
         asyncio.run(wait_until_led(running))
         yield running
 
 
 def test_an_old_program_uses_all_primitives_while_a_node_dies(
-    old_release: OldRelease, cluster: LocalCluster
+    commit: str, release: OldRelease, cluster: LocalCluster
 ) -> None:
-    run_while_a_node_dies(old_release, cluster)
+    run_while_a_node_dies(release, cluster)
+    if not COMMIT.startswith(commit):
+        run_while_a_node_dies(release, cluster, "functions.py")
 
 
-def test_a_present_program_does_so_with_old_nodes(old_nodes: MixedCluster) -> None:
+def test_a_present_program_does_so_with_old_nodes(commit: str, old_nodes: MixedCluster) -> None:
     run_while_a_node_dies(PRESENT, old_nodes)
+    if COMMIT.startswith(commit):
+        # The first release refuses what it does not know.
+        done = PRESENT.flo("--host", old_nodes.endpoints, "export")
+        assert done.returncode == 3
+        assert "is not served" in done.stderr
+    else:
+        run_while_a_node_dies(PRESENT, old_nodes, "functions.py")
 
 
-def run_while_a_node_dies(client: OldRelease, cluster: LocalCluster) -> None:
+def run_while_a_node_dies(
+    client: OldRelease, cluster: LocalCluster, name: str = "primitives.py"
+) -> None:
     """The node is there again afterwards."""
     with subprocess.Popen(
-        [sys.executable, PROGRAMS / "primitives.py", cluster.endpoints],
+        [sys.executable, PROGRAMS / name, cluster.endpoints],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
@@ -62,15 +79,15 @@ def run_while_a_node_dies(client: OldRelease, cluster: LocalCluster) -> None:
     assert (wish, program.returncode) == ("kill a node\n", 0), complaints
 
 
-def test_an_old_blocking_program(old_release: OldRelease, cluster: LocalCluster) -> None:
-    done = old_release.python(str(PROGRAMS / "blocking.py"), cluster.endpoints)
+def test_an_old_blocking_program(release: OldRelease, cluster: LocalCluster) -> None:
+    done = release.python(str(PROGRAMS / "blocking.py"), cluster.endpoints)
     assert done.returncode == 0, done.stderr
 
 
-def test_old_commands(old_release: OldRelease, cluster: LocalCluster) -> None:
+def test_old_commands(release: OldRelease, cluster: LocalCluster) -> None:
     def flo(*arguments: str, given: str = "") -> str:
         place = ("--host", cluster.endpoints, "-n", "old-commands")
-        done = old_release.flo(*place, *arguments, given=given)
+        done = release.flo(*place, *arguments, given=given)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -83,7 +100,7 @@ def test_old_commands(old_release: OldRelease, cluster: LocalCluster) -> None:
     assert json.loads(flo("cluster", "status", "--format", "json"))["node_count"] == 3
 
 
-def test_old_nodes_refuse_what_they_do_not_know(old_nodes: MixedCluster) -> None:
-    done = PRESENT.flo("--host", old_nodes.endpoints, "export")
-    assert done.returncode == 3
-    assert "is not served" in done.stderr
+def test_old_commands_print_the_same_json_with_present_nodes(release_0_12, tmp_path):
+    promised = json.loads((LISTS / "bd2eafb.json").read_text())
+    with led_cluster(tmp_path) as nodes:
+        assert list(broken(promised, listed(release_0_12.source, nodes.endpoints))) == []

@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import cast
 
 from tests.promises.compare import Listing
+from tests.promises.snippets import INDEXES, index_of
 from tests.support.old_release import ROOT, MixedCluster, unpack
 
 FOLDER = Path(__file__).parent
@@ -40,6 +41,7 @@ def as_text(listing: Listing) -> str:
 def _write(commit: str) -> None:
     with TemporaryDirectory(prefix="flo-list-") as directory:
         release = unpack(commit, Path(directory) / "release")
+        (INDEXES / f"{commit}.json").write_text(as_text(index_of(release.source)))
         nodes = {1: release, 2: release, 3: release}
         with MixedCluster(nodes, Path(directory)) as cluster:
             found = listed(release.source, cluster.endpoints)

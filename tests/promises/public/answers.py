@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import socket
 from typing import TypeAlias, cast
 from uuid import uuid4
 
@@ -10,9 +11,12 @@ from click.testing import CliRunner
 import flo
 from flo.cli import main
 
+from . import later_answers
 from .names import Entry
 
 Json: TypeAlias = object
+_VARYING = ("findings[]", "reports[]")
+"""Parts of the status that depend on the moment and the machine."""
 
 
 class Runner:
@@ -20,15 +24,16 @@ class Runner:
 
     def __init__(self, endpoints: str) -> None:
         # Of its own, so that it is the first to use its queues.
-        place = ("--host", endpoints, "--namespace", f"list-{uuid4().hex}")
-        self._options = (*place, "--format", "json", "--timeout", "30000")
+        self.endpoints, self.namespace = endpoints, f"list-{uuid4().hex}"
+        self._options = ("--host", endpoints, "--format", "json", "--timeout", "30000")
         self.entries: dict[str, Entry] = {}
 
     def __call__(
         self, words: str, *arguments: str, case: str = "", given: bytes = b""
     ) -> dict[str, Json]:
         """The object that the command `words` printed; `case` is what is special about this run."""
-        done = CliRunner().invoke(main, [*self._options, *words.split(), *arguments], input=given)
+        options = (*self._options, *(("--namespace", self.namespace) if self.namespace else ()))
+        done = CliRunner().invoke(main, [*options, *words.split(), *arguments], input=given)
         try:
             found = json.loads(done.stdout or done.stderr)
         except ValueError:
@@ -39,7 +44,8 @@ class Runner:
         return cast("dict[str, Json]", found)
 
     def note(self, name: str, found: Json, **more: Json) -> None:
-        self.entries[name] = {**more, "keys": dict(sorted(_keys(found, "").items()))}
+        keys = [row for row in _keys(found, "").items() if not row[0].startswith(_VARYING)]
+        self.entries[name] = {**more, "keys": dict(sorted(keys))}
 
 
 def found(endpoints: str) -> dict[str, Entry]:
@@ -52,8 +58,13 @@ def found(endpoints: str) -> dict[str, Entry]:
     _groups(run)
     run("cluster status")
     run("kv get", "a", "b", case="wrong usage")
-    run("kv get", "a", "--host", "127.0.0.1:9", "--timeout", "1000", case="nobody there")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{closed.getsockname()[1]}"
+        run("kv get", "a", "--host", address, "--timeout", "1000", case="nobody there")
     run.note("cluster_status of a client", asyncio.run(_status(endpoints)))
+    if flo.__version__ != "0.1.0":
+        later_answers.run_all(run)
     return run.entries
 
 

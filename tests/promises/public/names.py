@@ -4,6 +4,7 @@ import ast
 import dataclasses
 import enum
 import inspect
+import re
 import sys
 import textwrap
 from collections.abc import Iterator
@@ -17,6 +18,7 @@ PACKAGES = ("flo", "flo.sync", "flo.wire", "cluster")
 LATER_PACKAGES = ("flo.jobs", "flo.jobs.web", "flo.web")
 """The same, in the releases that have them."""
 DOCUMENTED = (
+    "cluster.errors.NodeRemovedError",
     "cluster.testing.ClockedNode",
     "cluster.testing.EmbeddedCluster",
     "cluster.testing.MovedClock",
@@ -55,7 +57,10 @@ IMPORTED = (
 AS_OFFICIAL = ("flo.exceptions", "flo.types")
 """Modules from which those programs import anything public."""
 
-GIVEN = ("KVOperations", "MovedClock", "QueueOperations", "StreamOperations", "Transaction")
+GIVEN = re.compile(
+    r"\w+Operations|Context|Election|Function(Endpoint|Worker)?|Lock|MovedClock|Outbox|Projection"
+    r"|Run|Subscription|Sync(BoundJob|Inspector|Runtime)|Transaction"
+)
 """Classes whose objects only clients and nodes make: how is their own matter."""
 
 _PROTOCOLS = (
@@ -76,8 +81,8 @@ def found() -> dict[str, Entry]:
     for where, value in public.items():
         entries |= described(where, value)
     client = import_module("flo").FloClient("localhost:9000")
-    for name in ("kv", "queue", "stream"):
-        methods, _ = _members(f"flo.FloClient.{name}", type(getattr(client, name)))
+    for name in ("kv", "queue", "stream", "namespaces"):
+        methods, _ = _members(f"flo.FloClient.{name}", type(getattr(client, name, None)))
         entries |= methods
     entries |= {where: {} for where in IMPORTED if _import(where) is not None}
     for place in AS_OFFICIAL:
@@ -108,7 +113,7 @@ def described(where: str, value: object) -> dict[str, Entry]:
 
 def _class(where: str, kind: type) -> dict[str, Entry]:
     entry: Entry = {"bases": _bases(kind)}
-    if not issubclass(kind, enum.Enum) and kind.__name__ not in GIVEN:
+    if not issubclass(kind, enum.Enum) and not GIVEN.fullmatch(kind.__name__):
         entry["call"] = _signature(kind)
     methods, attributes = _members(where, kind)
     fields = _fields(kind)
