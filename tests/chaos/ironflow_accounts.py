@@ -61,7 +61,7 @@ async def run_ironflow(directory: Path, settings: Settings, say: Say, *, is_long
                 first = await scene.customers.mark("first")
                 faults = partial(run_faults, cluster, scene.customers, settings, rounds, say)
                 await _load(scene, faults, is_long=is_long)
-                lines = await _judge_runs(scene, rounds, first, is_strict=is_long)
+                lines = await _judge_runs(scene, rounds, first)
                 lines += await _judge_tallies(scene)
                 scene.processes.check_alive()
             await wait_until_level(cluster)
@@ -119,6 +119,9 @@ async def _load(scene: _Scene, faults: Callable, *, is_long: bool) -> None:
         writing = [start(tally.write(writer)) for tally in tallies for writer in _WRITERS]
         start(customers.keep_ordering(group, *((30, 1.0) if is_long else (12, 1.5))))
         await asyncio.sleep(_CALM_S if is_long else 0)
+        # Later, most bodies are near some fault, which would excuse their repetition.
+        await customers.order(customers.new_key())
+        judge.judge_without_faults(scene.ledger.read())
         await asyncio.gather(*(_kill_in_a_saga(scene, group, mode) for mode in judge.MODES))
         troubles = (processes.keep_killing, processes.keep_pausing) if is_long else ()
         troubling = [start(each()) for each in troubles]
@@ -157,7 +160,7 @@ async def _kill_in_a_saga(scene: _Scene, group: asyncio.TaskGroup, mode: str) ->
     scene.processes.kill(hung.process, hung.at)
 
 
-async def _judge_runs(scene: _Scene, rounds: Rounds, first: int, *, is_strict: bool) -> list[str]:
+async def _judge_runs(scene: _Scene, rounds: Rounds, first: int) -> list[str]:
     customers, orders = scene.customers, scene.customers.orders
 
     async def has_posts() -> bool:
@@ -172,7 +175,7 @@ async def _judge_runs(scene: _Scene, rounds: Rounds, first: int, *, is_strict: b
     judge.judge_ends(orders, runs, messages)
     compared, late = judge.judge_outputs(ledger, runs), judge.judge_completed(ledger, faults)
     undone = judge.judge_compensations(ledger, runs)
-    repeats = judge.judge_repeats(ledger, runs, faults, is_strict=is_strict)
+    repeats = judge.judge_repeats(ledger, runs, faults)
     kinds = Counter(line.kind for line in ledger)
     if not repeats or not all(kinds[each] for each in ("job", "stored", "saw", "passed")):
         raise TooLittle(f"no body ran again, or the ledger lacks a kind of line: {kinds}")

@@ -103,7 +103,9 @@ def test_only_a_fault_explains_a_repeated_body(kind, ledger, runs):
     for faults in ([], [Span("kill", "c", 1, 2)], [Span("kill", CLUSTER, 20, 30)]):
         with pytest.raises(Violation, match="no fault explains"):
             judge.judge_repeats(ledger, runs, faults)
-    assert judge.judge_repeats(ledger, runs, [], is_strict=False) == {(kind, "no fault"): 1}
+    judge.judge_without_faults(ledger[:-1])
+    with pytest.raises(Violation, match="no fault explains"):
+        judge.judge_without_faults(ledger)
 
 
 def test_a_stored_output_is_that_of_a_body():

@@ -146,11 +146,11 @@ def _cause(faults: Sequence[Span], start: Line, body: Line) -> str:
 
 
 def judge_repeats(
-    ledger: Sequence[Line], runs: Sequence[Run], faults: Sequence[Span], *, is_strict: bool = True
+    ledger: Sequence[Line], runs: Sequence[Run], faults: Sequence[Span]
 ) -> Counter[tuple[str, str]]:
     """One body of each step has counted, and a fault explains each other one.
 
-    Returns the others by kind and fault. Without `is_strict` it counts unexplained ones too.
+    Returns the others by kind and fault.
     """
     final = {run.id: dict(run.steps) for run in runs}
     starts = {line.execution: line for line in ledger if line.kind == "start"}
@@ -167,10 +167,17 @@ def judge_repeats(
         # Compensations have no output that tells them apart.
         del causes[max(reversed(fitting), key=lambda line: causes[line] == UNEXPLAINED)]
         for line, cause in causes.items():
-            if is_strict and cause == UNEXPLAINED:
+            if cause == UNEXPLAINED:
                 raise Violation(f"no fault explains that this body did not count: {line}")
             repeats["compensations" if step.startswith(UNDO) else "steps", cause] += 1
     return repeats
+
+
+def judge_without_faults(ledger: Sequence[Line]) -> None:
+    """Before the first fault no body runs twice."""
+    bodies = Counter((line.run, line.step) for line in ledger if line.kind == "body")
+    if repeated := [body for body, count in bodies.items() if count > 1]:
+        raise Violation(f"no fault explains that these bodies ran again: {repeated}")
 
 
 def judge_compensations(ledger: Sequence[Line], runs: Sequence[Run]) -> int:
