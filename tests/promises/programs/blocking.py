@@ -7,7 +7,7 @@ from flo import ConflictError, PutOptions
 from flo.sync import FloClient
 
 with (
-    FloClient(sys.argv[1], namespace="blocking", timeout_ms=60_000) as client,
+    FloClient(sys.argv[1], namespace="blocking") as client,
     ThreadPoolExecutor(4) as pool,
 ):
     counted = pool.map(lambda _: client.kv.incr("n").value, range(40))

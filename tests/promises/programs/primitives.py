@@ -156,7 +156,7 @@ def ask_for_a_death() -> None:
 
 
 async def main() -> None:
-    async with FloClient(sys.argv[1], namespace="primitives", timeout_ms=60_000) as client:
+    async with FloClient(sys.argv[1], namespace="primitives") as client:
         for part in (keys, transactions, queues, streams, while_a_node_dies):
             await part(client)
 

@@ -25,7 +25,7 @@ class Runner:
     def __init__(self, endpoints: str) -> None:
         # Of its own, so that it is the first to use its queues.
         self.endpoints, self.namespace = endpoints, f"list-{uuid4().hex}"
-        self._options = ("--host", endpoints, "--format", "json", "--timeout", "30000")
+        self._options = ("--host", endpoints, "--format", "json")
         self.entries: dict[str, Entry] = {}
 
     def __call__(
@@ -144,7 +144,7 @@ def _groups(run: Runner) -> None:
 
 async def _status(endpoints: str) -> Json:
     """The status document of one node."""
-    async with flo.FloClient(endpoints, timeout_ms=30_000) as client:
+    async with flo.FloClient(endpoints) as client:
         return await client.cluster_status()
 
 

@@ -6,8 +6,8 @@ import enum
 import inspect
 import re
 import sys
-import textwrap
 from collections.abc import Iterator
+from functools import cache
 from importlib import import_module
 from typing import TypeAlias
 
@@ -167,9 +167,16 @@ def _members(where: str, kind: type) -> tuple[dict[str, Entry], set[str]]:
     return methods, attributes
 
 
+@cache
+def _classes(module) -> dict[str, ast.ClassDef]:
+    """`inspect.getsource` would parse the module again for each class."""
+    nodes = ast.walk(ast.parse(inspect.getsource(module)))
+    return {node.name: node for node in nodes if isinstance(node, ast.ClassDef)}
+
+
 def _set_by(kind: type) -> Iterator[str]:
     """Attributes that its methods set."""
-    for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(kind)))):
+    for node in ast.walk(_classes(inspect.getmodule(kind))[kind.__name__]):
         match node:
             case ast.Attribute(value=ast.Name(id="self"), attr=name, ctx=ast.Store()):
                 yield name
