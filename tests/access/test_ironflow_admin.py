@@ -35,7 +35,7 @@ def deeds(closed, key):
     return [each[2:4] + each[5:8] for each in found if each.who == name_of(key)]
 
 
-def test_the_life_of_a_key(closed):
+def test_the_sdk_manages_api_keys(closed):
     boss, name, env = closed.key("admin"), fresh(), fresh()
     admin = sdk(closed, boss)
     made = admin.api_keys_create({"name": name, "env_id": f"env_{env}", "expires_in": "720h"})
@@ -83,7 +83,7 @@ def test_a_key_gets_the_answer_to_its_own_rotation_and_deletion(closed):
 
 
 @inline
-def test_roles_and_the_spelling_of_javascript(closed):
+def test_a_key_gets_the_strongest_of_its_roles_given_in_camel_case(closed):
     with closed.http(ROOT_KEY) as client:
         for roles, right in (
             (["viewer"], "role_viewer"),

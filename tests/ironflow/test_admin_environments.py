@@ -27,7 +27,7 @@ def names(client, **query):
     return [each["name"] for each in client.environments_list(**query)]
 
 
-def test_the_life_of_a_project(client, env):
+def test_a_project_is_created_renamed_and_deleted_once_empty(client, env):
     made = client.projects_create({"name": env, "description": "Läden"})
     assert made.keys() == {"id", "name", "description", "org_id", "created_at", "updated_at"}
     assert made in client.projects_list()
@@ -47,7 +47,7 @@ def test_the_life_of_a_project(client, env):
     refused(412, "default", client.projects_delete, "proj_default")
 
 
-def test_the_life_of_an_environment(client, http, rpc, env):
+def test_an_environment_is_created_changed_and_deleted(client, http, rpc, env):
     project = client.projects_create({"name": env})["id"]
     assert env not in names(client)
     made = http.post("/api/v1/environments", json={"name": env, "projectId": project}).json()

@@ -69,7 +69,7 @@ def test_a_key_has_its_bytes_and_revisions_rise_over_the_bucket(client, http):
 
 
 @pytest.mark.parametrize("settings", [{}, {"history": 2, "max_bytes": 1000}])
-def test_conditions(client, settings):
+def test_a_write_whose_condition_fails_gets_412(client, settings):
     client.kv_buckets({"name": "b", **settings})
     with refused(412, "does not exist"):
         put(client, "k", 0, if_match="*")
@@ -161,7 +161,7 @@ def test_a_key_expires_after_its_last_write_and_frees_its_bytes(client, http):
     until_sync(lambda: http.put(f"{BUCKETS}/b/keys/n", content=b"123456789").status_code == 200)
 
 
-def test_limits_of_values_and_bytes(client):
+def test_a_bucket_enforces_its_size_limits(client):
     client.kv_buckets({"name": "b", "max_value_size": 4, "max_bytes": 10})
     with refused(413, "5 bytes: at most 4"):
         put(client, "a", 12345)

@@ -27,7 +27,7 @@ def test_a_document_is_set_patched_listed_and_deleted(client):
     assert client.config_get("app")["data"] == {"n": 2}
 
 
-def test_conditions(client):
+def test_a_write_whose_condition_fails_gets_412(client):
     old = str(client.config_create("app", {}, if_none_match="*")["revision"])
     new = str(client.config_patch("app", {"a": 1}, if_match=old)["revision"])
     with refused(412):

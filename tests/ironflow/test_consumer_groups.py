@@ -145,7 +145,7 @@ def test_members_that_create_a_group_at_once_share_its_events(rpc, url, endpoint
     until_sync(lambda: get(rpc).member_count == 0)
 
 
-def test_ack_nak_and_term(rpc, anywhere):
+def test_a_nak_redelivers_and_ack_and_term_do_not(rpc, anywhere):
     create(rpc, max_inflight=1, max_redeliveries=1, **MANUAL)
     fill(rpc, 5)
     with join(rpc) as events:
@@ -169,7 +169,7 @@ def test_ack_nak_and_term(rpc, anywhere):
         assert seen(next(events)) == (4, 2)
 
 
-def test_acks_of_a_subscription_without_a_group(rpc, anywhere, monkeypatch):
+def test_a_nak_redelivers_without_a_group(rpc, anywhere, monkeypatch):
     monkeypatch.setattr(groups, "WAIT_MS_DEFAULT", LONG_MS)
     fill(rpc, 2)
     with subscribe(rpc, "topic:a", replay=2, ack_mode=v1.AckMode.MANUAL) as events:
@@ -247,7 +247,7 @@ def test_an_import_brings_a_group_with_its_position(rpc, endpoint, env, tmp_path
             assert seen(next(events))[0] == 1
 
 
-async def test_a_stream_that_goes_both_ways(rpc, url, env, monkeypatch):
+async def test_a_bidirectional_stream_carries_events_and_acks(rpc, url, env, monkeypatch):
     create(rpc, max_inflight=1, **MANUAL)
     fill(rpc, 2)
     monkeypatch.setattr(streams, "HEARTBEAT_S", 0.05)

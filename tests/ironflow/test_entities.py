@@ -62,7 +62,7 @@ def test_an_append_is_read_back_whole(rpc, env):
     }
 
 
-def test_an_unknown_stream_and_that_of_another_environment(rpc, http):
+def test_a_stream_of_another_environment_is_not_found(rpc, http):
     fill(rpc, 1)
     http.headers["X-Ironflow-Environment-ID"] += "-other"
     for method in ("GetStreamInfo", "GetEntityHistory", "DeleteStream", "CreateSnapshot"):
@@ -71,7 +71,7 @@ def test_an_unknown_stream_and_that_of_another_environment(rpc, http):
     assert http.get("/api/v1/streams").json()["streams"] == []
 
 
-def test_the_expected_version(rpc, http):
+def test_an_append_at_another_version_is_a_conflict(rpc, http):
     for version in range(2):
         rpc.streams.append_event(appending(expected_version=version))
     with pytest.raises(IronflowError, match=r"version conflict.* at version 2, not 0.* -1"):
@@ -113,7 +113,7 @@ async def test_one_writer_wins_each_version(sdk, rpc):
     assert versions(rpc) == list(range(1, 18))
 
 
-def test_reads_in_both_directions(rpc):
+def test_a_stream_is_read_forwards_and_backwards(rpc):
     fill(rpc, 5)
     assert versions(rpc) == versions(rpc, from_version=1) == [1, 2, 3, 4, 5]
     assert versions(rpc, from_version=2, limit=2, direction="forward") == [2, 3]
@@ -186,7 +186,7 @@ def test_a_job_knows_its_entity_and_a_run_those_that_it_appends_to(rpc, http):
     assert http.get("/api/v1/runs/none/streams").status_code == 404
 
 
-def test_the_history_flat_and_in_pages(rpc, http):
+def test_the_history_is_read_whole_or_in_pages(rpc, http):
     fill(rpc, 3, "a/ü")
     flat = http.get(f"/api/v1/streams/{quote('a/ü', safe='')}/history").json()["events"]
     assert [(each["eventName"], each["data"], each["version"]) for each in flat] == [
@@ -228,7 +228,7 @@ def test_the_newest_snapshot_at_or_below_a_version(rpc, http):
     streams(http, "GetSnapshot", 404, entity_id="o1", before_version=1)
 
 
-def test_the_listing(rpc, http):
+def test_entities_are_listed_by_type_search_and_page(rpc, http):
     def listed(**fields):
         found = rpc.streams.list_streams(v1.ListStreamsRequest(**fields))
         return [each.entity_id for each in found.streams], found.total_count

@@ -144,7 +144,7 @@ async def test_a_retry_keeps_the_completed_steps(sdk):
     ]
 
 
-def test_pauses_between_attempts():
+def test_pauses_between_attempts_grow_up_to_their_limit():
     retry = {"initial_delay_ms": 1000, "backoff_factor": 3.0, "max_delay_ms": 20_000}
     pauses = [pause_ms(retry, attempt, None) for attempt in (1, 2, 3, 4, 5000)]
     assert pauses == [1000, 3000, 9000, 20_000, 20_000]

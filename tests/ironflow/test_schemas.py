@@ -58,7 +58,7 @@ def test_the_sdk_keeps_versions(rpc):
         get("ord")
 
 
-def test_the_routes_of_javascript(http, env):
+def test_rest_routes_register_read_upcast_and_delete_schemas(http, env):
     with ThreadPoolExecutor(3) as pool:
         answers = list(pool.map(lambda _: posted(http, ORDER, event_name="a/b"), range(3)))
     assert sorted(each.status_code for each in answers) == [200, 200, 201]

@@ -118,7 +118,7 @@ async def test_branches_have_their_own_steps_and_sleeps(sdk):
 
 
 @pytest.mark.parametrize(("on_error", "last"), [("fail_fast", 1), ("collect", 2)])
-async def test_a_failing_branch(sdk, on_error, last):
+async def test_on_error_decides_what_follows_a_failed_branch(sdk, on_error, last):
     ran = []
 
     def work(number):

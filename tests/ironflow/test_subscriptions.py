@@ -135,7 +135,7 @@ def test_appends_have_topics_of_their_entity(line, http, rpc):
     }
 
 
-def test_system_topics(line, http):
+def test_system_topics_announce_functions_secrets_and_runs(line, http):
     line.subscribe("system.function.f.>")
     call(http, "RegisterFunction", id="f", triggers=[{"event": "go"}], preferredMode="pull")
     assert line.next()["topic"] == "system.function.f.registered"
@@ -178,7 +178,7 @@ async def test_a_partition_that_is_down_joins_in_later(flo, endpoint, env, monke
             pass
 
 
-def test_manual_acks_without_a_group(line, rpc, monkeypatch):
+def test_manual_acks_limit_and_repeat_deliveries_without_a_group(line, rpc, monkeypatch):
     monkeypatch.setattr(groups, "WAIT_MS_DEFAULT", 1000 * TIMEOUT_S)
     monkeypatch.setattr(groups, "INFLIGHT_DEFAULT", 3)
     for n in range(5):

@@ -350,7 +350,7 @@ def test_random_headers_and_bodies_never_verify_or_raise():
         assert " " not in scheme.type_of(post)
 
 
-async def test_a_webhook_of_the_sdks_handler(url, endpoint, env):
+async def test_the_sdks_handler_verifies_and_emits_webhooks(url, endpoint, env):
     async def verify(post):
         if post.headers.get("x-sig") != in_hex(post.body.decode()):
             raise ValueError("not signed")

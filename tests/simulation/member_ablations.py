@@ -27,7 +27,7 @@ def _bold_steering(patch: pytest.MonkeyPatch) -> None:
 
 
 def own_term_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
-    """Rule 1."""
+    """A leader changes members before an entry of its term is committed."""
 
     def may(self: Any) -> bool:
         return self.accepts_proposals and self._core.commit_index >= self.members.current.entry
@@ -36,7 +36,7 @@ def own_term_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
 
 
 def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
-    """Rule 2."""
+    """A change begins before the last configuration is committed."""
 
     def may(self: Any) -> bool:
         return self.accepts_proposals and self._core.commit_index >= self._core.noop_index
@@ -46,7 +46,7 @@ def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
 
 
 def voters_change_at_once(patch: pytest.MonkeyPatch) -> None:
-    """Rule 3: all steps that are possible now become one."""
+    """All steps that are possible now become one."""
 
     def all_steps(current: Any, *arguments: Any, **options: Any) -> steps.Step:
         for _ in range(9):
