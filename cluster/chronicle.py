@@ -27,7 +27,7 @@ logger = logging.getLogger("flo.node")
 _LOOK_EVERY_S = 1.0
 _PARTITIONS_PER_LOOK = 64
 """With many partitions it looks less often."""
-_LASTS_S: dict[Severity, float] = {"critical": 3.0, "warning": 10.0}
+_LASTS_S: dict[Severity, float] = {"critical": 3.0, "warning": 10.0, "advisory": 10.0}
 """How long something must be wrong before it is said: an election, or a restart, is over by
 then."""
 _LASTING = frozenset(row.code for row in TABLE if row.is_lasting)

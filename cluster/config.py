@@ -53,7 +53,8 @@ class NodeConfig:
     replication: replicas of each partition; 3, or the number of nodes if less.
     secret: what all nodes of the cluster share; without it only local peers are accepted.
     encryption_key: what encrypts the secrets of functions, in place of `secret`; the same on all
-        nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt.
+        nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt. Here and in
+        `secret`, lines that begin with # are comments.
     access: with "required", clients need a key from the start; with "optional", once the first
         one is created.
     is_open: the network is private, so it is no finding that clients need no key.

@@ -159,8 +159,8 @@ class _Asking:
 
     async def _ask(self, address: Address) -> Welcome | str:
         """The answer, or why there is none yet. Raises StartError."""
-        visit = Visit(self._identity, self._secret, self._question)
         hang_ups, self._hang_ups[address] = self._hang_ups[address], 0
+        visit = Visit(self._identity, self._secret, self._question, hang_ups)
         try:
             await visit.ask(address)
         except (OSError, UnicodeError) as error:

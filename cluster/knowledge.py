@@ -226,6 +226,10 @@ class Vitals(NamedTuple):
     """Partitions that the plan gives it, while it gets no further with their copies."""
     copy_problem: str = ""
     """Why."""
+    legacy_secret: bool = False
+    """Whether releases up to 0.12.0 take another secret from its secret file."""
+    legacy_key: bool = False
+    """Whether they take another key from the file of its encryption key."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""

@@ -1,10 +1,11 @@
 """Presents the client's API key on each new connection, before anything else is sent."""
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from flo._connection import TcpConnector
 from flo._endpoints import Endpoint
-from flo._keys import ROOT_PREFIX
+from flo._keys import ROOT_PREFIX, RootKey
 from flo._transport import Channel, Connector, Lost, LostCallback, Reply
 from flo.exceptions import ValidationError
 from flo.wire.access_messages import KEY_BYTES_MAX, Auth
@@ -32,12 +33,19 @@ class KeyConnector:
 
     def __init__(self, connector: Connector, key: str) -> None:
         self._connector = connector
-        self._auth = Auth(key.encode())
+        keys = [key, *key.legacy] if isinstance(key, RootKey) else [key]
+        self._auths = [Auth(each.encode()) for each in keys]
 
     async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
+        for auth in self._auths[:-1]:
+            with suppress(WrongKeyError, NotYetError):
+                return await self._connect(endpoint, on_lost, auth)
+        return await self._connect(endpoint, on_lost, self._auths[-1])
+
+    async def _connect(self, endpoint: Endpoint, on_lost: LostCallback, auth: Auth) -> Channel:
         channel = await self._connector.connect(endpoint, on_lost)
         try:
-            _check(await channel.send(self._auth, CallContext(deadline_ms=_AUTH_MS)))
+            _check(await channel.send(auth, CallContext(deadline_ms=_AUTH_MS)))
         except BaseException:
             channel.close("its key was not accepted")
             raise
@@ -58,8 +66,8 @@ def connector_of(
 
 def checked_key(key: object) -> str | None:
     """The key without surrounding white space. Raises ValidationError, which never shows it."""
-    if key is None:
-        return None
+    if key is None or isinstance(key, RootKey):
+        return key
     if not isinstance(key, str):
         raise ValidationError(f"key: give the API key as a str, not as {type(key).__name__}")
     key = key.strip()

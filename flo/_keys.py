@@ -5,12 +5,12 @@ import hmac
 import os
 import re
 from base64 import b32encode
-from codecs import BOM_UTF8
+
+from flo._key_files import offered_secrets
 
 KEY_PREFIX = "flo_"
 ROOT_PREFIX = "flo_root_"
 """Begins a key that is derived from a cluster's secret."""
-SECRET_LENGTH_MIN = 32
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _FORM = re.compile(r"flo_(root_)?[a-z2-7]{52}")
@@ -36,17 +36,18 @@ def digest_of(key: bytes) -> bytes:
     return hashlib.sha256(key).digest()
 
 
-def secret_lines(content: bytes) -> list[bytes]:
-    """The secrets in a secret file: the first is used, and all are accepted.
+class RootKey(str):
+    """The key of a secret file. A client presents `legacy` to a node that refuses it."""
 
-    A file with a line that must be no secret by itself is one secret, its lines joined: a short
-    line, as base64 wraps it, a comment, or the frame of a PEM file.
-    """
-    stripped = (line.removeprefix(BOM_UTF8).strip() for line in content.splitlines())
-    lines = [line for line in stripped if line]
-    if any(len(line) < SECRET_LENGTH_MIN or line.startswith((b"#", b"-----")) for line in lines):
-        lines = [b"".join(lines)]
-    return lines if lines and len(lines[0]) >= SECRET_LENGTH_MIN else [content]
+    __slots__ = ("legacy",)
+    legacy: list[str]
+
+
+def root_key_of_file(content: bytes) -> RootKey:
+    first, *others = map(root_key, offered_secrets(content))
+    key = RootKey(first)
+    key.legacy = others
+    return key
 
 
 def name_problem(name: str) -> str | None:

@@ -1,8 +1,11 @@
 """The keys with which a node encrypts the secrets of functions.
 
-The *current* key is derived from the first line of `encryption_key`, else from that of the
-cluster's secret, else it is a fixed one. The other lines only open. A sealed value names its key,
-and is never encrypted anew.
+The *current* key is derived from the first key of `encryption_key`, else from the cluster's first
+secret, else it is a fixed one. The other lines, comments included, only open. A sealed value names
+its key, and is never encrypted anew.
+
+Releases up to 0.12.0 cannot derive the current key from a secret file with comments, or from a file
+in UTF-16. They get it wrapped with a key that they do derive, and whose text includes the secret.
 
 Releases before 0.8.0 derive their key from the whole secret file. While the cluster may have such
 nodes, that key stays the current one, unless the file has changed since the last start.
@@ -23,9 +26,8 @@ from typing import cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from cluster.peers.secret import key_lines
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
-from flo._keys import secret_lines
+from flo._key_files import accepted_secrets, key_lines, legacy_key_lines, legacy_secret_lines
 
 FILE = "keyring.json"
 
@@ -48,17 +50,28 @@ def _bound(head: bytes, namespace: bytes, name: bytes) -> bytes:
     return head + len(namespace).to_bytes(2) + namespace + name
 
 
+def _legacy_key(secret: bytes, encryption_key: bytes) -> bytes:
+    """A key that releases up to 0.12.0 know, and that nobody can derive without the current one."""
+    if not encryption_key:
+        return _derived(legacy_secret_lines(secret)[0])
+    key, lines = key_lines(encryption_key)[0], legacy_key_lines(encryption_key)
+    in_utf_16 = (line for line in lines if b"\0" in line and key in line.replace(b"\0", b""))
+    return _derived(next(in_utf_16, key))
+
+
 _DEVELOPMENT = _derived(b"")
 
 
 class Keyring:
     def __init__(self, secret: bytes | None = None, encryption_key: bytes | None = None) -> None:
-        lines = key_lines(encryption_key or b"")
+        lines = key_lines(encryption_key or b"") + legacy_key_lines(encryption_key or b"")
         given = [_derived(line) for line in lines]
         # A byte order mark counts as a part of the first line, and stays when lines are swapped.
         bare = [line.removeprefix(BOM_UTF8) for line in lines]
         given += [_derived(mark + line) for line in bare for mark in (b"", BOM_UTF8)]
-        of_cluster = [_derived(each) for each in (*secret_lines(secret), secret)] if secret else []
+        of_cluster = (
+            [_derived(each) for each in (*accepted_secrets(secret), secret)] if secret else []
+        )
         keys = [*given, *of_cluster, _DEVELOPMENT]
         self._first = keys[0]
         self._of_whole_file = of_cluster[-1] if of_cluster and not given else self._first
@@ -69,6 +82,9 @@ class Keyring:
         self._path: Path | None = None
         self.retired: list[bytes] = []
         """Empty while the current key is the fixed one, which would give them away."""
+        legacy = _legacy_key(secret or b"", encryption_key or b"")
+        self.for_legacy_nodes = None if legacy == self._first else _wrap(self._first, legacy)
+        """The current key as `wrap` gives it, until it is stored: that must precede a seal."""
 
     @property
     def _current(self) -> bytes:
@@ -98,9 +114,7 @@ class Keyring:
         _write(self._path, self._to_keep)
 
     def seal(self, namespace: bytes, name: bytes, value: bytes) -> bytes:
-        key = self._current
-        head, nonce = _head_of(key), os.urandom(_NONCE_BYTES)
-        return head + nonce + AESGCM(key).encrypt(nonce, value, _bound(head, namespace, name))
+        return _seal(self._current, namespace, name, value)
 
     def lacks_key_of(self, sealed: bytes) -> bool:
         return _is_whole(sealed) and sealed[:_HEAD_BYTES] not in self._keys
@@ -118,8 +132,7 @@ class Keyring:
 
     def wrap(self, key: bytes) -> tuple[bytes, bytes]:
         """A name for this pair of keys, and the wrapped key."""
-        name = b"/".join(_head_of(each)[1:].hex().encode() for each in (key, self._current))
-        return name, self.seal(_NO_NAMESPACE, b"", key)
+        return _wrap(key, self._current)
 
     def learn(self, wrapped: Iterable[bytes]) -> None:
         """Adds the keys that the known ones lead to, in memory."""
@@ -133,6 +146,16 @@ class Keyring:
                 if key is not None and len(key) == len(self._current):
                     self._keys[_head_of(key)] = key
                     heads.append(_head_of(key))
+
+
+def _seal(key: bytes, namespace: bytes, name: bytes, value: bytes) -> bytes:
+    head, nonce = _head_of(key), os.urandom(_NONCE_BYTES)
+    return head + nonce + AESGCM(key).encrypt(nonce, value, _bound(head, namespace, name))
+
+
+def _wrap(key: bytes, outer: bytes) -> tuple[bytes, bytes]:
+    name = b"/".join(_head_of(each)[1:].hex().encode() for each in (key, outer))
+    return name, _seal(outer, _NO_NAMESPACE, b"", key)
 
 
 def _is_whole(sealed: bytes) -> bool:

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from cluster.findings.rows import Trouble
+from cluster.findings.rows import Trouble, listed
 from cluster.knowledge import Known
 
 ENDING_DAYS = 14
@@ -40,6 +40,33 @@ def keys_in_clear(known: Known) -> list[Trouble]:
         for each in known.nodes
         if each.vitals.keys_in_clear
     ]
+
+
+def key_file_comment(known: Known) -> list[Trouble]:
+    found: list[Trouble] = []
+    if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_key]):
+        sentence = (
+            f"the --encryption-key-file of {listed('node', nodes)} begins with a comment, or is in"
+            " UTF-16: releases up to 0.12.0 have encrypted secrets with its first line as it is"
+        )
+        advice = (
+            "keep the line unchanged until all nodes are upgraded and those secrets are set again"
+            " (`flo secret set`), with new values if the line can be guessed; then move it below"
+            " the key, or convert the file to UTF-8"
+        )
+        found.append(Trouble(sentence, advice, nodes))
+    if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_secret]):
+        sentence = (
+            f"the --secret-file of {listed('node', nodes)} has a comment, or is in UTF-16: for"
+            " releases up to 0.12.0 that is a part of the secret"
+        )
+        advice = (
+            "keep each line unchanged until all nodes are upgraded and the secrets of functions"
+            " from before are set again (`flo secret set`); then remove the comments, or convert"
+            " the file to UTF-8"
+        )
+        found.append(Trouble(sentence, advice, nodes))
+    return found
 
 
 def keys_behind(known: Known) -> list[Trouble]:

@@ -5,8 +5,9 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from cluster.knowledge import Known, Partition
 
-Severity: TypeAlias = Literal["critical", "warning"]
-"""`critical`: some requests fail now. `warning`: none does, but somebody should look."""
+Severity: TypeAlias = Literal["critical", "warning", "advisory"]
+"""`critical`: some requests fail now. `warning`: none does, but somebody should look.
+`advisory`: worth knowing, and the cluster counts as healthy."""
 
 RESTORE = "make a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup"
 _RUN = 3
@@ -24,6 +25,10 @@ class Finding(NamedTuple):
     """What helps: a command where there is one."""
     nodes: tuple[int, ...] = ()
     partitions: tuple[int, ...] = ()
+
+    @property
+    def is_problem(self) -> bool:
+        return self.severity != "advisory"
 
 
 class Trouble(NamedTuple):

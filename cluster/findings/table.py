@@ -6,6 +6,7 @@ from cluster.findings.access import (
     ENDING_DAYS,
     ended,
     ending,
+    key_file_comment,
     keys_behind,
     keys_in_clear,
     learns_keys,
@@ -265,6 +266,14 @@ TABLE: tuple[Row, ...] = (
         "a node cannot use the changed files of its certificate",
         unusable,
         "correct the file that the finding names, before the node is restarted",
+        is_lasting=True,
+    ),
+    Row(
+        "key_file_comment",
+        "advisory",
+        "a node's key or secret file has a comment that earlier releases took for key material",
+        key_file_comment,
+        "keep the line unchanged until all nodes are upgraded and the secrets are set again",
         is_lasting=True,
     ),
 )

@@ -9,7 +9,8 @@ from cluster.clock import SystemClock
 from cluster.gate import refusals
 from cluster.gate.callers import Caller, Origin
 from cluster.gate.grants import ANYBODY, NOBODY, OWN, ROOT, Grant, KeyTable
-from flo._keys import digest_of, root_key, secret_lines
+from flo._key_files import accepted_secrets
+from flo._keys import digest_of, root_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -44,7 +45,7 @@ class Gate:
         clock: Clock | None = None,
     ) -> None:
         self.is_required = is_required
-        lines = secret_lines(secret) if secret else []
+        lines = accepted_secrets(secret) if secret else []
         self.roots = {digest_of(root_key(line).encode()) for line in lines}
         """The digests of the keys that follow from the secret."""
         self._networks = networks

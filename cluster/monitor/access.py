@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from cluster.control.topology import CONTROL
 from cluster.knowledge import CONTROL_LED, CONTROL_UNLED
+from cluster.peers.secret import has_legacy_key, has_legacy_secret
 from cluster.upkeep.compaction import INSTALLING
 
 if TYPE_CHECKING:
@@ -19,6 +20,8 @@ class AccessWatch:
     def __init__(self, sources: "Sources") -> None:
         self._sources = sources
         self._everybody = every_address(sources.config.trusted_networks)
+        self._legacy_secret = has_legacy_secret(sources.config.secret)
+        self._legacy_key = has_legacy_key(sources.config.encryption_key)
 
     def look(self, vitals: "Vitals") -> "Vitals":
         sources, config = self._sources, self._sources.config
@@ -34,6 +37,8 @@ class AccessWatch:
             open_address=address,
             open_network=network if address else "",
             keys_in_clear=config.access == "required" and config.tls is None,
+            legacy_secret=self._legacy_secret,
+            legacy_key=self._legacy_key,
         )
         certificates = sources.certificates
         if certificates is None:

@@ -51,7 +51,9 @@ class Guest:
 class Visit:
     """The asking side. After `ask`, `link` tells why there is no answer."""
 
-    def __init__(self, identity: Identity, secret: bytes | None, question: Message) -> None:
+    def __init__(
+        self, identity: Identity, secret: bytes | None, question: Message, rejections: int = 0
+    ) -> None:
         self.answer: Message | None = None
         self._question = question
         self._is_open = False
@@ -62,6 +64,7 @@ class Visit:
             nonce=secrets.token_bytes(NONCE_BYTES),
             verify=_accept,
             certificate=Certificate(),
+            rejections=rejections,
         )
         self.link = Link(handshake, self, self._hear, _LIMITS, expected_id=GUEST)
 

@@ -34,7 +34,7 @@ from cluster.peers.identity import (
     with_supplement,
 )
 from cluster.peers.tls import Tls, TlsError
-from flo._keys import secret_lines
+from flo._key_files import accepted_secrets, offered_secrets
 
 HANDSHAKE_VERSION = 1
 NONCE_BYTES = 32
@@ -97,10 +97,10 @@ class Handshake:
         self.refused_by_peer: Refused | None = None
         self.tls: Tls | None = None
         self._role = role
-        lines = secret_lines(secret)
+        lines, offered = accepted_secrets(secret), offered_secrets(secret)
         # Releases before 0.8.0 take the whole file for one secret.
         self._accepted = lines if secret in lines else [secret, *lines]
-        self._secret = lines[0]
+        self._secret = offered[rejections % len(offered)]
         self._rejections = rejections
         self._verify = verify
         self._certificate = certificate

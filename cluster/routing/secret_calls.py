@@ -45,8 +45,8 @@ class SecretCalls:
 
     def seal(self, asked: Ask, done: DoneCallback) -> None:
         self.wrap_retired()
-        body = cast(SecretSeal, asked.body)
-        done(SecretBytes(self._keyring.seal(body.namespace, body.name, body.value)))
+        script = self._seal(cast(SecretSeal, asked.body))
+        Performance(self._relay, asked, self._timeout_s, done).begin(script)
 
     def open(self, asked: Ask, done: DoneCallback) -> None:
         self.wrap_retired()
@@ -64,6 +64,13 @@ class SecretCalls:
             self._is_wrapping = True
             nobody = Ask(Ping(), None, Asker())
             Performance(self._relay, nobody, self._timeout_s, self._wrapped).begin(self._wrap())
+
+    def _seal(self, body: SecretSeal) -> Script[Answer]:
+        unstored = self._keyring.for_legacy_nodes
+        if unstored is not None:
+            yield from self._store(*unstored)
+            self._keyring.for_legacy_nodes = None
+        return SecretBytes(self._keyring.seal(body.namespace, body.name, body.value))
 
     def _open(self, body: SecretOpen) -> Script[Answer]:
         keyring = self._keyring
@@ -94,10 +101,12 @@ class SecretCalls:
 
     def _wrap(self) -> Script[Answer]:
         for key in self._keyring.retired:
-            name, wrapped = self._keyring.wrap(key)
-            writes = (SystemChange(_WRAPPED + name, wrapped),)
-            yield from ask(SystemCommit(ENGINE, self._slot, (), writes))
+            yield from self._store(*self._keyring.wrap(key))
         return Done()
+
+    def _store(self, name: bytes, wrapped: bytes) -> Script[None]:
+        writes = (SystemChange(_WRAPPED + name, wrapped),)
+        yield from ask(SystemCommit(ENGINE, self._slot, (), writes))
 
     def _wrapped(self, answer: Answer) -> None:
         self._is_wrapping = False

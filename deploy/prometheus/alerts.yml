@@ -254,6 +254,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
+      - alert: FloKeyFileComment
+        expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node's key or secret file has a comment that earlier releases took for key material"
+          description: "Run `flo doctor`. To do: keep the line unchanged until all nodes are upgraded and the secrets are set again."
       - alert: FloNodeNotScraped
         expr: up{job=~"flo.*"} == 0
         for: 2m

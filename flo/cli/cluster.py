@@ -25,6 +25,7 @@ _COLOURS = {
     "unreachable": "red",
     "critical": "red",
     "warning": "yellow",
+    "advisory": "cyan",
     "leader": "green",
 }
 
@@ -128,7 +129,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
         "plan": best.get("plan"),
         "upgrade": overview.pending_upgrade(views),
         "last_backup": overview.newest_cut(views).last_backup(),
-        "problems": [each.sentence for each in found],
+        "problems": [each.sentence for each in found if each.is_problem],
         "findings": [each._asdict() for each in found],
     }
 
@@ -169,7 +170,7 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
         expected = f"one is expected every {span(every_ms)}" if every_ms else "no other is expected"
         echo("", f"last backup: {moment(newest.last_cut_ms)}; {expected}")
     if found:
-        echo("", "problems:")
+        echo("", "problems:" if any(each.is_problem for each in found) else "advisories:")
     for each in found:
         echo_unescaped(f"  {click.style(escaped(each.sentence), fg=_COLOURS[each.severity])}")
         echo(f"    {each.advice}")

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 
 from flo._access import checked_key
 from flo._endpoints import asks_for_tls, parse_endpoints
-from flo._keys import ROOT_PREFIX, SECRET_LENGTH_MIN, looks_like_key, root_key, secret_lines
+from flo._key_files import FILE_BYTES_MAX, SECRET_LENGTH_MIN, read_lines
+from flo._keys import ROOT_PREFIX, looks_like_key, root_key_of_file
 from flo._reaching import own_addresses
 from flo.cli.config import Configuration
 from flo.cli.config_client import KEY_ENVIRONMENT
@@ -18,9 +19,6 @@ if TYPE_CHECKING:
 
 KEY_FLAG, KEY_FILE_FLAG, SECRET_FLAG = "--key", "--key-file", "--secret-file"
 SECRET_ENVIRONMENT = "FLO_SECRET_FILE"
-_FILE_BYTES_MAX = 4096
-_UTF_16 = (b"\xff\xfe", b"\xfe\xff")
-"""Its byte order marks; Windows PowerShell redirects output in this encoding."""
 _STAYS_HERE = (
     "the cluster's secret is not sent to another machine without TLS, and {host} is not this one:"
     " run the command on a node's machine with its address, or give --tls or an API key"
@@ -89,9 +87,7 @@ def credentials_of(
     if not named and environment.get(KEY_ENVIRONMENT):
         return Credentials(_checked(environment[KEY_ENVIRONMENT], KEY_ENVIRONMENT), tls)
     if key_file is not None:
-        content = _read(str(key_file), source)
-        text = content.decode("utf-16" if content.startswith(_UTF_16) else "utf-8-sig", "replace")
-        return Credentials(_checked(text, f"{source}: {key_file}"), tls)
+        return Credentials(_key_in_file(str(key_file), source), tls)
     if not environment.get(SECRET_ENVIRONMENT):
         return Credentials(None, tls)
     try:
@@ -109,7 +105,22 @@ def key_of_secret_file(path: str, source: str) -> str:
         raise ConfigurationError(
             f"{path} is no cluster's secret: it has fewer than {SECRET_LENGTH_MIN} bytes [{source}]"
         )
-    return root_key(secret_lines(secret)[0])
+    return root_key_of_file(secret)
+
+
+def _key_in_file(path: str, source: str) -> str | None:
+    keys, comments = read_lines(_read(path, source))
+    if len(keys) > 1:
+        raise ConfigurationError(
+            f"{path} has {len(keys)} lines that are no comments: keep the one with the API key, and"
+            f" begin the others with # [{source}]"
+        )
+    text = b" ".join(keys or comments).decode(errors="replace")
+    if not keys and " " in text:
+        raise ConfigurationError(
+            f"{path} has only comments: put the API key on a line of its own [{source}]"
+        )
+    return _checked(text, f"{source}: {path}")
 
 
 def _secret_key(path: str, source: str, host: str, tls: TlsFiles | None) -> str:
@@ -148,11 +159,11 @@ def _checked(key: str, source: str) -> str | None:
 def _read(path: str, source: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            content = file.read(_FILE_BYTES_MAX + 1)
+            content = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         # A key in the place of its file must not get into a log.
         shown = "the file" if looks_like_key(path) else path
         raise ConfigurationError(f"cannot read {shown}: {error.strerror} [{source}]") from None
-    if len(content.strip()) > _FILE_BYTES_MAX:
-        raise ConfigurationError(f"{path} is longer than {_FILE_BYTES_MAX} bytes [{source}]")
+    if len(content.strip()) > FILE_BYTES_MAX:
+        raise ConfigurationError(f"{path} is longer than {FILE_BYTES_MAX} bytes [{source}]")
     return content

@@ -20,7 +20,7 @@ from flo.exceptions import FloError
 if TYPE_CHECKING:
     from cluster.findings import Finding
 
-_COLOURS = {"critical": "red", "warning": "yellow"}
+_COLOURS = {"critical": "red", "warning": "yellow", "advisory": "cyan"}
 _NO_ANSWER = """\
 No node answered at {host}, so nothing is known of the cluster.
   - Name several nodes, since any one is enough: --host HOST:PORT,HOST:PORT,HOST:PORT
@@ -40,6 +40,7 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
     are no findings: notes tell of them.
 
     The exit code is 0 without a finding, 1 with one, and 3 if no node answered or took the key.
+    Advisory findings change neither the exit code nor "healthy".
 
     \b
     JSON: {"cluster_id", "healthy",
@@ -60,12 +61,12 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
         views = await overview.ask_all(client, timeout_ms=timeout_ms, hosts=settings.host)
         answered.append(views)
         found = overview.find(views, overview.partitions(views))
-        found.sort(key=lambda each: each.severity != "critical")
+        found.sort(key=lambda each: (each.severity != "critical", not each.is_problem))
         if settings.output_format == "json":
             output.print_json(_document(views, found))
         else:
             _print(views, found)
-        return EXIT_NO if found else EXIT_OK
+        return EXIT_NO if any(each.is_problem for each in found) else EXIT_OK
 
     def advise(error: FloError) -> None:
         is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
@@ -83,7 +84,7 @@ def _node_ids(views: Views) -> list[int]:
 def _document(views: Views, found: "list[Finding]") -> Object:
     return {
         "cluster_id": views.first.get("cluster_id"),
-        "healthy": not found,
+        "healthy": not any(each.is_problem for each in found),
         "nodes": [
             {
                 "id": node,

@@ -214,7 +214,7 @@ KEY = new_key()
         ("kv get a --key-file missing", "cannot read missing"),
         ("kv get a --key-file KEY", "cannot read the file"),
         ("kv get a --key-file long", "longer than 4096"),
-        ("kv get a --key-file secret", "white space"),
+        ("kv get a --key-file secret", "2 lines"),
         ("kv get a --secret-file short", "no cluster's secret"),
         ("kv get a --tls-ca key", "no PEM certificate"),
         ("kv get a --tls-ca missing", "No such file"),

@@ -23,6 +23,7 @@ from tests.access.certificates import Authority, write
 from tests.access.kit import ROOT_KEY, Nodes, running
 from tests.access.tls_kit import plain_address, served
 from tests.integration.monitor.watched import Scrape, SetClock
+from tests.support.key_files import COMMENT, KEY
 from tests.support.prerequisites import require, require_program
 from tests.support.waiting import until
 
@@ -69,7 +70,9 @@ async def findings(nodes, codes, *options):
     command = [*options, "doctor", "--json"]
     ran = await asyncio.to_thread(CliRunner().invoke, main, command, env={"FLO_KEY": ROOT_KEY})
     found = json.loads(ran.stdout)["findings"]
-    assert ([each["code"] for each in found], ran.exit_code) == (codes, int(bool(codes)))
+    is_healthy = codes in ([], ["key_file_comment"])
+    assert ([each["code"] for each in found], ran.exit_code) == (codes, int(not is_healthy))
+    assert json.loads(ran.stdout)["healthy"] is is_healthy
     return " ".join(f"{each['sentence']}. {each['advice']}" for each in found)
 
 
@@ -79,6 +82,20 @@ def test_loopback_is_told_from_other_addresses():
     require(not tried.returncode, "a network namespace")
     ran = subprocess.run([*alone, sys.executable, "-c", LISTENS], capture_output=True, text=True)
     assert ran.stdout.split() == ["'0.0.0.0:'", "''"], ran.stderr
+
+
+async def test_key_file_comment(tmp_path):
+    async with running(tmp_path, encryption_key=COMMENT + b"\n" + KEY) as nodes:
+        said = await findings(nodes, ["key_file_comment"])
+        assert all(each in said for each in ("keep the line unchanged", "secrets are set again"))
+        assert "Ansible" not in said
+        for command in (["doctor"], ["cluster", "status"]):
+            command += ["--host", nodes.endpoint()]
+            ran = await asyncio.to_thread(CliRunner().invoke, main, command)
+            assert (ran.exit_code, "keep the line unchanged" in ran.stdout) == (0, True)
+        await nodes.stop(1)
+        await nodes.start(1, encryption_key=KEY + b"\n" + COMMENT)
+        await findings(nodes, [])
 
 
 async def test_open_to_network(tmp_path):

@@ -17,7 +17,7 @@ from cluster.control.keyring import Keyring, _derived
 from cluster.peers.identity import RefusalCode
 from cluster.peers.secret import load_secret
 from flo import FloClient
-from flo._keys import secret_lines
+from flo._key_files import secret_lines
 from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
 from tests.access.kit import PATIENCE_S, has_new_votes, running
 from tests.support.waiting import until
@@ -33,7 +33,7 @@ PEM = b"-----BEGIN OPENSSH PRIVATE KEY-----\n" + A + b"\n-----END OPENSSH PRIVAT
         (A, [A]),
         (BOM_UTF8 + A + b"\r\n\r\n " + B + b"\r\n", [A, B]),
         (A + b"\r\nwrapped==", [A + b"wrapped=="]),
-        (b"#" + B + b"\n" + A, [b"#" + B + A]),
+        (b"#" + B + b"\n" + A, [A]),
         (PEM, [PEM.replace(b"\n", b"")]),
         (b" \n", [b" \n"]),
     ],

@@ -77,7 +77,7 @@ function Namespaces({ route, access }) {
 }
 
 function Health({ cluster: { data, error, late } }) {
-  const findings = data?.findings ?? [];
+  const findings = (data?.findings ?? []).filter(({ severity }) => severity !== "advisory");
   let [tone, text] = ["good", "Healthy"];
   if (error || late) [tone, text] = ["critical", "No answer"];
   else if (!data) [tone, text] = ["", "Connecting"];

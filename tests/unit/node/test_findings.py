@@ -249,6 +249,8 @@ CASES = [
         "certificate_unusable",
         "node 3 keeps the former files of [tls]: a.key is junk",
     ),
+    (_nodes(vitals=Vitals(legacy_key=True)), "key_file_comment", "the --encryption-key-file of"),
+    (_nodes(vitals=Vitals(legacy_secret=True)), "key_file_comment", "the --secret-file of node 3"),
     (
         _backups((5, 3611, 10), (5, 3611, 10), (0, 0, 0)),
         "backup_late",
@@ -274,7 +276,9 @@ def test_a_condition_is_found(known: Known, code: str, sentence: str) -> None:
 def test_every_row_has_a_case_and_a_place_in_the_manual() -> None:
     assert {row.code for row in TABLE} == {code for _, code, _ in CASES}
     manual = Path("docs/monitoring.md").read_text()
-    rows = re.findall(r"^\| `(\w+)` \| (critical|warning) \| (.+?) \|", manual, re.MULTILINE)
+    rows = re.findall(
+        r"^\| `(\w+)` \| (critical|warning|advisory) \| (.+?) \|", manual, re.MULTILINE
+    )
     assert sorted(rows) == sorted((row.code, row.severity, row.condition) for row in TABLE)
 
 

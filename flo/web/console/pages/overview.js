@@ -91,17 +91,18 @@ function Findings({ status }) {
   const { findings = [], nodes, partition_count: partitions } = status;
   const moving = status.plan?.moving.filter(({ partition }) => partition < partitions).length;
   const worstFirst = (a, b) => (b.severity === "critical") - (a.severity === "critical");
+  const toneOf = (severity) => (severity === "advisory" ? "warning" : severity);
   return html`<ul class="findings" aria-label="Findings">
     ${findings.toSorted(worstFirst).map(
       ({ code, severity, sentence, advice }) =>
-        html`<li class="alert ${severity}">
-          <${Icon} name=${severity} />
+        html`<li class="alert ${toneOf(severity)}">
+          <${Icon} name=${toneOf(severity)} />
           <div>
             <span class="unseen">${severity}: </span>
             <strong><${Sentence} text=${sentence} /></strong>
             <p><${Sentence} text=${advice} /></p>
           </div>
-          <${Badge} tone=${severity}>${code}<//>
+          <${Badge} tone=${toneOf(severity)}>${code}<//>
         </li>`,
     )}
     ${
