@@ -27,6 +27,11 @@ PARTITIONS_MAX = 1024
 """Maximum number of groups in a write-ahead log. Their LMDB maps share the address space."""
 
 
+class _Default(int):
+    """A number that the caller has left out."""
+
+
+_PARTITIONS = _Default(8)
 _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
@@ -49,7 +54,8 @@ class NodeConfig:
     join: peer addresses of nodes of a running cluster, "a:9500,b:9500": a node with an empty
         `data_dir` joins it. From then on the directory tells id, partitions and replication.
     zone: the place of this node, such as a rack; replicas are kept in different zones.
-    partition_count: fixed when the cluster is founded.
+    partition_count: fixed when the cluster is founded. If it is left out, an existing `data_dir`
+        tells it, and likewise `replication`.
     replication: replicas of each partition; 3, or the number of nodes if less.
     secret: what all nodes of the cluster share; without it only local peers are accepted.
     encryption_key: what encrypts the secrets of functions, in place of `secret`; the same on all
@@ -107,6 +113,8 @@ class NodeConfig:
     http: HttpConfig
     join: tuple[Address, ...]
     zone: str
+    _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
+    """`partition_count` and `replication`; None for one that was left out."""
 
     def __init__(
         self,
@@ -116,7 +124,7 @@ class NodeConfig:
         listen: Address | str = "127.0.0.1:9000",
         peer_listen: Address | str | None = None,
         members: tuple[Member, ...] | str = (),
-        partition_count: int = 8,
+        partition_count: int = _PARTITIONS,
         replication: int | None = None,
         secret: bytes | str | None = None,
         encryption_key: bytes | str | None = None,
@@ -146,8 +154,7 @@ class NodeConfig:
             "data_dir": Path(data_dir),
             "listen": listen,
             "zone": zone_of(zone),
-            "partition_count": partition_count,
-            "replication": _replication(replication, place.members),
+            **_founding(partition_count, replication, len(place.members)),
             "secret": secret.encode() if isinstance(secret, str) else secret,
             "encryption_key": checked_key(encryption_key),
             "access": access,
@@ -295,8 +302,13 @@ def _on_this_machine(address: Address) -> Address:
     return address._replace(host="::1" if ":" in address.host else "127.0.0.1")
 
 
-def _replication(given: int | None, members: tuple[Member, ...]) -> int:
-    return min(_REPLICATION, len(members)) if given is None else given
+def _founding(partition_count: int, replication: int | None, nodes: int) -> dict[str, object]:
+    is_default = partition_count is _PARTITIONS
+    return {
+        "partition_count": int(_PARTITIONS) if is_default else partition_count,
+        "replication": min(_REPLICATION, nodes) if replication is None else replication,
+        "_given": (None if is_default else partition_count, replication),
+    }
 
 
 def _databases(given: object) -> tuple[tuple[int, str], ...]:

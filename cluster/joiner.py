@@ -3,15 +3,16 @@
 import asyncio
 import logging
 import os
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Final
 
 from cluster.addresses import Address, Member, is_every_interface, is_this_machine, parse_address
 from cluster.config import NodeConfig
 from cluster.control.data_directory import DataDirectory
-from cluster.control.directory_files import NewDirectory, is_founded, read_standing
-from cluster.control.founding import FoundingParameters
+from cluster.control.directory_files import NewDirectory, is_founded, read_founding, read_standing
+from cluster.control.founding import DEFAULT_PARTITION_COUNT, FoundingParameters
 from cluster.control.joining import REFUSED, WELCOME, Applicant, Welcome, welcome_of
+from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
 from cluster.levels import MEMBERS, NEWEST, release_of
 from cluster.listening import listen, stop_listening
@@ -58,10 +59,11 @@ def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
             " same command again"
         )
     own, founds = settled(config)
+    partition_count, replication = config._given
     parameters = FoundingParameters(
         members=config.members,
-        replication=config.replication,
-        partition_count=config.partition_count,
+        replication=replication,
+        partition_count=partition_count,
         secret_fingerprint=secret_fingerprint(config.secret),
     )
     directory = DataDirectory(config.data_dir, own.node_id, parameters if founds else None)
@@ -85,7 +87,7 @@ def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:
     is_alone = len(config.members) == 1
     has_joined = node_id not in founding.zones or (is_alone and not standing.is_founder)
     if not config.join and not has_joined:
-        return config.with_place(config.own, config.partition_count, replication), True
+        return config.with_place(config.own, founding.partition_count, replication), True
     own = config.own
     # 1 is also the default of a node alone.
     if own.node_id == GUEST or (own.node_id == 1 and is_alone and not config.join):
@@ -95,6 +97,18 @@ def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:
         host = parse_address(record.address).host
         own = Member(own.node_id, own.address._replace(host=host), own.zone)
     return config.with_place(own, founding.partition_count, replication), False
+
+
+def founding_options(config: NodeConfig) -> dict[str, int]:
+    """The options that a founder needs once its directory is emptied, and no longer tells them."""
+    options: dict[str, int] = {}
+    with suppress(DataDirectoryError):
+        founding = read_founding(config.data_dir)
+        if founding and founding.partition_count != DEFAULT_PARTITION_COUNT:
+            options["--partitions"] = founding.partition_count
+        if founding and founding.replication != effective_replication(None, len(founding.zones)):
+            options["--replication"] = founding.replication
+    return options
 
 
 def _check_settings(config: NodeConfig) -> None:

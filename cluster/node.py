@@ -27,7 +27,7 @@ from cluster.engine.duties import Duties
 from cluster.engine.site import Site
 from cluster.engine.supervisor import EngineState, Running, Supervisor
 from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, StartError
-from cluster.joiner import join, settled
+from cluster.joiner import founding_options, join, settled
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sources import Sources
 from cluster.others import others_of
@@ -91,10 +91,14 @@ class NodeCore:
         try:
             self._data = NodeData(self.config)
         except DataDamagedError as error:
-            advice = RepairAdvice(settled(self.config)[0], self._command, others_of)
+            advice = RepairAdvice(
+                settled(self.config)[0], self._command, others_of, founding_options(self.config)
+            )
             raise StartError(f"{error}.\n{advice.how_to_repair(error.partition)}") from error
         self.config = self._data.config
-        self._advice = RepairAdvice(self.config, self._command, others_of)
+        self._advice = RepairAdvice(
+            self.config, self._command, others_of, founding_options(self.config)
+        )
 
     def _read_certificates(self) -> None:
         if self.config.tls is not None and self.certificates is None:

@@ -49,7 +49,9 @@ class RepairAdvice:
         config: "NodeConfig",
         command: str,
         others_of: "Callable[[NodeConfig], Others | None] | None" = None,
+        founding_options: dict[str, int] | None = None,
     ) -> None:
+        self._founding_options = founding_options or {}
         self._others_of = others_of
         self._config = config
         self._command = command
@@ -97,7 +99,8 @@ class RepairAdvice:
         if not config.join and len(config.members) == 1:
             command += f" --join {shlex.quote(','.join(others.addresses[:_JOIN_MAX]))}"
         elif not config.join:
-            return command
+            options = self._founding_options.items()
+            return command + "".join([f" {name} {n}" for name, n in options if name not in words])
         return command if "--id" in words else f"{command} --id {config.node_id}"
 
     def tell_broken(self, partitions: "Mapping[int, BreakablePartition]") -> None:

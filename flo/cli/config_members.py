@@ -41,7 +41,7 @@ MEMBERS = (
         "partitions",
         Kind.WHOLE,
         8,
-        "Number of partitions; cannot be changed later.",
+        "Number of partitions of a new cluster; an existing data directory keeps its own.",
         flag="--partitions",
         metavar="N",
         most=PARTITIONS_MAX,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 import click
 
 from flo._stopping import StopSignals
-from flo.cli.config import Configuration, load, settings_of, unknown_variables
+from flo.cli.config import DEFAULT, Configuration, load, settings_of, unknown_variables
 from flo.cli.config_errors import ConfigurationError
 from flo.cli.config_print import to_toml
 from flo.cli.config_setting import Value
@@ -164,6 +164,8 @@ def _parameters(chosen: Configuration, table: str) -> dict[str, Value]:
     values.pop("secret_file", None)
     values.pop("encryption_key_file", None)
     values.pop("log_format", None)
+    if table == "node" and chosen["node.partitions"].source == DEFAULT:
+        del values["partition_count"]  # The data directory may have another.
     return {name: value for name, value in values.items() if value is not None}
 
 
@@ -187,7 +189,24 @@ def _effective(chosen: Configuration, config: "NodeConfig") -> dict[str, Value |
                 for each in config.members
             )
         found[row.place] = value if isinstance(value, int | float | None) else str(value)
-    return found
+    return found | _stored(chosen, config)
+
+
+def _stored(chosen: Configuration, config: "NodeConfig") -> dict[str, Value | None]:
+    """The settings that were left out, and that an existing data directory tells."""
+    from cluster.control.data_directory import read_founding
+    from cluster.storage.sealed_files import DataDirectoryError
+
+    try:
+        founding = read_founding(config.data_dir)
+    except (DataDirectoryError, OSError):
+        return {}
+    if founding is None:
+        return {}
+    stored = {"node.partitions": founding.partition_count}
+    if founding.replication <= len(config.members):
+        stored["node.replication"] = founding.replication
+    return {place: value for place, value in stored.items() if chosen[place].source == DEFAULT}
 
 
 def _secret(chosen: Configuration, place: str, what: str) -> bytes | None:
