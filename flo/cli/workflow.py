@@ -54,6 +54,11 @@ def workflow_group() -> None:
 def _read(path: str) -> tuple[bytes, Heading]:
     argument, file = (STDIN, None) if path == STDIN else (None, Path(path))
     source = value_of(argument, file, is_parsed=True)
+    if b"cron" in source:
+        from flo.engine.workflows import definition
+
+        # For its warnings, which the node only logs. Mistakes come with the node's answer.
+        definition.check(source)
     try:
         return source, heading_of(source)
     except ValidationError as error:

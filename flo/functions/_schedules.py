@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from flo._checks import within
+from flo._cron_lines import plain_rules, warn_of_long_steps
 from flo._durations import amount_of
 from flo.argument_types import Duration
 from flo.exceptions import ConflictError, NotFoundError, ValidationError
@@ -151,6 +152,15 @@ def check_schedule(schedule: Schedule) -> None:
             )
 
 
+def cron_schedule(lines: str, timezone: str | None = None) -> Schedule:
+    """The schedule of cron lines as a user gives them. Raises ValidationError."""
+    rules, zone = plain_rules(lines, timezone)
+    schedule = Schedule(cron=rules, timezone=zone)
+    check_schedule(schedule)
+    warn_of_long_steps(rules)
+    return schedule
+
+
 def schedule_of(every: Duration, timezone: str | None = None) -> Schedule:
     """The schedule of a cron rule, or of a duration of at least a second."""
     zone = "UTC" if timezone is None else timezone
@@ -158,8 +168,8 @@ def schedule_of(every: Duration, timezone: str | None = None) -> Schedule:
         raise ValidationError(f"timezone of {zone!r}: give a name, such as 'Europe/Berlin'")
     if amount_of(every) is not None and not isinstance(every, bool):
         schedule = Schedule(interval_ms=span_ms("every", every, 1000), timezone=zone)
-    elif isinstance(every, str) and (len(every.split()) > 2 or every.startswith("@")):
-        schedule = Schedule(cron=every, timezone=zone)
+    elif isinstance(every, str) and (len(every.split()) > 2 or "@" in every):
+        return cron_schedule(every, timezone)
     else:
         raise ValidationError(
             f"every of {every!r:.80}: give a duration such as '5m', or a cron rule such as"

@@ -11,20 +11,12 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
+from flo._cron_lines import ALIASES
 from flo.exceptions import ValidationError
 
 RULE_LENGTH_MAX = 255
 RULES_MAX = 8
 
-_ALIASES = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
 _ALLOWED = {
     "minute": "0 to 59",
     "hour": "0 to 23",
@@ -133,13 +125,15 @@ class Rule:
 def _checked(rule: str) -> str:
     if len(rule) > RULE_LENGTH_MAX:
         raise ValidationError(f"cron rule of {len(rule)} characters: at most {RULE_LENGTH_MAX}")
-    plain = _ALIASES.get(rule.strip().lower(), rule)
+    plain = ALIASES.get(rule.strip().lower(), rule)
     count = len(plain.split())
     if count != 5:
         raise ValidationError(
             f"cron rule {rule!r}: give five fields (minute, hour, day of month, month, day of"
-            f" week), such as '0 9 * * 1-5', or one of {', '.join(_ALIASES)}"
+            f" week), such as '0 9 * * 1-5', or one of {', '.join(ALIASES)}"
             + ("; there is no field for seconds, use an interval" if count == 6 else "")
+            + ("; leave out a year or a command" if count > 5 else "")
+            + ("; in place of @every, use an interval" if "@every" in rule else "")
         )
     try:
         CronSim(plain, _EPOCH)
@@ -147,7 +141,7 @@ def _checked(rule: str) -> str:
         field = str(error).removeprefix("Bad ")
         raise ValidationError(
             f"cron rule {rule!r} has a bad {field}: give {_ALLOWED.get(field, 'a number')};"
-            " also *, a list (1,3), a rising range (1-5) or a step (*/2)"
+            " also *, a list (1,3), a range (1-5) or a step (*/2)"
         ) from None
     return plain
 

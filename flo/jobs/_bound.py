@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar, cast, overload
 from flo.argument_types import Duration
 from flo.functions._arguments import name_of
 from flo.jobs._calling import blocking, call, resolved
-from flo.jobs._cron import next_run
+from flo.jobs._cron import flowli_rule, next_run
 from flo.jobs._drivers import Driver, KeyDriver
 from flo.jobs._errors import (
     FlowliSchedulingError,
@@ -102,6 +102,7 @@ class BoundJob(Generic[In, Out]):
         Raises FlowliSchedulingError.
         """
         driver, now = self._driver_for("schedule"), now_ms()
+        cron = flowli_rule(cron)
         due = next_run(cron, now)
         if key is not None:
             with refusing(FlowliSchedulingError):

@@ -9,6 +9,7 @@ from time import monotonic
 from weakref import WeakKeyDictionary
 
 from flo._checks import within
+from flo._cron_lines import plain_rules
 from flo.engine import expressions
 from flo.engine.filters import VARIABLES
 from flo.engine.ironflow.calls import Message, invalid
@@ -19,7 +20,7 @@ from flo.functions._endpoints import Endpoint, check_url
 from flo.functions._event_records import event_name
 from flo.functions._events import Trigger
 from flo.functions._gateway import Gateway
-from flo.functions._schedules import Schedule, check_name, check_schedule
+from flo.functions._schedules import Schedule, check_name, check_schedule, cron_schedule
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.run_messages import FunctionInfo, FunctionList
 from flo.wire.run_rules import CancelOn, Rules, Settings
@@ -106,6 +107,18 @@ def _checked_retry(retry: Message) -> Message:
     return retry
 
 
+def _make_plain(cron_triggers: list[Message]) -> None:
+    """A trigger has no field for a zone, so that stays in front of its rule."""
+    zones: set[str] = set()
+    for each in cron_triggers:
+        schedule = cron_schedule(each["cron"])
+        zone = schedule.timezone
+        each["cron"] = schedule.cron if zone == "UTC" else f"TZ={zone} {schedule.cron}"
+        zones.add(zone)
+    if len(zones) > 1:
+        raise invalid("the cron triggers of a function have one timezone: give each the same TZ=")
+
+
 def _check_triggers(definition: Message) -> None:
     triggers = definition.get("triggers", ())
     within("the number of triggers", len(triggers), 0, TRIGGERS_MAX)
@@ -120,6 +133,7 @@ def _check_triggers(definition: Message) -> None:
             expressions.check(each["expression"], VARIABLES)
     if len({each.get("event") for each in triggers if "cron" in each}) > 1:
         raise invalid("the cron triggers of a function must name one event: use several functions")
+    _make_plain([each for each in triggers if "cron" in each])
     if schedule := schedule_of(definition):
         check_name(definition["id"].encode())
         check_schedule(schedule)
@@ -212,7 +226,8 @@ def schedule_of(definition: Message) -> Schedule | None:
     if not given or not is_active(definition):
         return None
     head = {"name": given[0].get("event", "ironflow/cron"), "source": "cron"}
-    return Schedule(";".join([each["cron"] for each in given]), input=input_of(head, {}))
+    rules, zone = plain_rules(";".join([each["cron"] for each in given]))
+    return Schedule(rules, timezone=zone, input=input_of(head, {}))
 
 
 def endpoint_of(definition: Message) -> Endpoint | None:

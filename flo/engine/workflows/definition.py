@@ -25,7 +25,7 @@ from flo.engine.workflows.program import (
 )
 from flo.engine.workflows.templates import Templates
 from flo.exceptions import ValidationError
-from flo.functions._schedules import Schedule, check_schedule
+from flo.functions._schedules import Schedule, check_schedule, cron_schedule
 from flo.functions._triggers import BATCH_SIZE_MAX
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, NAMESPACE_BYTES_MAX
 from flo.wire.run_terms import NAME_BYTES_MAX, WAITS_MAX
@@ -226,11 +226,11 @@ class _Definition:
         if ("cron" in fields) == ("interval" in fields):
             fields.tell("interval", "a schedule needs exactly one of 'cron' and 'interval'")
         cron, interval_ms = fields.name("cron", most=1024), fields.ms("interval", 0, 1)
-        timezone, given = fields.name("timezone") or "UTC", fields.node("input")
+        named_zone, given = fields.name("timezone") or None, fields.node("input")
+        timezone = named_zone or "UTC"
         data = "{}" if given is None else self._templates.constant(given)
         # Each part is checked beside harmless others, so that its mistake gets its own line.
         parts = {
-            "cron": Schedule(cron=cron) if cron else None,
             "interval": Schedule(interval_ms=interval_ms) if interval_ms else None,
             "timezone": Schedule("" if interval_ms else _DAILY, interval_ms and 1000, timezone),
             "input": Schedule(cron=_DAILY, input=data.encode()),
@@ -241,6 +241,13 @@ class _Definition:
                     check_schedule(part)
             except ValidationError as error:
                 fields.tell(key, str(error))
+                named_zone = None if key == "timezone" else named_zone
+        try:
+            if cron:
+                schedule = cron_schedule(cron, named_zone)
+                cron, timezone = schedule.cron, schedule.timezone
+        except ValidationError as error:
+            fields.tell("cron", str(error))
         return {
             "cron": cron,
             "interval_ms": interval_ms,

@@ -272,7 +272,7 @@ MISTAKES = {
         "too deeply": lambda: bound()[0].enqueue(nested(5000)),
     },
     "SCHEDULING": {
-        "five fields": lambda: bound(input=int)[0].schedule("@daily", ""),
+        "five fields": lambda: bound(input=int)[0].schedule("@reboot", ""),
         "'due' is reserved": lambda: bound()[0].schedule(CRON, key="due"),
     },
     "DRIVER": {
