@@ -8,6 +8,7 @@ from typing import cast
 from flo._export_fields import (
     U64_MAX,
     Choice,
+    Deliveries,
     Digest,
     Document,
     Field,
@@ -27,7 +28,6 @@ from flo._export_runs import (
 )
 from flo.wire.export_messages import (
     ELEMENT_KINDS,
-    IMPORT_DELIVERIES_MAX,
     PLACE_FIELDS,
     POSITION,
     Kind,
@@ -63,7 +63,7 @@ _VALUE, _PAYLOAD = Text("value", _VALUE_BYTES_MAX), Text("payload", _VALUE_BYTES
 _MEMBER = Text("member", _VALUE_BYTES_MAX)
 
 _EXPIRES = Number("expires_at_ms", without=0, most=TTL_MS_MAX)
-_DELIVERIES = Number("delivery_count", most=IMPORT_DELIVERIES_MAX)
+_DELIVERIES = Deliveries("delivery_count")
 
 _NAMES: dict[Kind, str] = {
     Kind.VERSION: "version",
@@ -125,7 +125,7 @@ _FIELDS: dict[Kind, tuple[Field, ...]] = {
         Number("ack_timeout_ms", most=LEASE_MS_MAX),
         Number("max_deliver", most=GROUP_DELIVERIES_MAX),
         Number("max_standbys", most=GROUP_STANDBYS_MAX),
-        *(Number("slots", least=1, most=0xFFFF), Id("cursor")),
+        *(Number("slots", least=1, most=0xFFFF), Id("cursor", is_cursor=True)),
         *(Number("lease_until_ms", without=0), Text("holder", GROUP_NAME_BYTES_MAX, optional=True)),
     ),
     Kind.CONSUMER: (
@@ -151,7 +151,7 @@ _PAUSES = (
     Number("longest_pause_ms", without=Retries().max_ms, most=_U32_MAX),
 )
 _IS_COUNTER = Number("is_counter", without=0, most=1)
-_EXCUSED = Number("excused_count", without=0, most=IMPORT_DELIVERIES_MAX)
+_EXCUSED = Deliveries("excused_count", without=0)
 _MORE_FIELDS: dict[Kind, tuple[Field, ...]] = {
     Kind.VERSION: (_IS_COUNTER,),
     Kind.KEY: (_IS_COUNTER,),

@@ -12,8 +12,9 @@ import sys
 from collections.abc import Sequence
 from typing import Protocol, cast
 
-from flo.wire.export_messages import IMPORT_NUMBER_MAX, SCORE
+from flo.wire.export_messages import IMPORT_DELIVERIES_MAX, IMPORT_NUMBER_MAX, SCORE
 from flo.wire.export_messages import Field as Value
+from flo.wire.limits import U32_MAX
 
 U64_MAX = (1 << 64) - 1
 
@@ -159,6 +160,17 @@ class Number:
         return given
 
 
+class Deliveries(Number):
+    """A count of deliveries. `XCLAIM` can set it to the most that an import takes, and later
+    deliveries add to that; such a count is lowered again."""
+
+    def __init__(self, name: str, *, without: int = -1) -> None:
+        super().__init__(name, most=U32_MAX, without=without)
+
+    def read(self, document: Document) -> int:
+        return min(super().read(document) or 0, IMPORT_DELIVERIES_MAX)
+
+
 class Score:
     """A floating-point number; the infinities are strings, since JSON has none."""
 
@@ -198,10 +210,12 @@ class Choice:
 
 
 class Id:
-    """A record id."""
+    """A record id. A cursor may lie beyond every id that a record can have; it is then lowered to
+    the highest such id, which skips the same records."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, *, is_cursor: bool = False) -> None:
         self._name = name
+        self._ms_max = U64_MAX if is_cursor else IMPORT_NUMBER_MAX
 
     @property
     def names(self) -> Sequence[str]:
@@ -217,8 +231,8 @@ class Id:
             parts = given.split("-")
             if len(parts) == 2 and all(part.isascii() and part.isdigit() for part in parts):
                 ms, sequence = int(parts[0][:21]), int(parts[1][:21])
-                if ms <= IMPORT_NUMBER_MAX and sequence <= U64_MAX:
-                    return ms, sequence
+                if ms <= self._ms_max and sequence <= U64_MAX:
+                    return min((ms, sequence), (IMPORT_NUMBER_MAX, U64_MAX))
         raise Malformed(f"{self._name!r} must be an id such as 1700000000000-0")
 
 
@@ -266,8 +280,8 @@ def _from_base64(header: tuple[bytes, bytes]) -> tuple[bytes, bytes]:
 
 
 def _header(pair: object) -> tuple[bytes, bytes]:
-    if isinstance(pair, list) and len(cast("list[object]", pair)) == 2:
-        name, text = cast("list[object]", pair)
+    if isinstance(pair, list | tuple) and len(cast("Sequence[object]", pair)) == 2:
+        name, text = cast("Sequence[object]", pair)
         if isinstance(name, str) and isinstance(text, str):
             try:
                 return name.encode(), text.encode()

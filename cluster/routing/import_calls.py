@@ -8,7 +8,7 @@ from cluster.gate import refusals
 from cluster.primitives.table import is_command
 from cluster.primitives.transfer.layouts import IMPORT_TYPES, first_fields, import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
-from flo.wire.engine_terms import home_of
+from flo.wire.engine_terms import TOPICS, home_of
 from flo.wire.errors import ProtocolError
 from flo.wire.export import unpack_rows
 from flo.wire.export_messages import (
@@ -23,10 +23,15 @@ from flo.wire.export_messages import (
     needs_types,
 )
 from flo.wire.export_runs import needs_engine
-from flo.wire.limits import check_key, check_length, check_namespace
+from flo.wire.limits import (
+    VALUE_BYTES_MAX_DEFAULT,
+    check_key,
+    check_length,
+    check_name,
+    check_namespace,
+)
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
 from flo.wire.run_ids import format_id, slot_of_id
-from flo.wire.stream_fields import check_name
 
 if TYPE_CHECKING:
     from cluster.config import Limits
@@ -112,7 +117,11 @@ def _check_row(row: Row, value_bytes_max: int) -> None:
         refusal = refusals.malformed("the namespace is empty")
     if refusal is not None:
         raise ProtocolError(refusal, closes=False)
+    if kind == Kind.RECORD and stream_home(name) == TOPICS:
+        # Partitions announce runs there, with their outputs, whatever the limit is.
+        value_bytes_max = max(value_bytes_max, VALUE_BYTES_MAX_DEFAULT)
     if kind in _GROUP_KINDS:
+        # Redis clients may give names that are not UTF-8.
         check_name("group", cast(bytes, row[3]))
         consumer = cast(bytes, row[4] if kind == Kind.CONSUMER else row[-1])
         if consumer or kind == Kind.CONSUMER:

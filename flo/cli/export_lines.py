@@ -3,7 +3,7 @@
 import json
 from typing import NamedTuple, cast
 
-from flo._export_fields import Document, Malformed
+from flo._export_fields import Document, Malformed, Text
 from flo._version import __version__
 
 FORMAT = 1
@@ -12,6 +12,10 @@ LINE_BYTES_MAX = 64 << 20
 """Maximum length of a line: every valid one is shorter, whatever a node's settings."""
 
 _encode = json.JSONEncoder(ensure_ascii=False).encode
+_NAMESPACE, *_NAMES = (
+    Text(name, LINE_BYTES_MAX, optional=True)
+    for name in ("namespace", "key", "queue", "stream", "function", "home")
+)
 
 
 class Scope(NamedTuple):
@@ -21,19 +25,24 @@ class Scope(NamedTuple):
     prefix: str = ""
 
     def holds(self, document: Document) -> bool:
-        """Whether an object is in the scope."""
-        if self.namespace not in (None, document.get("namespace")):
+        """Whether an object is in the scope. Raises Malformed."""
+        if self.namespace is not None and _NAMESPACE.read(document) != _bytes_of(self.namespace):
             return False
-        names = (document.get(kind) for kind in ("key", "queue", "stream", "function", "home"))
-        return not self.prefix or any(str(name or "").startswith(self.prefix) for name in names)
+        prefix = _bytes_of(self.prefix)
+        return not prefix or any(name.read(document).startswith(prefix) for name in _NAMES)
 
     def __str__(self) -> str:
         of = "all namespaces" if self.namespace is None else f"namespace {self.namespace!r}"
         return of + (f", names with {self.prefix!r}" if self.prefix else "")
 
 
+def _bytes_of(argument: str) -> bytes:
+    return argument.encode(errors="surrogateescape")
+
+
 def to_line(document: Document) -> bytes:
-    return _encode(document).encode() + b"\n"
+    # A prefix that is not UTF-8 has surrogates, whose backslash escapes are valid JSON.
+    return _encode(document).encode(errors="backslashreplace") + b"\n"
 
 
 def header_line(cluster_id: object, scope: Scope, at_ms: int, *, of_cut: bool = False) -> bytes:

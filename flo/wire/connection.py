@@ -48,6 +48,7 @@ __all__ = [
 REQUEST_BYTES_MAX_DEFAULT: Final = VALUE_BYTES_MAX_DEFAULT + (128 << 10)
 
 _PING: Final = 0x000
+_IMPORT: Final = 0xF006
 # The oldest header has its version at byte 20. Its flags, always 0, are where later ones have it.
 _VERSION_AT: Final = 22
 _V0_VERSION_AT: Final = 20
@@ -98,13 +99,14 @@ class ServerConnection:
     """Decodes requests of both revisions from one connection's bytes.
 
     It never raises, whatever the input, and buffers only the start of one frame: at most
-    `max_frame_bytes` and one read. A longer frame is refused after reading past it, and one that is
-    much longer from its header, which ends the connection.
+    `max_frame_bytes` (for an import, one value more) and one read. A longer frame is refused after
+    reading past it, and one that is much longer from its header, which ends the connection.
     """
 
     __slots__ = (
         "_buffer",
         "_closed",
+        "_import_bytes_max",
         "_ops",
         "_oversized",
         "_payload_bytes_max",
@@ -124,6 +126,8 @@ class ServerConnection:
         self._oversized: Oversized | None = None
         """The frame that is being read past."""
         self._payload_bytes_max = max_frame_bytes - HEADER_BYTES
+        self._import_bytes_max = self._payload_bytes_max + max_value_bytes
+        """An imported row of a hash has a field and a value, and each may have the largest size."""
         self._value_bytes_max = max_value_bytes
 
     @property
@@ -155,9 +159,10 @@ class ServerConnection:
         at = 0
         while size - at >= HEADER_BYTES:
             header: _Header = _unpack_header(joined, at)
-            magic, length, _, crc, _, version, _, _ = header
+            magic, length, _, crc, code, version, _, _ = header
             end = at + HEADER_BYTES + length
-            if magic != MAGIC or not 1 <= version <= 2 or length > self._payload_bytes_max:
+            most = self._import_bytes_max if code == _IMPORT else self._payload_bytes_max
+            if magic != MAGIC or not 1 <= version <= 2 or length > most:
                 if magic == MAGIC and 1 <= version <= 2 and self._may_read_past(length):
                     self._oversized = Oversized(joined[at : at + HEADER_BYTES])
                     return joined[at + HEADER_BYTES :]
