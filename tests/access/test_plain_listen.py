@@ -25,7 +25,7 @@ from flo import FloClient
 async def main():
     for endpoint in sys.argv[1:]:
         for namespace in ("shop", "other"):
-            async with FloClient(endpoint, namespace=namespace, timeout_ms=60_000) as client:
+            async with FloClient(endpoint, namespace=namespace) as client:
                 try:
                     await client.kv.put("a", b"b")
                     print((await client.kv.get("a")).value.decode())
