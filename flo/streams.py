@@ -7,6 +7,7 @@ them, and again if it is not acknowledged in time.
 Every operation may be given `timeout_ms`, else the client's counts. All raise `FloError`.
 """
 
+import builtins
 from collections.abc import AsyncGenerator, Iterable
 from functools import partial
 from typing import cast
@@ -89,7 +90,7 @@ class StreamOperations(GroupOperations):
         options: StreamAppendOptions | None = None,
         *,
         timeout_ms: Duration | None = None,
-    ) -> list[StreamID]:
+    ) -> builtins.list[StreamID]:
         """Appends many records; returns their ids, in the same order.
 
         Up to 1,000 of them, and up to 512 KiB, are appended in one step, all or none; longer lists
@@ -281,10 +282,10 @@ class StreamOperations(GroupOperations):
     async def _append(
         self,
         stream: str,
-        items: list[StreamItem],
+        items: builtins.list[StreamItem],
         options: StreamAppendOptions,
         timeout_ms: Duration | None,
-    ) -> list[StreamID]:
+    ) -> builtins.list[StreamID]:
         namespace, name = self._place(stream, options.namespace)
         key = options.partition_key
         encoded = encode_text(key, "partition_key") if isinstance(key, str) else key

@@ -239,6 +239,8 @@ class _Twin:
         body = "\n".join(lines)
         title = f"The blocking twin of `{self.row.module}.{self.row.name}`."
         header = _HEADER.format(title=title, source=self.row.module.replace(".", "/") + ".py")
+        if "def list(" in body:  # From Python 3.14 on, annotations would see that method.
+            body = re.sub(r"(?<![\w.])list\[", "builtins.list[", body)
         return _formatted(header + self._imports(body) + "\n\n" + body)
 
     def _inherited(self, tree: ast.Module, cls: ast.ClassDef) -> list[Function]:
@@ -360,6 +362,8 @@ class _Twin:
             f"from {row.module} import {row.name} as Async{row.name}",
             "from flo.sync._runner import Runner",
         ]
+        if "builtins." in body:
+            lines.append("import builtins")
         if "copy(self)" in body:
             lines.append("from copy import copy")
         if "TracebackType" in body:

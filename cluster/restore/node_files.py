@@ -1,5 +1,6 @@
 """Reads the data directory of a stopped node, and changes nothing in it."""
 
+import builtins
 import fcntl
 import os
 import re
@@ -132,7 +133,7 @@ class _Unchanged:
     def create(self, name: str) -> File:
         raise FileNotFoundError(2, "it has no log", str((self._folder / name).parent))
 
-    def list(self) -> list[str]:
+    def list(self) -> builtins.list[str]:
         return sorted(os.listdir(self._folder))
 
     def rename(self, old: str, new: str) -> None:

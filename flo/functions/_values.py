@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 from types import FunctionType, SimpleNamespace
 from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
 
+from flo._annotations import annotations_of
 from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._shapes import MismatchError, shape_of
 from flo.wire.run_terms import DATA_BYTES_MAX, TEXT_BYTES_MAX
@@ -121,7 +122,7 @@ def annotation_of(code: Callable[..., object], name: str) -> object:
 
 
 def _resolved(code: Callable[..., object], name: str) -> object:
-    given = getattr(code, "__annotations__", {}).get(name, Any)
+    given = annotations_of(code).get(name, Any)
     if given is None or isinstance(given, type):
         return given
     # The other annotations may have names that only a type checker imports.
@@ -129,8 +130,9 @@ def _resolved(code: Callable[..., object], name: str) -> object:
     try:
         hint = get_type_hints(alone, getattr(inspect.unwrap(code), "__globals__", {}))[name]
     except (NameError, AttributeError, SyntaxError, TypeError) as error:
+        written = getattr(given, "__forward_arg__", given)
         raise ValidationError(
-            f"the annotation {given!r} of {code.__name__} cannot be resolved: {error}. Define or"
+            f"the annotation {written!r} of {code.__name__} cannot be resolved: {error}. Define or"
             " import the type at the top level of the module"
         ) from None
     is_awaited = get_origin(hint) in (abc.Awaitable, abc.Coroutine)

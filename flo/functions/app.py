@@ -7,6 +7,7 @@ from functools import cached_property, partial, update_wrapper
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
+from flo._annotations import signature_of
 from flo._checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
@@ -138,7 +139,7 @@ def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspec
         raise ValidationError(f"{name} is a generator: a function returns one result")
     found = [
         each
-        for each in inspect.signature(code).parameters.values()
+        for each in signature_of(code).parameters.values()
         if each.kind is not each.KEYWORD_ONLY or each.default is each.empty
     ]
     has_context = bool(found) and _is_context(found[0])
@@ -152,7 +153,7 @@ def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspec
 
 
 def _is_context(parameter: inspect.Parameter) -> bool:
-    given = parameter.annotation
+    given = getattr(parameter.annotation, "__forward_arg__", parameter.annotation)
     if given is parameter.empty:
         return parameter.name in ("ctx", "context")
     if isinstance(given, str):

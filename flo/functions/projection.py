@@ -5,6 +5,7 @@ from collections.abc import Callable
 from functools import cached_property, update_wrapper
 from typing import Any, Generic, TypeVar
 
+from flo._annotations import signature_of
 from flo.exceptions import ValidationError
 from flo.functions._values import Codec, annotated
 
@@ -59,7 +60,7 @@ class Projection(Generic[State]):
 
     @cached_property
     def _state(self) -> Codec[State]:
-        return annotated(self._code, next(iter(inspect.signature(self._code).parameters)))
+        return annotated(self._code, next(iter(signature_of(self._code).parameters)))
 
 
 def _check_code(code: Callable[..., object], name: str, initial: object, key: object) -> None:
@@ -73,7 +74,7 @@ def _check_code(code: Callable[..., object], name: str, initial: object, key: ob
         )
     if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
         raise ValidationError(f"{name} is a generator: a projection handles one event in a call")
-    signature = inspect.signature(code)
+    signature = signature_of(code)
     try:
         signature.bind(*[None] * (1 if initial is None else 2))
     except TypeError:

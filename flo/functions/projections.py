@@ -1,6 +1,7 @@
 """Reads, pauses and rebuilds projections."""
 
 import asyncio
+import builtins
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 from typing import Any, overload
@@ -92,7 +93,7 @@ class ProjectionOperations:
         core = Projections(self._gateway)
         return await _info(core, await core.get(_name_of(projection)))
 
-    async def list(self) -> list[ProjectionInfo]:
+    async def list(self) -> builtins.list[ProjectionInfo]:
         """Lists the projections by name.
 
         Example:

@@ -46,7 +46,7 @@ class RunOperations:
         codec = UNKNOWN if function is None else result_codec(function)
         return Run(self._gateway, id_of(run_id), codec)
 
-    async def functions(self) -> list[FunctionInfo]:
+    async def functions(self) -> builtins.list[FunctionInfo]:
         """Lists the functions and actions by name, with the numbers of their runs.
 
         Example:
@@ -65,7 +65,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         limit: int = 100,
-    ) -> list[RunInfo]:
+    ) -> builtins.list[RunInfo]:
         """Lists up to `limit` runs (at most 100,000), newest first, of one function or of all.
 
         Raises NotFoundError if the function is not defined.

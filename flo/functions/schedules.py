@@ -1,6 +1,7 @@
 """Lists and controls the schedules of a namespace."""
 
 import asyncio
+import builtins
 from collections.abc import Callable
 from typing import Any
 
@@ -33,7 +34,7 @@ class ScheduleOperations:
     def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
 
-    async def list(self) -> list[ScheduleInfo]:
+    async def list(self) -> builtins.list[ScheduleInfo]:
         """Lists the schedules by the names of their functions.
 
         Example:

@@ -1,5 +1,6 @@
 """Sets, lists and deletes the secrets of a namespace."""
 
+import builtins
 from collections.abc import Callable
 
 from flo._caller import Caller
@@ -34,7 +35,7 @@ class SecretOperations:
         """
         return await _secrets.put(self._gateway, name, value, description)
 
-    async def list(self) -> list[SecretInfo]:
+    async def list(self) -> builtins.list[SecretInfo]:
         """Lists the secrets by name, without their values.
 
         Example:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Generic, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
+from flo._annotations import signature_of
 from flo.functions._arguments import name_of
 from flo.functions._values import annotation_of
 from flo.jobs._errors import FlowliDefinitionError, refusing
@@ -78,7 +79,7 @@ def _parameters_of(name: str, handler: Callable[..., object]) -> dict[str, inspe
     """The parameters that get input, ctx and meta."""
     advice = f"the handler of {name} must be a function of the input, and optionally ctx and meta"
     try:
-        parameters = inspect.signature(handler).parameters.values()
+        parameters = signature_of(handler).parameters.values()
     except (TypeError, ValueError):
         raise FlowliDefinitionError(f"{advice}: got {handler!r:.80}") from None
     if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):

@@ -1,7 +1,6 @@
 """The runner takes stored jobs and calls their handlers."""
 
 import asyncio
-import inspect
 import logging
 import signal
 from collections.abc import Callable
@@ -11,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
+from flo._annotations import signature_of
 from flo._checks import ms_within, within
 from flo._signals import listening, watching
 from flo.argument_types import Duration
@@ -55,7 +55,7 @@ class Hooks:
 def _accepts(function: Callable[..., object], arguments: list[str]) -> bool:
     try:
         with suppress(ValueError):  # Some built-in functions have no signature.
-            inspect.signature(function, follow_wrapped=False).bind(*arguments)
+            signature_of(function, follow_wrapped=False).bind(*arguments)
     except TypeError:
         return False
     return True

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from functools import wraps
 from typing import Any, TypeVar
 
+from flo._annotations import signature_of
 from flo.jobs._calling import CALLING_LOOP
 from flo.jobs._errors import FlowliDefinitionError
 from flo.jobs._runtime import Runtime, check_runtime
@@ -89,7 +90,7 @@ def with_jobs(
     check_runtime(flowli)
 
     def decorate(function: Callable[..., _T]) -> Callable[..., _T]:
-        signature = inspect.signature(function)
+        signature = signature_of(function)
         if key not in signature.parameters:
             raise FlowliDefinitionError(f"{function!r} needs a parameter {key!r} for the runtime")
 

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from itertools import islice
+from multiprocessing import get_context
 from secrets import randbits
 from textwrap import fill
 from typing import NamedTuple
@@ -129,7 +130,8 @@ def _outcomes(plans: Iterable[Plan], jobs: int) -> Iterator[_Outcome]:
         yield from map(_run, plans)
         return
     waiting = iter(plans)
-    with ProcessPoolExecutor(jobs, initializer=_prepare) as pool:
+    # Other start methods, the default from Python 3.14 on, do not load a package's __main__.
+    with ProcessPoolExecutor(jobs, get_context("fork"), initializer=_prepare) as pool:
         running: set[Future[_Outcome]] = set()
         try:
             while True:
