@@ -18,9 +18,19 @@ from cluster import _names  # noqa: F401
 from cluster.access_config import TlsConfig
 from cluster.addresses import Address, Member
 from cluster.config import ConfigError, Limits, NodeConfig
-from cluster.embedded import Node
 from cluster.errors import NodeFailedError, StartError
 from cluster.http_config import HttpConfig
+from flo import _system
+
+if _system.IS_POSIX:
+    from cluster.embedded import Node
+else:
+    # The package itself must load: `flo doctor` and `flo cluster` use its findings.
+    def __getattr__(name: str) -> object:
+        if name == "Node":
+            raise ImportError(_system.NO_SERVER)
+        raise AttributeError(f"module 'cluster' has no attribute {name!r}")
+
 
 __all__ = [
     "Address",

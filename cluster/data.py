@@ -36,7 +36,7 @@ from cluster.partition.store_pace import Rest, StorePace
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path
-from cluster.storage.lmdb_store import LmdbStore, read_boot_id
+from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
 from cluster.storage.trust import distrust, killed_by, opening
@@ -45,6 +45,7 @@ from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import segment_sequence
 from cluster.upkeep.compaction import restore_point
 from cluster.upkeep.damage import state_folder
+from flo._system import read_boot_id
 
 if TYPE_CHECKING:
     from cluster.config import NodeConfig

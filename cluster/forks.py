@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import os
 
+from flo._system import after_fork
+
 _own: set[int] = set()
 
 
@@ -31,4 +33,4 @@ def _let_go() -> None:
     _own.clear()
 
 
-os.register_at_fork(after_in_child=_let_go)
+after_fork(_let_go)

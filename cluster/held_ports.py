@@ -5,6 +5,7 @@ from random import SystemRandom
 from types import TracebackType
 
 from cluster.http_config import IRONFLOW_PORT_DISTANCE
+from flo._system import SHARES_BOUND_PORTS
 
 HOST = "127.0.0.1"
 PORTS = [port for port in range(10_100, 32_000) if port // IRONFLOW_PORT_DISTANCE % 2]
@@ -23,7 +24,8 @@ class HeldPorts:
     """Free ports, reserved until `close`; a context manager.
 
     A server can listen on them, repeatedly, if it sets SO_REUSEADDR as asyncio servers do: Linux
-    lets it share a port with sockets that do not listen.
+    lets it share a port with sockets that do not listen. Other systems do not, so there the ports
+    are released at once.
     """
 
     def __init__(self, count: int) -> None:
@@ -42,6 +44,8 @@ class HeldPorts:
             each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             self._sockets.append(each)
             self.numbers.append(port)
+        if not SHARES_BOUND_PORTS:
+            self.close()
 
     def close(self) -> None:
         """Releases the ports. May be called twice."""

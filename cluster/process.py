@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, TextIO
 import uvloop
 
 from cluster.describe import build
-from cluster.doors.gateway import allow_files
 from cluster.engine.child import ChildEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
 from cluster.log_lines import is_json, log_to_stderr
 from cluster.node import NodeCore
 from flo._display import escaped
+from flo._stdio import ignore_write_errors
 from flo._stopping import StopSignals
+from flo._system import allow_files
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -48,6 +49,8 @@ def run(
             return run(config, command, own, notify)
     # If LMDB reads what a broken disk no longer has, the kernel ends the process: say where.
     faulthandler.enable()
+    ignore_write_errors(sys.stdout)
+    ignore_write_errors(sys.stderr)
     log_to_stderr()
     allow_files()
     try:

@@ -14,11 +14,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import TypeVar
 
-import uvloop
-
+from cluster import Node
 from cluster.clock import SystemClock
 from cluster.config import NodeConfig
-from cluster.embedded import Node
 from cluster.engine.inline import was_busy
 from cluster.errors import StartError
 from cluster.held_ports import HOST as HOST
@@ -28,6 +26,7 @@ from cluster.held_ports import free_ports as free_ports
 from cluster.primitives.runs.record import Run, read_run
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
+from flo._system import allow_files, new_event_loop
 from flo.argument_types import Duration
 from flo.client import FloClient
 from flo.functions._arguments import span_ms
@@ -42,6 +41,8 @@ _NODES = 3
 _PARTITIONS = 4
 _WAL = WalConfig(segment_bytes=5 << 20)
 _FOUNDING_TRIES = 5
+_FILES = 1024
+"""The usual limit on open files. The 256 of macOS would leave no room for connections."""
 _LOOK_S = 0.002
 _UNSERVED_LOOKS = 50
 """A run that stays ready for so many looks has no worker. Each look waits for a commit, so a slow
@@ -73,6 +74,7 @@ class EmbeddedCluster:
         self._closing: asyncio.Event
 
     def __enter__(self) -> "EmbeddedCluster":
+        allow_files(_FILES)
         self._thread.start()
         self._opened.wait()
         try:
@@ -139,7 +141,7 @@ class EmbeddedCluster:
     # --- in the nodes' thread ---
 
     def _run(self) -> None:
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(self._live())
 
     async def _live(self) -> None:
@@ -295,6 +297,7 @@ class ClockedNode:
         return worker
 
     async def __aenter__(self) -> "ClockedNode":
+        allow_files(_FILES)
         async with AsyncExitStack() as stack:
             directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="flo-test-"))
             client_port, peer_port = stack.enter_context(HeldPorts(2)).numbers

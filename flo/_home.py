@@ -1,10 +1,10 @@
 """The event loop, thread and process in which a client was opened, and must be used."""
 
 import asyncio
-import os
 from threading import get_ident
 from weakref import WeakSet
 
+from flo._system import after_fork
 from flo.exceptions import WrongLoopError
 
 
@@ -55,4 +55,4 @@ def _forked() -> None:
     _homes.clear()
 
 
-os.register_at_fork(after_in_child=_forked)
+after_fork(_forked)

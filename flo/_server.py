@@ -3,9 +3,13 @@
 from importlib.util import find_spec
 from pathlib import Path
 
+from flo._system import IS_POSIX, NO_SERVER
+
 
 def check_server() -> None:
-    """Raises ImportError if another module named `cluster` is found first."""
+    """Raises ImportError on Windows, and if another module named `cluster` is found first."""
+    if not IS_POSIX:
+        raise ImportError(NO_SERVER)
     spec = find_spec("cluster")
     if spec is None:
         return  # The import says it.

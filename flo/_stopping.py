@@ -7,6 +7,7 @@ import os
 import signal
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from types import FrameType, TracebackType
 
 _NUMBERS = (signal.SIGTERM, signal.SIGINT)
@@ -54,5 +55,6 @@ class StopSignals:
             self._listener()
             return
         # Not `print`: the signal may have interrupted one.
-        os.write(_STDERR, b"flo node: stopped while it was starting\n")
+        with suppress(OSError):
+            os.write(_STDERR, b"flo node: stopped while it was starting\n")
         raise SystemExit(0)

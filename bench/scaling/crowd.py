@@ -12,7 +12,7 @@ from bench.frames import Workload
 from bench.load import LoadConnection, close_load, connect_load
 from bench.measured_cluster import MeasuredCluster
 from bench.window import Sample, Window, measure
-from cluster.doors.gateway import allow_files
+from flo._system import allow_files
 from flo.wire.connection import encode_request
 from flo.wire.messages import Ping
 from flo.wire.registry import OP_OF_REQUEST

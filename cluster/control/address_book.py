@@ -6,12 +6,12 @@ So a node that has moved is found after a restart, also if no majority could wri
 from __future__ import annotations
 
 import logging
-import os
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.addresses import parse_address
 from cluster.levels import MEMBERS
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
+from flo._system import sync_file
 
 if TYPE_CHECKING:
     from cluster.addresses import Address
@@ -53,7 +53,7 @@ class AddressBook:
         self._stored = moved
         content = {str(node): [str(each) for each in moved[node]] for node in moved}
         try:
-            write_sealed(self._path, content, os.fsync)
+            write_sealed(self._path, content, sync_file)
         except DataDirectoryError as error:
             logger.warning("the next start will not know where nodes have moved: %s", error)
 

@@ -15,7 +15,6 @@ Once members have changed, it has two more:
 checksum. A damaged file prevents the start; it is never replaced by a new one.
 """
 
-import os
 import secrets
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -59,6 +58,7 @@ from cluster.storage.sealed_files import (
     sync_directory,
     write_sealed,
 )
+from flo._system import sync_file
 
 
 class IncarnationMismatch(DataDirectoryError):
@@ -99,7 +99,7 @@ class DataDirectory:
         node_id: int,
         parameters: FoundingParameters | None,
         *,
-        fsync: Fsync = os.fsync,
+        fsync: Fsync = sync_file,
     ) -> None:
         """Opens or creates the directory; without `parameters` it must exist.
 

@@ -25,6 +25,7 @@ from cluster.storage.sealed_files import (
     sync_directory,
     write_sealed,
 )
+from flo._system import sync_file
 
 FOUNDING_FILE: Final = "founding.json"
 PEERS_FILE: Final = "peers.json"
@@ -35,6 +36,7 @@ _LOCK_FILE: Final = "lock"
 _FIRST_FILES: Final = (PEERS_FILE, holdings.FILE, holdings.REPAIR_FILE, MEMBERS_FILE, _JOINING_FILE)
 _HARMLESS: Final = {
     "lost+found",
+    ".DS_Store",
     _LOCK_FILE,
     *_FIRST_FILES,
     *[f"{name}.tmp" for name in (*_FIRST_FILES, FOUNDING_FILE, KEYS_FILE)],
@@ -65,7 +67,7 @@ class NewDirectory:
     Its incarnation is synced before the node asks, so that asking again gets the same id.
     """
 
-    def __init__(self, path: Path, fsync: Fsync = os.fsync) -> None:
+    def __init__(self, path: Path, fsync: Fsync = sync_file) -> None:
         self._path = path
         self._fsync = fsync
         create_directory(path, fsync)

@@ -5,7 +5,6 @@ a node knows from its first moment whom to refuse, also while the control partit
 """
 
 import logging
-import os
 from pathlib import Path
 
 from cluster.gate.grants import KeyTable, table_of_json
@@ -15,6 +14,7 @@ from cluster.storage.sealed_files import (
     read_sealed,
     write_sealed,
 )
+from flo._system import sync_file
 
 logger = logging.getLogger("flo.node")
 
@@ -34,4 +34,4 @@ def load_keys(directory: Path) -> KeyTable:
 
 def store_keys(directory: Path, table: KeyTable) -> None:
     """Synced when this returns. Raises DataDirectoryError."""
-    write_sealed(directory / KEYS_FILE, table.to_json(), os.fsync, LEVEL_FORMAT, mode=0o600)
+    write_sealed(directory / KEYS_FILE, table.to_json(), sync_file, LEVEL_FORMAT, mode=0o600)

@@ -28,6 +28,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
 from flo._key_files import accepted_secrets, key_lines, legacy_key_lines, legacy_secret_lines
+from flo._system import sync_file
 
 FILE = "keyring.json"
 
@@ -174,7 +175,7 @@ def _read(path: Path) -> list[bytes]:
 
 def _write(path: Path, keys: list[bytes]) -> None:
     if keys:
-        write_sealed(path, {"keys": [key.hex() for key in keys]}, os.fsync, mode=0o600)
+        write_sealed(path, {"keys": [key.hex() for key in keys]}, sync_file, mode=0o600)
         return
     try:
         # A crash may have left the second one.

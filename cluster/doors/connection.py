@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import fcntl
-import select
 import socket
-import sys
-import termios
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
 from cluster.gate.callers import UNKNOWN, origin_of
 from flo._keepalive import keep_alive
+from flo._system import peer_has_closed, unsent_bytes
 
 if TYPE_CHECKING:
     import asyncio
@@ -23,7 +20,6 @@ if TYPE_CHECKING:
 _SYSTEM_BYTES: Final = 128 << 10
 """Size of the kernel's receive buffer. Left to itself, it grows to megabytes per connection, and
 the node would be busy with leftover requests after many clients have disconnected."""
-_HUNG_UP: Final[int] = getattr(select, "POLLRDHUP", 0)
 _UNREAD_S: Final = 30
 """How much longer than `connection_stall_s` the kernel waits for a client to confirm data."""
 _TEXT_BYTES_MAX: Final = 200
@@ -103,11 +99,7 @@ def tune(transport: asyncio.Transport, stall_s: float) -> None:
 def has_send_queue(transport: asyncio.Transport) -> bool:
     """Whether the kernel holds data that the client has not taken; only Linux tells."""
     descriptor: int = transport.get_extra_info("socket").fileno()
-    try:
-        told = fcntl.ioctl(descriptor, termios.TIOCOUTQ, bytes(4))
-    except (OSError, ValueError):
-        return False
-    return int.from_bytes(told, sys.byteorder) > _QUEUE_BYTES
+    return unsent_bytes(descriptor) > _QUEUE_BYTES
 
 
 def has_hung_up(transport: asyncio.Transport) -> bool:
@@ -115,9 +107,7 @@ def has_hung_up(transport: asyncio.Transport) -> bool:
     Linux tells of more than a reset."""
     if transport.is_closing():
         return True
-    poll = select.poll()
-    poll.register(transport.get_extra_info("socket").fileno(), _HUNG_UP)
-    return len(poll.poll(0)) > 0
+    return peer_has_closed(transport.get_extra_info("socket").fileno())
 
 
 def text_of(told: bytes) -> str | None:

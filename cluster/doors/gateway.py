@@ -213,12 +213,6 @@ class Gateway:
             answers.flush()
 
 
-def allow_files() -> None:
-    """Raises the limit on open files to its maximum, since every connection needs one."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-
-
 def _files_left() -> int:
     """How many connections the process can open, with some files reserved for the node itself."""
     most, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

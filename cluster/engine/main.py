@@ -1,7 +1,6 @@
 """The program of the engine's process; `child.py` starts it, and describes how they talk."""
 
 import asyncio
-import ctypes
 import faulthandler
 import gc
 import json
@@ -30,6 +29,7 @@ from cluster.engine.pairs import PairConnector
 from cluster.engine.porter import GatePorter
 from cluster.errors import StartError
 from cluster.log_lines import log_to_stderr
+from flo._system import die_with_parent
 from flo.client import FloClient
 from flo.engine.engine import FINISH_S, Engine
 from flo.exceptions import FloError
@@ -45,7 +45,6 @@ _REFUSAL_S = 1.0
 _OWN_NODE = "own-node:1"
 """Only a name: the engine's client opens no connection over a network."""
 _TICK_S = 0.1
-_PR_SET_PDEATHSIG = 1
 _COLLECT_AFTER_OBJECTS = 20_000
 
 logger = logging.getLogger("flo.engine")
@@ -74,8 +73,7 @@ def _exit(code: int) -> NoReturn:
 
 def _end_with(parent: int) -> None:
     """The kernel can end this process even while its code holds the interpreter's lock."""
-    if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
+    die_with_parent()
     if os.getppid() != parent:
         os._exit(0)
 

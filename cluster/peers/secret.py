@@ -17,6 +17,7 @@ from flo._key_files import (
     read_lines,
     secret_lines,
 )
+from flo._system import sync_file
 
 _CLUSTER_SECRET = "cluster secret"
 _OTHERS_MAY_READ = 0o044
@@ -99,7 +100,7 @@ def create_secret_file(path: Path) -> None:
         with os.fdopen(fd, "w", encoding="ascii") as file:
             file.write(secrets.token_hex(32) + "\n")
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
     except OSError as error:
         raise SecretError(f"cannot create the cluster secret {path}: {error.strerror}") from error
 

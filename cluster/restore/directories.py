@@ -26,6 +26,7 @@ from cluster.storage.snapshots import DiskSnapshots, FileCopy, SnapshotInfo
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from flo._backup.files import Advance, make_folder, quiet
+from flo._system import sync_file
 
 _TERM = 1
 """The new cluster shares no log with the former one, so its terms begin anew."""
@@ -81,7 +82,7 @@ def write_directories(
             if api_keys is not None:
                 store_keys(directory.path, api_keys)
             if keyring:
-                write_sealed(directory.path / KEYRING, {"keys": keyring}, os.fsync, mode=0o600)
+                write_sealed(directory.path / KEYRING, {"keys": keyring}, sync_file, mode=0o600)
             _write_log(directory.path, bases[directory.node_id])
     return cluster_id
 

@@ -11,13 +11,13 @@ from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES
 from cluster.restore.states import States
 from cluster.state.errors import CorruptState
-from cluster.storage.lmdb_store import read_boot_id
 from cluster.storage.records import Entry
 from cluster.storage.trust import killed_by
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.upkeep.damage import state_folder
 from flo._backup.files import BackupError, DamagedError, verified_blocks
+from flo._system import read_boot_id
 
 _UNFINISHED = "has not finished its copy"
 

@@ -21,8 +21,8 @@ from typing import Any
 from cluster.data import RESTORING
 from cluster.restore.node_files import FOUNDING
 from cluster.storage.files import sync_path
-from cluster.storage.lmdb_store import read_boot_id
-from flo._backup.files import BackupError, make_folder, sync_folder
+from flo._backup.files import BackupError, make_folder
+from flo._system import read_boot_id, sync_folder
 from flo._version import __version__
 
 _DONE = "restore.done"

@@ -1,7 +1,6 @@
 """The states of all partitions of a cluster, outside of any node."""
 
 import errno
-import resource
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -22,6 +21,7 @@ from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.records import LEVEL_KIND, NOOP_KIND, Entry
 from cluster.storage.sealed_files import DataDirectoryError
 from flo._backup.files import BackupError
+from flo._system import allow_files
 
 _MAP_BYTES_MAX, _MAPS_BYTES = 1 << 40, 1 << 44
 _CONTROL_MAP_BYTES = 1 << 35
@@ -33,9 +33,7 @@ class States:
 
     def __init__(self, folder: Path, partition_count: int) -> None:
         # Each state keeps three files open.
-        with suppress(ValueError):
-            most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-            resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+        allow_files()
         self.folder = folder
         self.partition_count = partition_count
         self.at_ms = 0

@@ -13,6 +13,7 @@ import os
 from typing import Protocol
 
 from cluster.forks import forget, keep_from_children
+from flo._system import allocate, sync_data, sync_file
 
 LOCK_NAME = "LOCK"
 
@@ -114,7 +115,7 @@ def sync_path(path: str | os.PathLike[str]) -> None:
     """
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fsync(descriptor)
+        sync_file(descriptor)
     except OSError as error:
         if error.errno in NO_SPACE:
             raise
@@ -163,16 +164,7 @@ class DiskFile:
             rest = rest[written:]
 
     def reserve(self, nbytes: int) -> bool:
-        allocate = getattr(os, "posix_fallocate", None)
-        if allocate is None:
-            return False
-        try:
-            allocate(self._descriptor, 0, nbytes)
-        except OSError as error:
-            if error.errno in (errno.EINVAL, errno.EOPNOTSUPP):
-                return False
-            raise
-        return True
+        return allocate(self._descriptor, nbytes)
 
     def read_at(self, offset: int, nbytes: int) -> bytes:
         data = os.pread(self._descriptor, nbytes, offset)
@@ -192,7 +184,7 @@ class DiskFile:
     def sync(self) -> None:
         if self._descriptor < 0:  # the only call here that would raise ValueError instead
             raise OSError(errno.EBADF, os.strerror(errno.EBADF))
-        os.fdatasync(self._descriptor)
+        sync_data(self._descriptor)
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -230,7 +222,7 @@ class DiskStorage:
         # Sync the parent, which has the new name: otherwise a power cut could remove the whole log.
         parent = os.open(os.path.dirname(os.path.abspath(directory)), os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(parent)
+            sync_file(parent)
         finally:
             os.close(parent)
 
@@ -251,7 +243,7 @@ class DiskStorage:
         os.remove(name, dir_fd=self._directory_fd)
 
     def sync_directory(self) -> None:
-        os.fsync(self._directory_fd)
+        sync_file(self._directory_fd)
 
     def close(self) -> None:
         """Release the directory. Files opened through it stay open."""

@@ -40,8 +40,6 @@ MAP_BYTES = 1 << 40
 """Address space, not disk space. The map never grows, as growing it under a reader kills the
 process."""
 
-_BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
-
 
 def _oldest_format() -> dict[str, Any]:
     """Arguments that create an environment in the format of LMDB 0.9, which every version reads.
@@ -56,14 +54,6 @@ def _oldest_format() -> dict[str, Any]:
 
 
 _OLDEST_FORMAT = _oldest_format()
-
-
-def read_boot_id() -> str | None:
-    """An id of this boot of the operating system; None when it is unreadable."""
-    try:
-        return _BOOT_ID_PATH.read_text().strip() or None
-    except OSError:
-        return None
 
 
 @contextmanager

@@ -15,12 +15,12 @@ from __future__ import annotations
 import logging
 import os
 import resource
-import sys
 from contextlib import contextmanager, suppress
 from shutil import copyfile
 from typing import TYPE_CHECKING
 
 from cluster.storage.files import SyncFailed, sync_path
+from flo._system import IS_LINUX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -167,7 +167,7 @@ class LossWatch:
     def __init__(self, content: Path) -> None:
         self._descriptor = -1
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if sys.platform == "linux" and files >= _FILES_AMPLE:
+        if IS_LINUX and files >= _FILES_AMPLE:
             self._descriptor = os.open(content, os.O_RDWR | os.O_DSYNC)
 
     def rules_out_loss(self) -> bool:

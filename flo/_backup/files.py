@@ -9,6 +9,7 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import TypeVar
 
+from flo._system import O_BINARY, sync_file, sync_folder
 from flo.wire.backup_messages import DIGEST_BYTES
 
 UNFINISHED = ".part"
@@ -75,14 +76,6 @@ def unreadable(path: Path, error: OSError) -> DamagedError:
     return DamagedError(path, "is missing" if is_missing else f"cannot be read: {error.strerror}")
 
 
-def sync_folder(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
 def make_folder(path: Path) -> None:
     """Creates it and its parents durably; only the owner may enter it. Raises OSError."""
     for folder in reversed([each for each in (path, *path.parents) if not each.exists()]):
@@ -106,7 +99,7 @@ class NewFile:
         self._path = unfinished
         self._digest = blake2b(digest_size=DIGEST_BYTES)
         self.size = 0
-        flags = os.O_RDWR | os.O_CREAT | (0 if resume else os.O_TRUNC)
+        flags = os.O_RDWR | os.O_CREAT | O_BINARY | (0 if resume else os.O_TRUNC)
         self._file = os.fdopen(os.open(unfinished, flags, 0o600), "r+b")
         while block := self._file.read(BLOCK_BYTES):
             self._digest.update(block)
@@ -130,7 +123,8 @@ class NewFile:
     def publish(self, stem: str, suffix: str) -> Path:
         """Synced when this returns."""
         self._file.flush()
-        os.fsync(self._file.fileno())
-        path = self._path.rename(self._path.with_name(f"{stem}-{self.digest.hex()}{suffix}"))
+        sync_file(self._file.fileno())
+        self._file.close()  # Windows renames no open file.
+        path = self._path.replace(self._path.with_name(f"{stem}-{self.digest.hex()}{suffix}"))
         sync_folder(path.parent)
         return path

@@ -1,6 +1,5 @@
 """The directory that a backup is written to: its lock, new sets, and the removal of old ones."""
 
-import fcntl
 import os
 import shutil
 from collections.abc import Collection, Iterator
@@ -13,11 +12,11 @@ from flo._backup.files import (
     DamagedError,
     NewFile,
     make_folder,
-    sync_folder,
 )
 from flo._backup.manifests import NEXT_MANIFEST, SET_NAME, read_manifest, stamp_of, time_of
 from flo._backup.sets import chain_to, logs_without_cut, manifests_of, names_in, sets_in
 from flo._display import now_ms
+from flo._system import lock_folder, sync_folder
 
 _NEXT_LOG = f"log{UNFINISHED}"
 
@@ -65,9 +64,15 @@ class Target:
     def __init__(self, path: Path) -> None:
         self.path = path
         make_folder(path)
-        self._lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            self._take()
+            self._lock = lock_folder(path)
+        except BlockingIOError:
+            raise BackupError(
+                f"another `flo backup` is writing to {self.path}: stop it, or choose another"
+                " directory"
+            ) from None
+        try:
+            self._check_content()
         except BaseException:
             os.close(self._lock)
             raise
@@ -135,14 +140,7 @@ class Target:
     def _finished(self) -> list[list[Path]]:
         return [each for folder in sets_in(self.path) if (each := manifests_of(folder))]
 
-    def _take(self) -> None:
-        try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise BackupError(
-                f"another `flo backup` is writing to {self.path}: stop it, or choose another"
-                " directory"
-            ) from None
+    def _check_content(self) -> None:
         if manifests_of(self.path):
             raise BackupError(f"{self.path} is one set of a backup: name the directory above it")
         names = [each for each in names_in(self.path) if each[0] != "." and each != "lost+found"]

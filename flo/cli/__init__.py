@@ -2,6 +2,7 @@
 
 import click
 
+from flo._system import IS_POSIX
 from flo._version import full_version
 from flo.cli.groups import TopGroup
 from flo.cli.output import need_server
@@ -177,6 +178,13 @@ def _stream() -> click.Command:
 
 
 def _up() -> click.Command:
+    if not IS_POSIX:  # The real command imports the server, and `flo --help` loads every command.
+        return click.Command(
+            "up",
+            {"ignore_unknown_options": True, "allow_extra_args": True},
+            need_server,
+            help="Run a cluster on this machine (not on Windows).",
+        )
     need_server()
     from flo.cli.up.command import up_command
 

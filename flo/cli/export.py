@@ -1,7 +1,6 @@
 """`flo export`: all data of a cluster, or of a backup, as JSON lines."""
 
 import asyncio
-import os
 import sys
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
@@ -14,6 +13,7 @@ import click
 from flo._display import moment
 from flo._export_fields import Document
 from flo._names import encode_namespace, encode_prefix
+from flo._system import sync_file
 from flo.cli import export_file, output
 from flo.cli.backup.shared import DIRECTORY, at_option
 from flo.cli.connecting import with_client
@@ -148,7 +148,7 @@ class _Job:
                     self._check_same(begun, origin.cluster_id, origin.cut_ms)
                 count = await _write(origin, target.write, scope, begun)
                 target.flush()
-                os.fsync(target.fileno())
+                sync_file(target.fileno())
                 size = target.tell()
             is_whole = True
         except click.UsageError:

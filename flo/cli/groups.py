@@ -4,11 +4,14 @@ Commands also have the names that people know from elsewhere, which help and com
 """
 
 import difflib
+import sys
 from collections.abc import Callable, Mapping
 
 import click
 
 from flo._display import escaped
+from flo._stdio import ignore_write_errors
+from flo._system import use_utf8_output
 from flo.cli import output
 from flo.cli.settings import Settings
 from flo.cli.terminal import echo_unescaped
@@ -79,6 +82,18 @@ class TopGroup(Group):
 
     loaders: Mapping[str, Callable[[], click.Command]]
     """By name; set once in `flo.cli`."""
+
+    def __call__(self, *args: object, **options: object) -> object:
+        """Runs as the program of this process."""
+        use_utf8_output()
+        ignore_write_errors(sys.stderr)
+        try:
+            # On Windows, click would replace `*`, `~` and `$name` in keys and values.
+            return super().__call__(*args, **{"windows_expand_args": False, **options})
+        except SystemExit as ending:
+            if ending.code:  # A result that is lost must never end with 0.
+                ignore_write_errors(sys.stdout)
+            raise
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted(self.loaders)

@@ -47,7 +47,7 @@ def exit_code(error: FloError) -> int:
 
 
 def need_server() -> None:
-    """Exits if `import cluster` would find another module than the server."""
+    """Exits on Windows, and if `import cluster` would find another module than the server."""
     try:
         check_server()
     except ImportError as clash:

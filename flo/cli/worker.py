@@ -70,7 +70,7 @@ def start(
     \b
     Example: flo worker start shop:app --concurrency 100 --label gpu=true
     """
-    # Imported late: the other commands need no uvloop.
+    # Imported late: the other commands do not need it.
     from flo.cli.worker_process import serve
 
     raise SystemExit(serve(settings, target, log_level, options))

@@ -9,10 +9,10 @@ import sys
 from contextlib import suppress
 from typing import TypedDict
 
-import uvloop
-
 from flo._display import EscapingFormatter
 from flo._signals import listening, watching
+from flo._stdio import ignore_write_errors
+from flo._system import new_event_loop
 from flo.cli import output
 from flo.cli.connecting import access_hint
 from flo.cli.settings import Settings
@@ -43,10 +43,14 @@ def serve(settings: Settings, target: str, log_level: str, options: WorkerOption
         if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
             # After a KeyboardInterrupt, Python would wait for the threads of functions.
             signal.signal(signal.SIGINT, signal.SIG_DFL)
-        uvloop.run(_serve(settings, app, options))
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
+            runner.run(_serve(settings, app, options))
     except FloError as error:
         output.print_error(error, settings.output_format, hint=access_hint(settings, error))
         return output.exit_code(error)
+    finally:
+        # Not earlier: a function learns that its own `print` has failed.
+        ignore_write_errors(sys.stdout)
     _logger.info("stopped")
     return output.EXIT_OK
 
@@ -112,7 +116,8 @@ def _open_log(settings: Settings, level: str) -> None:
         _logger.setLevel(logging.INFO)
     if isinstance(sys.stdout, io.TextIOWrapper):
         # What functions print reaches a pipe in step with the log.
-        sys.stdout.reconfigure(line_buffering=True)
+        with suppress(OSError):  # It flushes what the app's module has printed.
+            sys.stdout.reconfigure(line_buffering=True)
 
 
 class _Json(logging.Formatter):

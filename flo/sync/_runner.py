@@ -15,9 +15,8 @@ from contextvars import copy_context
 from threading import Event, Lock, Thread
 from typing import Generic, TypeAlias, TypeVar
 
-import uvloop
-
 from flo._signals import watching
+from flo._system import new_event_loop
 from flo.exceptions import NotConnectedError, WrongLoopError
 
 CLOSE_GRACE_S = 1.0
@@ -218,7 +217,7 @@ class LoopThread:
 
     def _run(self, started: Event) -> None:
         try:
-            with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+            with asyncio.Runner(loop_factory=new_event_loop) as runner:
                 runner.run(self._live(started))
         except BaseException as error:
             # As when there are no file descriptors left for a loop; whoever starts it raises this.

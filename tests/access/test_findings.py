@@ -25,6 +25,7 @@ from tests.access.tls_kit import plain_address, served
 from tests.integration.monitor.watched import Scrape, SetClock
 from tests.support.key_files import COMMENT, KEY
 from tests.support.prerequisites import require, require_program
+from tests.support.systems import linux_only
 from tests.support.waiting import until
 
 OUTER = "192.0.2.1:9000"
@@ -76,6 +77,7 @@ async def findings(nodes, codes, *options):
     return " ".join(f"{each['sentence']}. {each['advice']}" for each in found)
 
 
+@linux_only
 def test_loopback_is_told_from_other_addresses():
     alone = [require_program("unshare"), "--net", "--map-root-user"]
     tried = subprocess.run([*alone, "true"], check=False, capture_output=True)

@@ -16,6 +16,7 @@ from flo._display import now_ms
 from flo.exceptions import InternalServerError
 from flo.wire.backup_messages import SnapshotRead
 from tests.backup.client_kit import DAY_MS, checked, cluster_of, has, published, some, tapped
+from tests.support.systems import linux_only
 
 VALUES = some("large", 40, 20_000)
 """Each snapshot has several pieces."""
@@ -87,6 +88,7 @@ async def test_what_was_damaged_since_the_interruption_is_fetched_again(node, ba
 
 
 @pytest.mark.parametrize("syncs", [(9,), pytest.param(range(1, 15), marks=pytest.mark.long)])
+@linux_only
 async def test_kill_9_leaves_earlier_cuts_whole(node, backups, syncs):
     await node.create(backups)
     for count in syncs:

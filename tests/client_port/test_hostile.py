@@ -12,10 +12,11 @@ from websockets.frames import Frame, Opcode
 
 from bench.cluster_view import wait_until_led
 from bench.measured_cluster import MeasuredCluster
-from cluster.doors.gateway import allow_files
 from flo import FloClient
+from flo._system import allow_files
 from flo.wire.messages import KvGet
 from tests.client_port.kit import HANDSHAKE, PATIENCE_S, frame_of, raw, request
+from tests.support.systems import linux_only
 
 MIB = 1 << 20
 REQUESTS = 10_000
@@ -80,6 +81,7 @@ async def check_served(cluster, client, number):
 
 
 @pytest.mark.early
+@linux_only
 async def test_others_are_served_meanwhile(tmp_path):
     allow_files()
     settings = (*BUDGETS, f"FLO_REQUEST_TIMEOUT_MS={PATIENCE_S}s")

@@ -13,6 +13,7 @@ from bench.cluster_view import ask, wait_until_led
 from bench.local_cluster import LocalCluster, free_ports
 from flo.wire.messages import KvGet, KvPut, Ping, Pong, Stored, Value
 from tests.integration.kit import eventually
+from tests.support.systems import linux_only
 
 MAGIC = b"FLO\x00"
 
@@ -231,6 +232,7 @@ def test_a_client_that_sends_garbage_is_cut_off_and_nobody_else(tmp_path: Path) 
         assert isinstance(ask(port, Ping()), Pong)
 
 
+@linux_only
 def test_a_header_that_announces_100_mb_is_refused_at_once(tmp_path: Path) -> None:
     with LocalCluster(nodes=1, partitions=1, parent_dir=tmp_path, keep=True) as cluster:
         port = cluster.client_ports[1]

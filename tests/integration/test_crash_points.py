@@ -325,7 +325,7 @@ def test_crash_after_every_operation_leaves_the_old_state_or_the_new(
     assert len(found.records) > 30
     # Of the starts only the outcome matters; syncing takes most of their time.
     monkeypatch.setattr(os, "fsync", passed_over)
-    monkeypatch.setattr(os, "fdatasync", passed_over)
+    monkeypatch.setattr(os, "fdatasync", passed_over, raising=False)
     monkeypatch.setattr(LmdbStore, "close", LmdbStore.discard)
     seen: set[int] = set()
     for count, before in found.points():

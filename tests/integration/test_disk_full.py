@@ -15,6 +15,7 @@ from tests.integration.disk_full_scenarios import CASES
 from tests.integration.kit import eventually
 from tests.integration.small_disks import may_mount
 from tests.support.prerequisites import require
+from tests.support.systems import linux_only
 
 _TIMEOUT_S = 120
 
@@ -52,6 +53,7 @@ class SilencedNode(LocalCluster):
             )
 
 
+@linux_only
 async def test_a_node_whose_output_is_full_serves_and_ends_as_always(tmp_path: Path) -> None:
     with SilencedNode(1, 1, parent_dir=tmp_path, keep=True) as cluster:
 
@@ -70,6 +72,7 @@ async def test_a_node_whose_output_is_full_serves_and_ends_as_always(tmp_path: P
         assert cluster.processes[1].returncode == 0
 
 
+@linux_only
 def test_a_refused_start_whose_message_cannot_be_printed_has_its_exit_code(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "foreign").touch()

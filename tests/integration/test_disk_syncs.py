@@ -13,6 +13,7 @@ from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
 from tests.integration.small_disks import Ledger, SmallDiskCluster
 from tests.support.prerequisites import require_program
+from tests.support.systems import linux_only
 
 EIO = "Input/output error"
 
@@ -66,6 +67,7 @@ def disks(tmp_path: Path, shim: Path) -> Iterator[FaultyDisks]:
 
 
 @pytest.mark.parametrize("slow", [False, True], ids=["on the loop", "in a thread"])
+@linux_only
 async def test_failed_sync_of_the_log_stops_the_node_at_once(
     disks: FaultyDisks, slow: bool
 ) -> None:
@@ -89,6 +91,7 @@ async def test_failed_sync_of_the_log_stops_the_node_at_once(
     await check_account(disks, traffic.account)
 
 
+@linux_only
 async def test_failed_sync_of_a_snapshot_stops_the_node(disks: FaultyDisks) -> None:
     (disks.faults(3) / "eio").write_text("node-3/snapshots")
     async with FloClient(disks.endpoints, timeout_ms=20_000) as client:
@@ -105,6 +108,7 @@ async def test_failed_sync_of_a_snapshot_stops_the_node(disks: FaultyDisks) -> N
         await ledger.check()
 
 
+@linux_only
 async def test_state_that_a_stop_could_not_sync_is_rebuilt(disks: FaultyDisks) -> None:
     async with FloClient(disks.endpoints) as client:
         ledger = Ledger(client)
@@ -124,6 +128,7 @@ async def test_state_that_a_stop_could_not_sync_is_rebuilt(disks: FaultyDisks) -
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
+@linux_only
 async def test_stuck_disk_of_one_node_does_not_stop_the_others(
     disks: FaultyDisks, leads: bool
 ) -> None:

@@ -11,6 +11,7 @@ from cluster.storage.wal_config import WalConfig
 from cluster.testing import HeldPorts
 from flo import FloClient
 from tests.integration.kit import eventually
+from tests.support.systems import linux_only
 
 IDS = (1, 2, 3)
 FORMER, NEW = "127.0.0.1", "127.0.0.2"
@@ -60,6 +61,7 @@ async def movable(directory: Path) -> AsyncGenerator[Movable]:
                 await node.stop()
 
 
+@linux_only
 async def test_a_node_that_has_moved_is_found(tmp_path: Path) -> None:
     """Node 1 has the lowest id, so the others look for it."""
     async with movable(tmp_path) as cluster:
@@ -74,6 +76,7 @@ async def test_a_node_that_has_moved_is_found(tmp_path: Path) -> None:
         await eventually("node 3 tells clients the new address", clients_are_told)
 
 
+@linux_only
 async def test_two_moved_nodes_find_each_other_through_the_third(tmp_path: Path) -> None:
     async with movable(tmp_path) as cluster:
         await cluster.move(1)

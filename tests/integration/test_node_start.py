@@ -19,6 +19,7 @@ from cluster.config import PEER_PORT_DISTANCE
 from flo import FloClient
 from tests.support.ports import free_base_port
 from tests.support.prerequisites import require
+from tests.support.systems import linux_only
 
 _PATIENCE_S = 60.0
 _NEW_PROCESSES = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
@@ -64,6 +65,7 @@ def may_unshare() -> bool:
 
 @pytest.mark.parametrize("as_process_1", [False, True])
 @pytest.mark.parametrize("waits_for", ["the secret", "its data"])
+@linux_only
 def test_sigterm_ends_a_node_that_is_starting(
     tmp_path: Path, waits_for: str, as_process_1: bool
 ) -> None:
@@ -86,6 +88,7 @@ def test_sigterm_ends_a_node_that_is_starting(
         assert errors == "flo node: stopped while it was starting\n"
 
 
+@linux_only
 def test_a_second_sigterm_does_no_harm(tmp_path: Path) -> None:
     options = ("--data-dir", str(tmp_path), "--listen", "127.0.0.1:0", "--peer-listen")
     with starting(*options, "127.0.0.1:0") as (node, pid):

@@ -28,6 +28,7 @@ from tests.integration.overload_load import (
     increment,
     put,
 )
+from tests.support.systems import linux_only
 
 logger = logging.getLogger("flo.tests")
 
@@ -143,12 +144,14 @@ async def ten_times(cluster: LocalCluster, seconds: float, connections: int) -> 
 
 
 @pytest.mark.early
+@linux_only
 def test_ten_times_the_load(cluster: LocalCluster) -> None:
     uvloop.run(ten_times(cluster, seconds=5, connections=40))
 
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
+@linux_only
 def test_ten_times_the_load_for_longer_over_more_connections(cluster: LocalCluster) -> None:
     uvloop.run(ten_times(cluster, seconds=120, connections=500))
 
@@ -181,6 +184,7 @@ async def clients_that_do_not_read(cluster: LocalCluster) -> None:
         check_refusals(load.tally, watch)
 
 
+@linux_only
 def test_clients_that_ask_for_much_and_do_not_read(cluster: LocalCluster) -> None:
     uvloop.run(clients_that_do_not_read(cluster))
 
@@ -208,5 +212,6 @@ async def requests_that_do_not_end(cluster: LocalCluster) -> None:
         assert max(watch.peak_bytes.values()) < MEMORY_MAX
 
 
+@linux_only
 def test_many_requests_that_do_not_end(cluster: LocalCluster) -> None:
     uvloop.run(requests_that_do_not_end(cluster))

@@ -16,6 +16,7 @@ import pytest
 
 from tests.support.ports import free_base_port
 from tests.support.processes import child_environment
+from tests.support.systems import linux_only
 
 NODES = 3
 
@@ -122,6 +123,7 @@ def test_it_goes_on_quietly_when_nobody_reads_its_lines(tmp_path: Path) -> None:
         up.process.wait()
 
 
+@linux_only
 def test_no_node_outlives_a_killed_parent(up: Up) -> None:
     children = Path(f"/proc/{up.process.pid}/task/{up.process.pid}/children").read_text().split()
     assert len(children) == NODES
@@ -137,6 +139,7 @@ def test_no_node_outlives_a_killed_parent(up: Up) -> None:
             assert readable, "a node outlived flo up"
 
 
+@linux_only
 def test_a_node_that_was_killed_can_be_started_again_as_it_says(up: Up) -> None:
     children = Path(f"/proc/{up.process.pid}/task/{up.process.pid}/children").read_text().split()
     os.kill(int(children[1]), signal.SIGKILL)

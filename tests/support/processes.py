@@ -1,8 +1,11 @@
 """The child processes of tests."""
 
 import os
+import sys
 from contextlib import suppress
 from pathlib import Path
+
+import pytest
 
 
 def child_environment(**variables):
@@ -17,6 +20,8 @@ def child_environment(**variables):
 
 def children_of(pid):
     """The pids of a node's engine processes."""
+    if sys.platform != "linux":
+        pytest.skip("needs Linux")
     found = []
     for path in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):

@@ -12,6 +12,7 @@ from cluster.control.data_directory import DataDirectory, IncarnationMismatch
 from cluster.control.founding import FoundingMismatch, FoundingParameters, found_cluster
 from cluster.control.placement import PlacementError
 from cluster.storage.sealed_files import DataDirectoryError
+from tests.support.systems import linux_only
 
 THREE = parse_members("1=a:1@east,2=b:1@west,10=c:1")
 OTHER_INCARNATION = "ab" * 16
@@ -304,6 +305,7 @@ def test_a_record_that_could_not_be_stored_is_not_relied_upon(tmp_path: Path) ->
     directory.close()
 
 
+@linux_only
 def test_files_are_synced_before_and_directories_after_the_rename(tmp_path: Path) -> None:
     seen: list[tuple[str, bool]] = []
     root = tmp_path / "data"

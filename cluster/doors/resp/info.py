@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import resource
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from cluster.doors.resp.spread import flush_all
@@ -22,6 +20,7 @@ from cluster.primitives.redis.replies import (
     mapping,
     verbatim,
 )
+from flo._system import resident_bytes
 from flo._version import __version__
 from flo.wire.access_messages import READ
 from flo.wire.messages import CallContext
@@ -54,7 +53,7 @@ def _info(client: Client, words: Words) -> Steps[bytes]:
 
 
 def _sections(client: Client) -> dict[str, dict[str, object]]:
-    server, memory = client.server, _resident_bytes()
+    server, memory = client.server, resident_bytes() or 0
     return {
         "Server": {
             "redis_version": REDIS_VERSION,
@@ -89,13 +88,6 @@ def _sections(client: Client) -> dict[str, dict[str, object]]:
         "Replication": {"role": "master", "connected_slaves": 0},
         "Cluster": {"cluster_enabled": 0},
     }
-
-
-def _resident_bytes() -> int:
-    try:
-        return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
-    except OSError:
-        return 0
 
 
 def _keyspace(client: Client) -> Steps[dict[str, object]]:

@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-import signal
 from pathlib import Path
 
 import click
@@ -14,6 +13,7 @@ from flo._backup.source import Source
 from flo._backup.target import Target
 from flo._display import escaped, moment
 from flo._endpoints import parse_endpoints
+from flo._system import on_stop_signals
 from flo.cli import output
 from flo.cli.backup.reading import check, list_sets
 from flo.cli.backup.shared import DIRECTORY, Meter, failures, size, warn
@@ -150,8 +150,7 @@ def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
     async def work(client: FloClient) -> int:
         own = asyncio.current_task()
         assert own is not None
-        for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, own.cancel)
+        on_stop_signals(own.cancel)
         try:
             await record(client)
         except asyncio.CancelledError:

@@ -96,10 +96,10 @@ class Child:
         """Copies the node's output to its log, and reports when it is ready and when it ends."""
         process = self._started()
         assert process.stdout is not None, "stdout is a pipe"
-        with self.log.open("ab") as log:
+        with self.log.open("ab", buffering=0) as log:
             while line := await process.stdout.readline():
-                log.write(line)
-                log.flush()
+                with suppress(OSError):  # The disk may be full.
+                    log.write(line)
                 if line.startswith(_READY_LINE):
                     self.ready = True
                     news.put_nowait(self)

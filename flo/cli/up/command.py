@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import signal
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,6 +10,8 @@ from typing import NoReturn
 import click
 
 from cluster.config import PARTITIONS_MAX
+from flo._stdio import ignore_write_errors
+from flo._system import on_stop_signals
 from flo.cli.output import EXIT_FAILED, EXIT_OK
 from flo.cli.terminal import echo
 from flo.cli.up import checks
@@ -18,7 +19,7 @@ from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
 from flo.cli.up.ports import BASE_PORT_MIN, DEFAULT_BASE_PORT, HOST, PEER_PORT_DISTANCE
-from flo.cli.up.screens import PlainScreen, Screen, print_line
+from flo.cli.up.screens import PlainScreen, Screen
 from flo.exceptions import FloError
 
 NODES_MAX = 99
@@ -65,6 +66,7 @@ def up_command(
     \b
     Example: flo up --nodes 3 --data-dir /tmp/flo
     """
+    ignore_write_errors(sys.stdout)  # The nodes continue, as in `flo up | head -1`.
     try:
         checks.check_plain()
         with checks.own(data_dir):
@@ -100,13 +102,11 @@ async def _up(
             if child.process is not None:
                 child.kill()
 
-    loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, stop)
+    on_stop_signals(stop)
     try:
         await _run(children, founding, secret, plain=plain)
     except asyncio.CancelledError:
-        print_line("stopped")
+        echo("stopped")
 
 
 async def _run(
@@ -126,7 +126,7 @@ async def _run(
                 watches.append(loop.create_task(child.watch(company.news)))
             await company.run()
     except asyncio.CancelledError:
-        print_line("stopping all nodes (Ctrl-C again kills them) ...")
+        echo("stopping all nodes (Ctrl-C again kills them) ...")
         raise
     finally:
         await asyncio.gather(*(child.stop() for child in started), *watches)

@@ -1,15 +1,12 @@
 """The displayed state of a local cluster, computed from two successive status requests to its
 nodes."""
 
-import os
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
+from flo._system import resident_bytes
 from flo.cli.overview import Partition, Replica, listed
 from flo.cli.up.children import Child
-
-_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 class NodeRow(NamedTuple):
@@ -121,12 +118,7 @@ def _counts(node: int, look: Look, count: Callable[[Replica], int]) -> Mapping[i
 
 def _memory(pid: int | None) -> int | None:
     """Resident memory; None if the process has ended."""
-    if pid is None:
-        return None
-    try:
-        return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES
-    except (OSError, IndexError):
-        return None
+    return None if pid is None else resident_bytes(pid)
 
 
 def moves(before: Look, now: Look) -> list[str]:

@@ -1,7 +1,5 @@
 """The output of `flo up`: plain lines, or a live table on a terminal."""
 
-import os
-import sys
 import time
 from collections.abc import Callable
 from typing import Protocol
@@ -28,18 +26,6 @@ class Screen(Protocol):
         ...
 
 
-def print_line(line: str) -> None:
-    """Prints a line. If the reader closes the pipe, as in `flo up | head -1`, the nodes
-    continue."""
-    try:
-        echo(line)
-    except BrokenPipeError:
-        # Discard later output, and the rest of the buffer.
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        os.dup2(nowhere, sys.stdout.fileno())
-        os.close(nowhere)
-
-
 class PlainScreen:
     """Prints lines only. Of the state, it shows only the progress of the start, at intervals."""
 
@@ -55,7 +41,7 @@ class PlainScreen:
         pass
 
     def say(self, line: str) -> None:
-        print_line(line)
+        echo(line)
 
     def show(self, picture: Picture) -> None:
         now_s = self._clock()

@@ -8,6 +8,7 @@ from click.testing import CliRunner, Result
 
 from flo.cli import main
 from tests.integration.cli.conftest import Document, Live
+from tests.support.systems import linux_only
 
 
 def everywhere(live: Live, *arguments: str) -> Result:
@@ -121,6 +122,7 @@ def test_where_nothing_can_be_written(live: Live, tmp_path: Path) -> None:
         assert message in refused.stderr
 
 
+@linux_only
 def test_a_full_disk_is_told(filled: Live) -> None:
     refused = filled("export", "/dev/full", "--force")
     assert refused.exit_code == 3

@@ -25,6 +25,7 @@ from tests.integration.monitor import test_backups as of_backups
 from tests.integration.monitor import test_members as of_members
 from tests.integration.monitor.watched import ACTING, Watched, repeating
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
+from tests.support.systems import linux_only
 from tests.support.waiting import until
 
 
@@ -177,6 +178,7 @@ async def test_time_ahead(one: Watched) -> None:
 # --- disks ---
 
 
+@linux_only
 async def test_disk_full(one: Watched, fault: pytest.MonkeyPatch) -> None:
     await one.start(1)
     await one.ready()
@@ -210,6 +212,7 @@ async def test_disk_filling(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
         free[0] = 5 << 40
 
 
+@linux_only
 async def test_slow_syncs(
     one: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -227,6 +230,7 @@ async def test_slow_syncs(
         fault.undo()
 
 
+@linux_only
 async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Path) -> None:
     async def crash_and_start() -> None:
         await one.stop(1)
@@ -234,7 +238,7 @@ async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Pat
             mark.unlink()
         await one.start(1)
 
-    fault.setattr("cluster.storage.lmdb_store._BOOT_ID_PATH", tmp_path / "hidden")
+    fault.setattr("flo._system._BOOT_ID_PATH", tmp_path / "hidden")
     await one.start(1)
     await one.ready()
     assert await one.findings("no_boot_id") == []
@@ -304,6 +308,7 @@ async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -
 # --- work ---
 
 
+@linux_only
 async def test_replica_behind(three: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.monitor.replicas.LEVEL_WITHIN_S", 0.5)
     monkeypatch.setattr("cluster.monitor.replicas.BEHIND_S", 0.5)
@@ -332,6 +337,7 @@ async def test_replica_behind(three: Watched, monkeypatch: pytest.MonkeyPatch) -
         works.set()
 
 
+@linux_only
 async def test_copy_stalled(
     three: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,6 +20,7 @@ from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Scrape, Watched, repeating
 from tests.integration.nodes_here import LIMITS
 from tests.support.promtool import promtool
+from tests.support.systems import linux_only
 from tests.support.waiting import until
 
 ODD_NAMES = ['a"b', "a\nb", "a\\nb", "a\udcffb", "a\\xffb", "größe", "x" * 250, "x" * 251]
@@ -50,6 +51,7 @@ def outcomes(scrape: Scrape, door: str) -> dict[tuple[str, str], float]:
     return {(s.labels["operation"], s.labels["outcome"]): s.value for s in found if s.value}
 
 
+@linux_only
 async def test_both_formats_have_every_metric_and_pass_the_checks(three: Watched) -> None:
     async with three.client() as client:
         for name in ODD_NAMES:

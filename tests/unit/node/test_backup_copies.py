@@ -9,6 +9,7 @@ import pytest
 from cluster.control.topology import CONTROL
 from flo.wire.backup_messages import CutDigest, LogRead, SnapshotRead, SnapshotTake
 from flo.wire.status import Reason, Refusal
+from tests.support.systems import linux_only
 from tests.unit.node.backup_kit import Alone, Calm, put
 
 
@@ -36,6 +37,7 @@ def open_snapshots(node):
     return found
 
 
+@linux_only
 def test_a_snapshot_that_is_being_read_outlives_its_file_until_its_end(node):
     newest, read = new_snapshot(node)
     content = node.ask(read).data
@@ -48,6 +50,7 @@ def test_a_snapshot_that_is_being_read_outlives_its_file_until_its_end(node):
     assert node.ask(read).reason is Reason.NOT_FOUND
 
 
+@linux_only
 def test_few_snapshots_stay_open_and_not_for_long(node):
     for _ in range(6):
         node.ask(new_snapshot(node)[1])
@@ -56,6 +59,7 @@ def test_few_snapshots_stay_open_and_not_for_long(node):
     node.until(lambda: not open_snapshots(node))
 
 
+@linux_only
 def test_a_stop_closes_them(node):
     node.ask(new_snapshot(node)[1])
     assert open_snapshots(node) == 1

@@ -27,6 +27,7 @@ from cluster.storage.snapshots import (
     SnapshotInfo,
     ignore_level,
 )
+from tests.support.systems import linux_only
 from tests.unit.state.helpers import START_MS, commands_entry, level_entry, put
 
 BOOT = "boot-1"
@@ -123,6 +124,7 @@ def test_only_the_newest_snapshot_is_kept(state: State, snapshots: DiskSnapshots
     assert DiskSnapshots(snapshots.folder, state.store.copy_to).latest == info
 
 
+@linux_only
 def test_everything_is_synced_before_it_counts(
     state: State, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -177,6 +179,7 @@ def test_copy_that_finds_no_space_leaves_nothing(state: State, tmp_path: Path) -
     assert state.replica.applied_index == 0
 
 
+@linux_only
 def test_copy_of_a_store_on_a_full_device_is_an_os_error(state: State) -> None:
     state.write(10)
     descriptor = os.open("/dev/full", os.O_WRONLY)

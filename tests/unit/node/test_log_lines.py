@@ -5,6 +5,8 @@ import re
 import subprocess
 import sys
 
+from tests.support.systems import linux_only
+
 START = "import logging, sys; from cluster.log_lines import log_to_stderr; "
 SAY = """
 log_to_stderr()
@@ -45,6 +47,7 @@ def test_a_program_with_a_log_of_its_own_keeps_it() -> None:
     assert _printed("logging.basicConfig(level='ERROR')" + SAY) == ""
 
 
+@linux_only
 def test_a_line_that_cannot_be_written_is_lost() -> None:
     assert (
         _printed(

@@ -15,6 +15,7 @@ from cluster.peers.link import Link, LinkLimits
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
 from cluster.peers.packing import pack_message
 from cluster.peers.timers import ManualTimers
+from tests.support.systems import linux_only
 from tests.unit.peers.kit import (
     LISTENED_LATER,
     NOWHERE,
@@ -225,6 +226,7 @@ async def test_news_go_only_to_releases_that_know_them() -> None:
         await lower.close()
 
 
+@linux_only
 async def test_a_lost_connection_is_reported_at_once_and_dialed_again() -> None:
     one, two = Recorder(), Recorder()
     lower = network(1, one, {2: NOWHERE}, listen=Address(LISTENED_LATER, 0))
@@ -561,6 +563,7 @@ async def test_an_address_of_another_machine_is_explained() -> None:
     await lower.close()
 
 
+@linux_only
 async def test_an_unreachable_peer_is_logged_once_and_dialed_on(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from flo._reaching import create_connection
+from tests.support.systems import linux_only
 
 NAME = "several.example"
 
@@ -55,6 +56,7 @@ async def test_a_dead_address_does_not_hide_the_healthy_one(
     await server.wait_closed()
 
 
+@linux_only
 async def test_refusals_of_all_addresses_end_the_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
     resolve(monkeypatch, ("127.0.0.1", 1), ("127.0.0.2", 1))
     with pytest.raises(ConnectionRefusedError):

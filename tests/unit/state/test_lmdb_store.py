@@ -20,8 +20,10 @@ from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull
 from cluster.state.store import Table
 from cluster.storage.files import DiskFailed, SyncFailed
-from cluster.storage.lmdb_store import LmdbStore, read_boot_id
+from cluster.storage.lmdb_store import LmdbStore
+from flo._system import read_boot_id
 from tests.support.processes import child_environment
+from tests.support.systems import linux_only
 from tests.unit.state.helpers import START_MS, Bench, commands_entry, put
 
 if TYPE_CHECKING:
@@ -252,6 +254,7 @@ class TestDamage:
 class TestFailingDisk:
     """What a disk does to a state that nobody syncs, and that its node still believes in."""
 
+    @linux_only
     def test_content_is_discarded_when_a_sync_reports_lost_writes(
         self, path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
     ) -> None:
@@ -261,6 +264,7 @@ class TestFailingDisk:
             assert value_after(path, BOOT) is None
         assert "the disk has lost writes" in caplog.text
 
+    @linux_only
     def test_content_that_nothing_replaces_is_kept_and_never_trusted_again(
         self, path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -321,6 +325,7 @@ class TestFailingDisk:
         store.close()
         assert value_after(path, BOOT) is None
 
+    @linux_only
     def test_a_copy_of_what_the_disk_has_lost_is_no_snapshot(
         self, path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -338,6 +343,7 @@ class TestFailingDisk:
         assert value_after(path, BOOT) is None
 
     @pytest.mark.parametrize("files", [1024, 65_536])
+    @linux_only
     def test_a_copy_syncs_the_whole_state_only_if_no_file_can_be_spared(
         self, path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, files: int
     ) -> None:

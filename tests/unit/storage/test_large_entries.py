@@ -47,7 +47,7 @@ def fail_to_reserve(monkeypatch, code):
     def allocate(*_):
         raise OSError(code, os.strerror(code))
 
-    monkeypatch.setattr(os, "posix_fallocate", allocate)
+    monkeypatch.setattr(os, "posix_fallocate", allocate, raising=False)
 
 
 def test_unapplied_entries_stay_in_memory_up_to_three_tails(wal):

@@ -10,6 +10,7 @@ from cluster.storage.files import SyncFailed, sync_path
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalFailed, WalFull
 from tests.support.memory_files import MemoryStorage, Operation
+from tests.support.systems import linux_only
 from tests.unit.storage.wal_kit import SMALL, append
 
 
@@ -20,6 +21,7 @@ def fail_with(code: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "fsync", fsync)
 
 
+@linux_only
 def test_failed_sync_names_the_file_and_is_no_os_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -29,6 +31,7 @@ def test_failed_sync_names_the_file_and_is_no_os_error(
         sync_path(tmp_path)
 
 
+@linux_only
 def test_sync_without_space_may_be_made_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

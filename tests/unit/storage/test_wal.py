@@ -73,10 +73,10 @@ def test_segments_that_are_done_with_are_closed(tmp_path: Path) -> None:
         append(group, 1, nbytes=300)
         sync(wal)
         assert group.entries(1, 2)
-        open_files.add(len(os.listdir("/proc/self/fd")))
+        open_files.add(len(os.listdir("/dev/fd")))
     assert len(open_files) == 1
     wal.close()
-    assert len(os.listdir("/proc/self/fd")) == open_files.pop() - 2
+    assert len(os.listdir("/dev/fd")) == open_files.pop() - 2
     storage.close()
 
 

@@ -98,10 +98,10 @@ def test_old_entries_are_readable_during_a_release(tmp_path: Path) -> None:
     extend(wal, 4)
     group = wal.group(1)
     assert group.entries(1, 2)
-    open_files = len(os.listdir("/proc/self/fd"))
+    open_files = len(os.listdir("/dev/fd"))
     forget(wal, 2)
     assert wal.plan_release()
-    assert len(os.listdir("/proc/self/fd")) == open_files - 1, "what goes is not held open"
+    assert len(os.listdir("/dev/fd")) == open_files - 1, "what goes is not held open"
     first = group.first_index
     wal.release()
     expected = [f"{index}.1".encode().ljust(300, b"x") for index in indexes(group)]
