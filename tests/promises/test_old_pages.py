@@ -97,11 +97,13 @@ def test_only_new_keys_are_let_through() -> None:
 
 @pytest.mark.timeout(900)
 def test_the_examples_of_docstrings_run(
-    release: OldRelease, cluster: LocalCluster, programs: Path, tmp_path: Path
+    request: pytest.FixtureRequest, cluster: LocalCluster, programs: Path, tmp_path: Path
 ) -> None:
     """Those that tests/docs does not run in every run."""
     present = {example.text for example, is_long in sampled_examples() if not is_long}
-    for number, example in enumerate(all_examples(release.source)):
+    sources = [request.getfixturevalue(name).source for name in RELEASES.values()]
+    old = {example.text: example for source in sources for example in all_examples(source)}
+    for number, example in enumerate(old.values()):
         if example.text not in present:
             directory = tmp_path / str(number)
             directory.mkdir()

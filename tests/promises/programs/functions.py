@@ -91,7 +91,7 @@ async def jobs(client):
     sent = []
 
     @job("mail")
-    async def mail(to: str, _context: dict[str, str]) -> None:
+    async def mail(to: str) -> None:
         sent.append(to)
 
     defined = define_jobs([mail], context={}, driver=flo_driver(client, prefix="shop"))
