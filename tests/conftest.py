@@ -68,8 +68,24 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker(skip)
 
 
-def pytest_collection_finish() -> None:
-    """Each full collection of garbage would walk through all tests, while leases run out."""
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Keeps the garbage collector from walking through all tests, now and while leases run out."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(20_000)
+        gc.enable()
+
+
+@pytest.fixture(autouse=True, scope="module")
+def collected_garbage():
+    """An unclosed socket or coroutine warns when it is collected, which fails the current test.
+    Collecting after each file makes that a test of the file that has left it."""
+    yield
     gc.collect()
     gc.freeze()
 
