@@ -13,11 +13,11 @@ CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # What may work in another way when it is compiled, and a few real nodes. `make compiled-checks` runs all tests of nodes.
 DIFFERING = tests/resp tests/simulation tests/chaos/test_chaos.py tests/integration/cli/test_workflows.py \
-	$(addprefix tests/access/test_,$(addsuffix .py,keys peer_tls resp tls_port)) \
+	$(addprefix tests/access/test_,$(addsuffix .py,every_route key_files keys peer_tls resp tls_port)) \
 	$(addprefix tests/unit/,client node peers raft state storage wire) \
 	$(addprefix tests/unit/test_,$(addsuffix .py,founding levels placement repair)) \
-	$(addprefix tests/client_port/test_,$(addsuffix .py,http reader websocket)) \
-	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export resp_connections storing))
+	$(addprefix tests/client_port/test_,$(addsuffix .py,http http_conformance reader websocket)) \
+	$(addprefix tests/integration/test_,$(addsuffix .py,builds data_plane embedded export export_round_trip resp_connections stored_founding storing))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
 # what is left of others.
 WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
@@ -27,7 +27,7 @@ PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
+.PHONY: help run compile run-compiled test test-extended test-all unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -71,7 +71,16 @@ compile: $(COMPILED)/.installed ## compile the server, for the targets below tha
 run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need about 40 % less CPU time
 	@$(COMPILED)/bin/flo up $(ARGS)
 
-test: check pytest ## lint, types, then all tests
+# The PATH has no program of the system, so that no test of this tier comes to depend on one.
+test: check ## lint, types and the quick tests, which need only Python
+	@PATH="$(abspath $(BIN))" $(BIN)/pytest --tier quick $(PARALLEL) $(ARGS)
+
+test-extended: $(STAMP) ## the other tests: browsers, Redis, libraries, old releases, documentation, chaos
+	@$(BIN)/pytest --tier extended $(PARALLEL) $(ARGS)
+
+test-all: test ## both, and then the compiled build
+	@$(MAKE) --no-print-directory test-extended
+	@$(MAKE) --no-print-directory compiled-pytest ARGS=
 
 check: $(STAMP) ## lint, formatting, types, import contracts
 	@$(BIN)/ruff check .

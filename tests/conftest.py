@@ -2,8 +2,10 @@
 
 import gc
 import logging
+import os
 import signal
 from collections.abc import Iterator
+from pathlib import Path
 from secrets import randbits
 from typing import cast
 
@@ -12,6 +14,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.support.claims import check_inserts
 from tests.support.old_release import before_members, before_runs, old_release, release_0_12
+from tests.support.tiers import is_quick_file, tier_of
 
 __all__ = ["before_members", "before_runs", "old_release", "release_0_12"]
 
@@ -29,6 +32,9 @@ settings.register_profile(
 settings.load_profile("flo")
 # What `make unit` has time for.
 settings.register_profile("quick", parent=settings.get_profile("flo"), max_examples=10)
+
+# Child processes buffer their output, as they do for users.
+os.environ.pop("PYTHONUNBUFFERED", None)
 
 # A shell starts what it runs in the background with Ctrl-C ignored, which programs inherit.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
@@ -50,6 +56,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--minutes", type=float, default=15, metavar="N", help="how long the long chaos run lasts"
     )
+    parser.addoption("--tier", choices=("quick", "extended"), help="run one tier (default: both)")
     parser.addoption("--long", action="store_true", help="also run the tests marked long")
 
 
@@ -58,7 +65,16 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.load_profile("long")
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.getoption("--tier") == "quick" and collection_path.match("test_*.py"):
+        return None if is_quick_file(collection_path) else True
+    return None
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if tier := config.getoption("--tier"):
+        config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
+        items[:] = [item for item in items if tier_of(item) == tier]
     items.sort(key=lambda item: item.get_closest_marker("early") is None)
     if config.getoption("--long"):
         return

@@ -6,6 +6,7 @@ import enum
 import inspect
 import re
 import sys
+import time
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
@@ -197,6 +198,8 @@ def _function(function: object) -> Entry:
 def _signature(function: object) -> str:
     """Names, kinds and plain defaults, as they stand in a definition; no types."""
     assert callable(function)
+    if function is time.monotonic:  # It has a signature only in newer versions of Python.
+        return "(*args)"
     try:
         signature = inspect.signature(function)
     except ValueError:
