@@ -12,7 +12,7 @@ TESTS = Path(__file__).parents[1]
 QUICK_ONLY = {
     "backup": "damage restore",
     "bench": "",
-    "chaos": "hooks_file",
+    "chaos": "",
     "compat": "",
     "deploy": "",
     "docs": "",
