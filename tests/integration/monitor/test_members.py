@@ -166,6 +166,8 @@ async def test_the_best_replica_is_named_when_a_majority_is_lost(three: Watched,
         ].endswith("the data directory of node 1, the best remaining replica")
 
     await eventually("the loss is found", is_found)
+    # The control partition notices the loss of its majority at a time of its own.
+    await eventually("it has no control leader", lambda: three.findings("no_control_leader"))
     assert await three.findings("replica_learning") == []
     async with Watched(tmp_path / "restored", 1) as new:
         await three.stop(1, 2, 3)
