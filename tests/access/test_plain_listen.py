@@ -40,6 +40,7 @@ def port_of(address):
     return int(address.rpartition(":")[2])
 
 
+@pytest.mark.extended
 async def test_the_official_sdk_has_the_rights_of_its_network_with_and_without_tls(tmp_path):
     with require_packages():
         sdk = await asyncio.to_thread(installed, OFFICIAL_SDK)
