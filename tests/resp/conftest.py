@@ -15,15 +15,25 @@ from tests.support.redis_server import redis_server
 
 
 @pytest.fixture(scope="module")
-def ports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ports]:
+def flo_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     parent = tmp_path_factory.mktemp("resp")
+    with LocalCluster(nodes=1, partitions=4, parent_dir=parent, keep=True) as cluster:
+        asyncio.run(wait_until_led(cluster))
+        yield cluster.client_ports[1]
+
+
+@pytest.fixture(scope="module")
+def redis_port() -> Iterator[int]:
     with redis_server() as port:
         with closing(Connection(port)) as client:
             is_7_0 = b"redis_version:7.0." in client.call("INFO server").text
         require(is_7_0, "Redis 7.0: other versions word errors and numbers differently")
-        with LocalCluster(nodes=1, partitions=4, parent_dir=parent, keep=True) as cluster:
-            asyncio.run(wait_until_led(cluster))
-            yield Ports(port, cluster.client_ports[1])
+        yield port
+
+
+@pytest.fixture(scope="module")
+def ports(redis_port: int, flo_port: int) -> Ports:
+    return Ports(redis_port, flo_port)
 
 
 @pytest.fixture(params=(2, 3), ids=("RESP2", "RESP3"))
@@ -32,13 +42,13 @@ def protocol(request: pytest.FixtureRequest) -> int:
 
 
 @pytest.fixture
-def redis(ports: Ports) -> Iterator[Connection]:
-    yield from _emptied(ports.redis)
+def redis(redis_port: int) -> Iterator[Connection]:
+    yield from _emptied(redis_port)
 
 
 @pytest.fixture
-def flo(ports: Ports) -> Iterator[Connection]:
-    yield from _emptied(ports.flo)
+def flo(flo_port: int) -> Iterator[Connection]:
+    yield from _emptied(flo_port)
 
 
 def _emptied(port: int) -> Iterator[Connection]:

@@ -91,10 +91,10 @@ def test_same_in_rare_cases(ports, protocol, script):
 
 
 @pytest.fixture
-def connect(ports):
+def connect(flo_port):
     with ExitStack() as stack:
-        yield lambda protocol=2: stack.enter_context(closing(Connection(ports.flo, protocol)))
-    with closing(Connection(ports.flo)) as client:
+        yield lambda protocol=2: stack.enter_context(closing(Connection(flo_port, protocol)))
+    with closing(Connection(flo_port)) as client:
         while client.call("CLIENT LIST TYPE pubsub").text:
             pass
 

@@ -105,9 +105,9 @@ def test_time_stands_still_and_random_numbers_move_on(flo):
     assert len({drawn for _, _, drawn in replies}) > 1
 
 
-def test_a_spread_namespace_has_scripts_in_every_partition(ports):
+def test_a_spread_namespace_has_scripts_in_every_partition(flo_port):
     text, keys = b"return redis.call('incr', KEYS[1])", [f"spread{each}" for each in range(20)]
-    with closing(Connection(ports.flo)) as client:
+    with closing(Connection(flo_port)) as client:
         client.call(f"SELECT {SPREAD}")
         assert client.call("EVAL", text, b"1", b"one").text == b"1"
         assert client.call(f"SCRIPT EXISTS {sha_of(text)}").texts == [b"0"]

@@ -34,14 +34,14 @@ def test_same_replies_to_streams_alone(ports, protocol, seeds):
 
 
 @pytest.fixture
-def block(ports, flo):
+def block(flo_port, flo):
     """Sends a command that waits; returns a function that reads its reply."""
 
     def blocked():
         return int(flo.call("INFO clients").text.partition(b"blocked_clients:")[2].split()[0])
 
     def block(line):
-        client, before = stack.enter_context(closing(Connection(ports.flo))), blocked()
+        client, before = stack.enter_context(closing(Connection(flo_port))), blocked()
         client.send([words(line)])
         deadline = time.monotonic() + TIMEOUT_S
         while blocked() == before:
@@ -55,8 +55,8 @@ def block(ports, flo):
 
 
 @pytest.fixture
-def native(ports):
-    with FloClient(f"127.0.0.1:{ports.flo}") as client:
+def native(flo_port):
+    with FloClient(f"127.0.0.1:{flo_port}") as client:
         yield client.with_namespace("redis0")
 
 

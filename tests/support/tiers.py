@@ -19,12 +19,11 @@ QUICK_ONLY = {
     "integration": """action_worker data_plane embedded export export_round_trip failover locks
         other_systems resp_connections status stored_founding storing sync_client watch""",
     "integration/cli": "queue workflows",
-    "integration/jobs": "",
     "integration/monitor": "doctor",
     "ironflow": "buckets door entities functions runs steps topics webhooks workers",
     "promises": "public_names snippets",
     "releases": "reading",
-    "resp": "",
+    "resp": "pubsub scripts streams",
     "simulation": "lanes short",
     "web/console": "",
 }
@@ -33,12 +32,13 @@ EXTENDED_ONLY = {
     "client_port": "browser hostile one_port",
     "integration/engine": "process",
     "integration/functions": "kills",
+    "integration/jobs": "web",
     "integration/push": "poster",
     "unit": "monitoring_files version",
     "unit/cli": "completion",
     "web": "schemathesis",
 }
-_EXTENDED_FIXTURES = {"before_members", "before_runs", "old_release", "release_0_12"}
+_EXTENDED_FIXTURES = {"before_members", "before_runs", "old_release", "redis_port", "release_0_12"}
 
 
 def is_quick_file(path):
@@ -49,6 +49,6 @@ def is_quick_file(path):
 
 
 def tier_of(item):
-    """The mark `extended`, or a release from git, takes a single test out of a quick file."""
+    """The mark `extended`, Redis or a release from git takes one test out of a quick file."""
     is_extended = item.get_closest_marker("extended") or _EXTENDED_FIXTURES & {*item.fixturenames}
     return "quick" if is_quick_file(item.path) and not is_extended else "extended"

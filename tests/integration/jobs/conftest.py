@@ -11,6 +11,11 @@ from flo.jobs import flo_driver, redis_driver
 from tests.support.redis_server import redis_server
 
 
+def pytest_itemcollected(item):
+    if hasattr(item, "callspec") and item.callspec.params.get("setup", "").startswith("redis"):
+        item.add_marker("extended")
+
+
 @pytest.fixture(scope="module")
 def flo_port():
     with EmbeddedCluster() as nodes:

@@ -12,11 +12,6 @@ from flo.jobs import FlowliStrategyError, Hooks, create_runner, define_jobs, job
 from tests.integration.kit import eventually
 
 
-@pytest.fixture
-def setup():
-    return "redis async"
-
-
 def runtime(driver, handler=lambda: None, **options):
     return define_jobs([job("a", handler=handler, **options)], driver=driver)
 
