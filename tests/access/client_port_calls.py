@@ -1,6 +1,6 @@
 """A successful call of every route of the client port. Each function takes a `RouteCaller`."""
 
-from tests.access.route_caller import wait_for
+from tests.support.waiting import until_sync
 
 WORKFLOW = """
 kind: Workflow
@@ -97,7 +97,7 @@ def start_workflow(call, name):
     call.parts["workflow"] = name
     call("PUT /v1/workflows/{workflow}", WORKFLOW.format(name))
     call.parts["run"] = call("POST /v1/workflows/{workflow}/runs", {})["run"]
-    wait_for(lambda: call("GET /v1/workflow-runs/{run}")["status"] == "waiting")
+    until_sync(lambda: call("GET /v1/workflow-runs/{run}")["status"] == "waiting")
     return call.parts["run"]
 
 
@@ -108,7 +108,7 @@ def workflows(call):
     call.parts["signal"] = "other"
     call("POST /v1/workflow-runs/{run}/signals/{signal}", {})
     call("POST /v1/workflow-runs/{run}/cancel")
-    schedules = wait_for(lambda: call("GET /v1/schedules")["schedules"])
+    schedules = until_sync(lambda: call("GET /v1/schedules")["schedules"])
     call.parts["function"] = schedules[0]["function"]
     for verb in ("pause", "resume", "run"):
         call(f"POST /v1/schedules/{{function}}/{verb}")

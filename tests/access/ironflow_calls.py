@@ -3,8 +3,8 @@
 import json
 from base64 import b64encode
 
-from tests.access.route_caller import wait_for
 from tests.ironflow.sql_kit import ADD, TABLE
+from tests.support.waiting import until_sync
 
 DATA = {"k": "a"}
 FUTURE = "2100-01-01T00:00:00Z"
@@ -23,7 +23,7 @@ def register(call, function):
 
 def finish_job(call, status):
     """Takes a job as the registered worker, and ends its run after one step."""
-    (job,) = wait_for(lambda: call(f"GET {WORKER}/jobs", wait=1))["jobs"]
+    (job,) = until_sync(lambda: call(f"GET {WORKER}/jobs", wait=1))["jobs"]
     call.parts["job"], lease = job["job_id"], {"lease_token": job["lease_token"]}
     call(f"PUT {WORKER}/jobs/{{job}}/ack", lease)
     steps = [{"id": f"{job['run_id']}:one:0", "name": "one", "output": DATA}]
@@ -134,7 +134,7 @@ def project(call, name, mode="managed"):
     call("IronflowService/Emit", {"event": name, "data": DATA})
     lease = rpc("AcquireProjectionLease")["lease"]
     rpc("RenewProjectionLease", lease=lease)
-    (event,) = wait_for(lambda: rpc("PollProjectionEvents", lease=lease).get("events"))
+    (event,) = until_sync(lambda: rpc("PollProjectionEvents", lease=lease).get("events"))
     call.first_message("ProjectionService/StreamProjectionEvents", name=name, lease=lease)
     position = {"last_event_id": event["id"], "last_event_seq": event["seq"], "lease": lease}
     if mode == "managed":
@@ -175,7 +175,7 @@ def sql_projections(call):
     rpc = call.service("Projection", name="sums")
     rpc("CreateSQLProjection", table_sql=TABLE, event_handlers={"add": ADD}, events=["add"])
     call("PubSubService/Emit", {"event": "add", "data": DATA})
-    wait_for(lambda: rpc("QuerySQLProjection").get("rows"))
+    until_sync(lambda: rpc("QuerySQLProjection").get("rows"))
     rpc("UnregisterProjection")
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import socket
-import time
 from contextlib import contextmanager
 from urllib.parse import quote
 
@@ -15,14 +14,6 @@ from flo.engine.ironflow.connect import frame
 from tests.access.kit import PATIENCE_S
 
 STREAMING = {"content-type": "application/connect+json"}
-
-
-def wait_for(find):
-    deadline = time.monotonic() + PATIENCE_S
-    while not (found := find()):
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-    return found
 
 
 class RouteCaller:

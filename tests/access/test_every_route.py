@@ -25,7 +25,8 @@ from flo.web._table import FILES, TABLE
 from tests.access import client_port_calls, ironflow_calls
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET
-from tests.access.route_caller import RouteCaller, wait_for
+from tests.access.route_caller import RouteCaller
+from tests.support.waiting import until_sync
 
 READING_COMMANDS = """
     action list; action runs resize; action status {run}; audit; backup check {backup};
@@ -146,7 +147,7 @@ def started(tmp_path_factory):
         cluster.flo("action", "register", "resize")
         for node in cluster.client_ports:
             with cluster.ironflow_port(node) as call:  # The first call starts the engine.
-                wait_for(lambda: call.http.get("/api/v1/functions").is_success)
+                until_sync(lambda: call.http.get("/api/v1/functions").is_success)
         yield cluster
 
 
