@@ -462,10 +462,9 @@ class TestSessions:
     ) -> None:
         async with FakeCluster() as cluster, FloClient(cluster.endpoints, retry=FAST) as client:
             lose = first_time(wire.KvPut, Lose(executed=True))
-            unknown = Refusal(Reason.SESSION_UNKNOWN, ran, "session unknown")
-            cluster.nodes[0].script = lambda request: (
-                lose(request) or (unknown if isinstance(request.body, wire.KvPut) else None)
-            )
+            # Only once, so that a third copy, in a new session, would be executed again.
+            refuse = first_time(wire.KvPut, Refusal(Reason.SESSION_UNKNOWN, ran, "session unknown"))
+            cluster.nodes[0].script = lambda request: lose(request) or refuse(request)
             with pytest.raises(UnavailableError) as caught:
                 await client.kv.put("key", b"value")
             assert caught.value.outcome == "unknown"
