@@ -27,7 +27,7 @@ PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test test-extended test-all unit check format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
+.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -71,8 +71,12 @@ compile: $(COMPILED)/.installed ## compile the server, for the targets below tha
 run-compiled: $(COMPILED)/.installed ## the same with compiled nodes, which need about 40 % less CPU time
 	@$(COMPILED)/bin/flo up $(ARGS)
 
+# mypy takes a minute on one core at first, so it runs beside the tests.
+test: lint ## lint, types and the quick tests, which need only Python
+	@$(MAKE) --no-print-directory -j2 types test-quick
+
 # The PATH has no program of the system, so that no test of this tier comes to depend on one.
-test: check ## lint, types and the quick tests, which need only Python
+test-quick: $(STAMP)
 	@PATH="$(abspath $(BIN))" $(BIN)/pytest --tier quick $(PARALLEL) $(ARGS)
 
 test-extended: $(STAMP) ## the other tests: browsers, Redis, libraries, old releases, documentation, chaos
@@ -82,11 +86,15 @@ test-all: test ## both, and then the compiled build
 	@$(MAKE) --no-print-directory test-extended
 	@$(MAKE) --no-print-directory compiled-pytest ARGS=
 
-check: $(STAMP) ## lint, formatting, types, import contracts
+check: lint types ## lint, formatting, types, import contracts
+
+lint: $(STAMP)
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/lint-imports --no-cache
-	@$(BIN)/mypy
+
+types: $(STAMP)
+	@$(BIN)/mypy --no-error-summary
 
 format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
