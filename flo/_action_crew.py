@@ -6,12 +6,12 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from inspect import isawaitable
 from typing import TYPE_CHECKING, NamedTuple
 
 from flo._checks import ms_of, number_of
 from flo._payloads import payload_of
 from flo._persistence import PAUSES, insist
+from flo._worker.handler import NotAsyncError, run_handler, too_long
 from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
 from flo.action_types import (
     ActionRegisterOptions,
@@ -187,23 +187,15 @@ class _Attempt:
 
     async def _call(self, handler: ActionHandler) -> ActionResult:
         limit_s = number_of("action_timeout", self._config.action_timeout, "s")
-        limit = asyncio.timeout(limit_s)
-        try:
-            async with limit:
-                work = handler(self._context)
-                if not isawaitable(work):
-                    raise NonRetryableError("the handler is no async function: write `async def`")
-                return _result_of(await work)
-        except TimeoutError:
-            if not limit.expired():
-                raise
+        result, error, is_late = await run_handler(partial(handler, self._context), limit_s)
+        if error is None:
+            return _result_of(result)
+        if isinstance(error, NotAsyncError):
+            raise NonRetryableError("the handler is no async function: write `async def`")
+        if is_late and isinstance(error, TimeoutError):
             self._context.cancelled = True
-            raise NonRetryableError(f"the handler took longer than {limit_s:g} s") from None
-        except asyncio.CancelledError as error:
-            task = asyncio.current_task()
-            if task is not None and task.cancelling():
-                raise
-            raise RuntimeError("the handler was cancelled") from error
+            raise NonRetryableError(too_long(limit_s))
+        raise error
 
     async def _touch(self, extend_ms: Duration) -> None:
         try:

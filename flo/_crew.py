@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from inspect import isawaitable
+from functools import partial
 from time import perf_counter
 from typing import NamedTuple
 
@@ -13,6 +13,7 @@ from flo._line import Hand, Line, Source, lease_lost
 from flo._observe import Reporter
 from flo._pace import Pace
 from flo._persistence import PAUSES
+from flo._worker.handler import NotAsyncError, run_handler, too_long
 from flo.exceptions import FloError, LeaseLostError, ValidationError
 from flo.wire.outcomes import Outcome
 from flo.worker_types import DeliveryContext
@@ -178,22 +179,18 @@ class Crew:
         if self._misuse is not None:
             return self._misuse
         limit_s = self._measures.limit_s
-        limit = asyncio.timeout(limit_s)
         try:
-            async with limit:
-                work = self._handler(hand.context)
-                if not isawaitable(work):
-                    return self._refuse_handler(hand.line)
-                await work
+            _, error, is_late = await run_handler(partial(self._handler, hand.context), limit_s)
         except asyncio.CancelledError:
             # Cancelled because the lease was lost, or else because the worker ends.
             task = asyncio.current_task()
             if not hand.is_lost or task is None or task.uncancel():
                 raise
-        except Exception as error:  # An error of the program: its delivery is repeated.
-            if limit.expired():
-                return TimeoutError(f"the handler took longer than {limit_s:g} s")
-            return error
+            return lease_lost(hand)
+        if isinstance(error, NotAsyncError):
+            return self._refuse_handler(hand.line)
+        if error is not None:  # An error of the program: its delivery is repeated.
+            return TimeoutError(too_long(limit_s)) if is_late else error
         return lease_lost(hand) if hand.is_lost else None
 
     def _refuse_handler(self, line: Line) -> ValidationError:

@@ -1,14 +1,13 @@
 """One task in the engine: its handler decides it, and the report is sent."""
 
-import asyncio
 import logging
 from functools import partial
 
 from flo._persistence import insist
+from flo._worker.handler import FAILURES, is_interruption
 from flo.engine.handlers import Handlers
 from flo.engine.work import Work
 from flo.exceptions import FloError, NotConnectedError
-from flo.functions._steps import is_cancelled
 from flo.functions._values import describe, text_of
 from flo.wire.run_ids import format_id, slot_of_id
 from flo.wire.run_messages import RunReport
@@ -53,8 +52,8 @@ class Turn:
         work = self.work
         try:
             return await (await handlers.of(work.task.function))(work)
-        except (Exception, SystemExit, asyncio.CancelledError) as error:
-            if isinstance(error, asyncio.CancelledError) and is_cancelled():
+        except FAILURES as error:
+            if is_interruption(error):
                 raise
             if _is_outage(error):
                 _logger.warning("%s is put off: %s", self, error)

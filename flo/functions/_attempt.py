@@ -7,13 +7,14 @@ from functools import partial
 from typing import Any, cast
 
 from flo._persistence import insist
+from flo._worker.handler import FAILURES, is_interruption
 from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError
 from flo.functions import _saga as saga
 from flo.functions import blocking
 from flo.functions._host import Host, Seat
 from flo.functions._journal import Ending, Journal
 from flo.functions._replay import Replay
-from flo.functions._steps import Rules, is_cancelled, is_permanent, limited, overdue
+from flo.functions._steps import Rules, is_permanent, limited, overdue
 from flo.functions._values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
@@ -93,10 +94,10 @@ class Attempt:
             )
             what = f"the result of {function.name}"
             return Ending(Next.COMPLETE, function._result.encode(result, what))
-        except (Exception, SystemExit, asyncio.CancelledError) as error:
+        except FAILURES as error:
             if self._replay is not None:
                 self._replay.check_open()
-            elif isinstance(error, asyncio.CancelledError) and is_cancelled():
+            elif is_interruption(error):
                 raise
             self.error = error
             if self._journal.rollback is None:

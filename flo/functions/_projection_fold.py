@@ -6,6 +6,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, cast
 
+from flo._worker.handler import FAILURES, is_interruption
 from flo.exceptions import ValidationError
 from flo.functions._host import Host
 from flo.functions._projection_feed import Item
@@ -100,7 +101,9 @@ class Fold:
         for item in items:
             try:
                 values[item.key] = _given(await self._call(values, item))
-            except Exception as error:
+            except FAILURES as error:
+                if is_interruption(error):
+                    raise
                 raise StuckError(item) from error
             if monotonic() - began >= _TURN_S:  # Code that only computes would outlast the lease.
                 await asyncio.sleep(0)
@@ -112,7 +115,7 @@ class Fold:
         for item in items:
             try:
                 values[item.key] = _given(self._call(values, item))
-            except Exception as error:
+            except FAILURES as error:  # Nothing interrupts a thread.
                 raise StuckError(item) from error
         return self._encoded(items, values)
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from flo._crew import LEAVE_S
 from flo._persistence import insist
+from flo._worker.handler import FAILURES, is_interruption
 from flo.exceptions import ConflictError, FloError
 from flo.functions import _projection_leases as leases
 from flo.functions._host import Host
@@ -158,7 +159,9 @@ class Runner:
             call = partial(projection._code, item.event if done else item.anew())
             try:
                 await (call() if projection._is_async else self._host.run_blocking(call))
-            except Exception as error:
+            except FAILURES as error:
+                if is_interruption(error):
+                    raise
                 if done:
                     return done, {}
                 raise StuckError(item) from error

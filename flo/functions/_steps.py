@@ -8,6 +8,7 @@ from time import perf_counter
 from typing import Any, NamedTuple, TypeVar
 from zlib import crc32
 
+from flo._worker.handler import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
 from flo.functions._branches import current
 from flo.functions._event_records import Event, data_of
@@ -72,12 +73,6 @@ def is_permanent(error: BaseException) -> bool:
     return isinstance(error, _PERMANENT)
 
 
-def is_cancelled() -> bool:
-    """Whether the present task was cancelled, and not just something that it awaited."""
-    task = asyncio.current_task()
-    return task is None or task.cancelling() > 0
-
-
 async def limited(work: Awaitable[_T], ms: int) -> _T:
     limit = asyncio.timeout(ms / 1000)
     try:
@@ -136,8 +131,8 @@ async def _try(
     try:
         running = replay.host.run_step(name, work)
         result = await (running if rules.timeout_ms is None else limited(running, rules.timeout_ms))
-    except (Exception, SystemExit, asyncio.CancelledError) as error:
-        if isinstance(error, asyncio.CancelledError) and is_cancelled():
+    except FAILURES as error:
+        if is_interruption(error):
             raise
         failure = error
     finally:

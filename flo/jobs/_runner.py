@@ -13,6 +13,7 @@ from typing import Self
 from flo._annotations import signature_of
 from flo._checks import ms_within, within
 from flo._signals import listening, watching
+from flo._worker.handler import FAILURES, is_interruption, run_handler
 from flo.argument_types import Duration
 from flo.exceptions import FloError, NotConnectedError, UnauthorizedError, WrongLoopError
 from flo.functions.worker import CONCURRENCY_MAX
@@ -258,11 +259,11 @@ class Runner:
 
     async def _attempt(self, record: JobRecord) -> JobError | None:
         try:
-            await self._tell(self._hooks.on_job_started, record)
+            if (hook := self._hooks.on_job_started) is not None:
+                await call(partial(hook, record.id, record.name), self._threads)
             await self._jobs[record.name]._run_stored(record, self._threads)
-        except (Exception, SystemExit, asyncio.CancelledError) as error:
-            task = asyncio.current_task()
-            if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
+        except FAILURES as error:
+            if is_interruption(error):
                 raise
             _logger.warning("job %s %s failed", record.name, record.id, exc_info=True)
             return job_error(error)
@@ -281,7 +282,10 @@ class Runner:
         self, hook: Callable[..., object] | None, record: JobRecord, *more: object
     ) -> None:
         if hook is not None:
-            await call(partial(hook, record.id, record.name, *more), self._threads)
+            code = partial(hook, record.id, record.name, *more)
+            ended = await run_handler(partial(call, code, self._threads), what="a hook")
+            if ended.error is not None:
+                raise ended.error
 
 
 async def _is_set_within(event: asyncio.Event, wait_ms: float) -> bool:

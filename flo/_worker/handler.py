@@ -1,0 +1,58 @@
+"""Runs the code of a program in a worker, and tells how it has ended.
+
+A CancelledError is a failure like any other, unless the task that runs the code was cancelled.
+"""
+
+import asyncio
+from collections.abc import Callable
+from inspect import isawaitable
+from typing import Any, NamedTuple
+
+FAILURES = (Exception, SystemExit, asyncio.CancelledError)
+"""What fails an attempt, unless `is_interruption`. For workers that outlive `sys.exit`."""
+
+
+class NotAsyncError(Exception):
+    """The handler has returned nothing that can be awaited."""
+
+
+class Ended(NamedTuple):
+    """How a handler has ended."""
+
+    result: Any = None
+    error: Exception | None = None
+    is_late: bool = False
+    """Whether the error came after the handler was cancelled for its time limit."""
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Whether the error cancels the present task, and not just something that it awaited."""
+    if not isinstance(error, asyncio.CancelledError):
+        return False
+    task = asyncio.current_task()
+    return task is None or task.cancelling() > 0
+
+
+async def run_handler(
+    handler: Callable[[], object], limit_s: float | None = None, *, what: str = "the handler"
+) -> Ended:
+    """Calls and awaits the handler. Lets an interruption pass, and SystemExit, which ends the
+    program. Another CancelledError becomes the cause of a RuntimeError that names `what`."""
+    limit = asyncio.timeout(limit_s)
+    try:
+        async with limit:
+            work = handler()
+            return Ended(await work) if isawaitable(work) else Ended(error=NotAsyncError())
+    except asyncio.CancelledError as error:
+        if is_interruption(error):
+            raise
+        failure = RuntimeError(f"{what} was cancelled")
+        failure.__cause__ = error
+        return Ended(error=failure)
+    except Exception as error:
+        return Ended(error=error, is_late=limit.expired())
+
+
+def too_long(limit_s: float) -> str:
+    """The message for a handler that was late."""
+    return f"the handler took longer than {limit_s:g} s"
