@@ -13,7 +13,7 @@ from flo._line import Hand, Line, Source, lease_lost
 from flo._observe import Reporter
 from flo._pace import Pace
 from flo._persistence import PAUSES
-from flo._worker.handler import NotAsyncError, run_handler, too_long
+from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
 from flo.exceptions import FloError, LeaseLostError, ValidationError
 from flo.wire.outcomes import Outcome
 from flo.worker_types import DeliveryContext
@@ -54,6 +54,9 @@ class Crew:
         self._lines = [Line(name, source, self._begin) for name, source in sources.items()]
         self._pollers: list[asyncio.Task[None]] = []
         self._tasks: asyncio.TaskGroup | None = None
+        self._owner: asyncio.Task[object] | None = None
+        """The task of `run`. The worker cancels all handlers only if this is cancelled too."""
+        self._cancelled_before = 0
         self._ready: deque[Hand] = deque()
         self._running: dict[Hand, float] = {}
         self._pace = Pace()
@@ -64,6 +67,8 @@ class Crew:
 
     async def run(self) -> FloError | None:
         """Returns after `stop`, when the running handlers have ended, or with a permanent error."""
+        self._owner = asyncio.current_task()
+        self._cancelled_before = self._owner.cancelling() if self._owner else 0
         for line in self._lines:
             self._kept.add(line)
         try:
@@ -181,12 +186,11 @@ class Crew:
         limit_s = self._measures.limit_s
         try:
             _, error, is_late = await run_handler(partial(self._handler, hand.context), limit_s)
-        except asyncio.CancelledError:
-            # Cancelled because the lease was lost, or else because the worker ends.
-            task = asyncio.current_task()
-            if not hand.is_lost or task is None or task.uncancel():
+        except asyncio.CancelledError as cancellation:
+            # The worker ends, the lease was lost, or the program has cancelled the handler's task.
+            if self._owner is None or self._owner.cancelling() > self._cancelled_before:
                 raise
-            return lease_lost(hand)
+            return lease_lost(hand) if hand.is_lost else cancelled("the handler", cancellation)
         if isinstance(error, NotAsyncError):
             return self._refuse_handler(hand.line)
         if error is not None:  # An error of the program: its delivery is repeated.

@@ -46,11 +46,16 @@ async def run_handler(
     except asyncio.CancelledError as error:
         if is_interruption(error):
             raise
-        failure = RuntimeError(f"{what} was cancelled")
-        failure.__cause__ = error
-        return Ended(error=failure)
+        return Ended(error=cancelled(what, error))
     except Exception as error:
         return Ended(error=error, is_late=limit.expired())
+
+
+def cancelled(what: str, cause: asyncio.CancelledError) -> RuntimeError:
+    """The failure of code that ended with a cancellation which its worker did not ask for."""
+    failure = RuntimeError(f"{what} was cancelled")
+    failure.__cause__ = cause
+    return failure
 
 
 def too_long(limit_s: float) -> str:

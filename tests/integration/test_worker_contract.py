@@ -76,6 +76,11 @@ async def awaits_a_cancelled_task():
     await subtask
 
 
+async def cancels_its_own_task():
+    asyncio.current_task().cancel()
+    await asyncio.Event().wait()
+
+
 async def exits():
     sys.exit(3)
 
@@ -135,6 +140,8 @@ def failures(caplog):
     ("kind", "first"),
     [
         *[(kind, first) for kind in KINDS for first in (raises, awaits_a_cancelled_task)],
+        (queue, cancels_its_own_task),
+        (stream, cancels_its_own_task),
         (function, exits),
         (jobs, exits),
     ],

@@ -17,7 +17,8 @@ QUICK_ONLY = {
     "deploy": "",
     "docs": "",
     "integration": """action_worker data_plane embedded export export_round_trip failover locks
-        other_systems resp_connections status stored_founding storing sync_client watch""",
+        other_systems resp_connections status stored_founding storing sync_client watch
+        worker_contract""",
     "integration/cli": "queue workflows",
     "integration/monitor": "doctor",
     "ironflow": "buckets door entities functions runs steps topics webhooks workers",
