@@ -10,6 +10,7 @@ from bench.dialogues import RanDryError
 from bench.peers import PEERS, Load
 from bench.peers.peer import Stock
 from bench.window import Sample, Window
+from tests.support.prerequisites import require
 
 KEYS = 300
 
@@ -39,8 +40,8 @@ def test_an_old_nats_cannot_sync_each_write(
 @pytest.mark.parametrize("name", PEERS)
 async def test_each_operation_of_a_peer_is_measured(name: str, tmp_path: Path) -> None:
     peer = PEERS[name]
-    if reason := peer.missing():
-        pytest.skip(reason)
+    reason = peer.missing()
+    require(reason is None, f"{name}: {reason}")
     with peer.start(tmp_path) as cluster:
         for operation in peer.operations:
             for value_bytes in (100, 70_000):
