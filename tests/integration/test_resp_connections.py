@@ -44,7 +44,8 @@ async def node(tmp_path, limits):
 async def connect(node):
     async def connect():
         talk = Talk(*await asyncio.open_connection(*node.endpoint.split(":")))
-        stack.callback(talk.writer.transport.abort)
+        # Holds the writer too, which warns if it is collected before its transport is closed.
+        stack.callback(lambda: talk.writer.transport.abort())
         return talk
 
     async with AsyncExitStack() as stack:

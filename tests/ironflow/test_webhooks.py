@@ -185,7 +185,7 @@ def test_a_body_that_makes_no_event_is_refused_with_the_cause(http, endpoint, en
     posts = [
         ("<a/>", {"content-type": "text/xml"}, 415, "neither JSON nor a form"),
         ('{"a":', {}, 400, "no JSON"),
-        ("[" * 5000, {}, 400, "nests"),
+        ("[" * 5000 + "]" * 5000, {}, 400, "nests"),
         ("a=%ff", FORM, 400, "no UTF-8"),
         ("a=1&" * 10_000, FORM, 400, "more than 1000 fields"),
         ({"id": "\ud83d"}, {}, 400, "the data of"),
