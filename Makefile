@@ -58,7 +58,7 @@ $(STAMP): pyproject.toml setup.py
 run: $(NODE) ## start a three-node cluster on this machine (ARGS="--base-port 9100")
 	@$(BIN)/flo up $(ARGS)
 
-$(COMPILED)/.installed: pyproject.toml setup.py $(shell find cluster flo -name '*.py')
+$(COMPILED)/.installed: pyproject.toml setup.py $(shell command -p find cluster flo -name '*.py')
 	$(new_enough)
 	@echo "compiling into $(COMPILED), which takes some minutes ..."
 	@rm -rf $(WHEEL) && $(PYTHON) -m venv --clear $(COMPILED)
