@@ -14,9 +14,9 @@ from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose, finished_sets, manifests_of
 from flo._backup.target import Target
 from flo._display import moment, now_ms
-from flo.wire.backup_messages import RECORD_HEAD
+from flo.wire.backup_messages import RECORD_HEAD, CutMake
 from flo.wire.crc import crc32
-from tests.backup.client_kit import checked, cluster_of, flo, following
+from tests.backup.client_kit import checked, cluster_of, flo, following, once, tapped
 from tests.support.waiting import until
 
 IN_SNAPSHOT, IN_LOG = b"a value in the snapshot", b"a value in the log"
@@ -258,13 +258,21 @@ async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_
     async with cluster_of(tmp_path, 3, partition_count=1) as cluster:
         await cluster.put({"early": IN_SNAPSHOT})
         replicas = [core.partitions[0].replica for core in cluster.running.values()]
-        await until(lambda: len({each.applied_index for each in replicas}) == 1)
-        # Each differs from each, whoever leads.
-        for number, replica in enumerate(replicas):
-            replica.store()
-            with replica._store.write() as txn:
-                txn.put(Table.KV, b"\xff stray", b"%d" % number)
-        await cluster.create(tmp_path / "backups")
+
+        async def diverge(_):
+            """After the snapshot and on all nodes, since the one that gave it may lead by now."""
+            for replica in replicas:
+                with replica._store.write() as txn:
+                    txn.put(Table.KV, b"\xff stray", b"")
+            # A replica sees the stray row once it has stored a change of its own.
+            before = max(each.applied_index for each in replicas)
+            await cluster.put({"late": IN_LOG})
+            await until(lambda: all(each.applied_index > before for each in replicas))
+            for replica in replicas:
+                replica.store()
+
+        with tapped(once(lambda asked: isinstance(asked, CutMake) and asked.with_digests, diverge)):
+            await cluster.create(tmp_path / "backups")
     assert checked(tmp_path / "backups")
     for said in _refusals(tmp_path / "backups", replay=True):
         assert "another digest of partition 0" in said
