@@ -7,7 +7,7 @@ import click
 
 from bench.commands.catalog import COMMANDS, COUNTERS_ELSEWHERE
 from bench.installation import IS_CLONE, ROOT
-from flo.cli.groups import Group
+from flo.cli.common.groups import Group
 
 
 class Measurements(Group):
@@ -42,7 +42,7 @@ def main() -> None:
 
 # An editable installation brings the packages of a clone, but not its tests.
 if IS_CLONE and ROOT in (Path(each).absolute() for each in sys.path):
-    from bench.counters import counters
+    from bench.scenarios.counters import counters
 
     main.add_command(counters)
 

@@ -15,12 +15,12 @@ These names are public; everything else in this package may change at any time.
 """
 
 from cluster import _names  # noqa: F401
-from cluster.access_config import TlsConfig
-from cluster.addresses import Address, Member
-from cluster.config import ConfigError, Limits, NodeConfig
+from cluster.config.access import TlsConfig
+from cluster.config.http import HttpConfig
+from cluster.config.node import ConfigError, Limits, NodeConfig
 from cluster.errors import NodeFailedError, StartError
-from cluster.http_config import HttpConfig
-from flo import _system
+from cluster.util.addresses import Address, Member
+from flo._util import system as _system
 
 if _system.IS_POSIX:
     from cluster.embedded import Node

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 from cluster.errors import NodeFailedError
 from cluster.gate import refusals
-from flo._endpoints import Endpoint
+from flo._rpc.endpoints import Endpoint
 from flo.client import FloClient
-from flo.wire.messages import CallContext, KvScan, Page
+from flo.wire.messages.core import CallContext, KvScan, Page
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
     from types import TracebackType
 
-    from cluster.clock import Clock
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
     from cluster.doors.local_channel import LocalConnector
     from cluster.node import NodeCore
+    from cluster.util.clock import Clock
 
 _NAMESPACE = "default"
 _EVERY_PARTITION = KvScan(b"", b"", limit=1, keys_only=True)
@@ -93,7 +93,7 @@ class Node:
         if self._state is not _State.NEW:
             raise RuntimeError(f"a Node is started once: this one {self._state.value}")
         # Import late, so that a program loads the server only when it runs one.
-        from cluster.engine.inline import InlineEngine
+        from cluster.engine.host.inline import InlineEngine
         from cluster.node import NodeCore
 
         self._state = _State.STARTING

@@ -4,8 +4,8 @@ import socket
 from random import SystemRandom
 from types import TracebackType
 
-from cluster.http_config import IRONFLOW_PORT_DISTANCE
-from flo._system import SHARES_BOUND_PORTS
+from cluster.config.http import IRONFLOW_PORT_DISTANCE
+from flo._util.system import SHARES_BOUND_PORTS
 
 HOST = "127.0.0.1"
 PORTS = [port for port in range(10_100, 32_000) if port // IRONFLOW_PORT_DISTANCE % 2]

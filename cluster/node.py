@@ -6,44 +6,44 @@ from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
-from cluster.addresses import Address
-from cluster.assembly import IDLE_TICK_S, TICK_S, Assembly
-from cluster.certificates import Certificates
-from cluster.chronicle import Chronicle, look_at
-from cluster.clock import Clock, SystemClock
+from cluster.assembly.bootstrap import founding_options, join, settled
+from cluster.assembly.core import IDLE_TICK_S, TICK_S, Assembly
+from cluster.assembly.data import NodeData
+from cluster.assembly.recoverability import others_of
+from cluster.config.certificates import Certificates
 from cluster.control.address_book import AddressBook
 from cluster.control.admission import own_identity
+from cluster.control.devices import Devices
 from cluster.control.topology import Topology
-from cluster.data import NodeData
-from cluster.devices import Devices
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway
 from cluster.doors.http.server import HttpServer
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import FIRST_BYTE, RespDoor
 from cluster.doors.resp.pool import Pool
-from cluster.engine.api_port import ApiPort
-from cluster.engine.duties import Duties
-from cluster.engine.site import Site
-from cluster.engine.supervisor import EngineState, Running, Supervisor
+from cluster.engine.host.api_port import ApiPort
+from cluster.engine.host.assignments import Duties
+from cluster.engine.host.node_info import Site
+from cluster.engine.host.supervisor import EngineState, Running, Supervisor
 from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, StartError
-from cluster.joiner import founding_options, join, settled
+from cluster.membership.join_requests import Reception
+from cluster.membership.peer_handler import NodePeerHandler
+from cluster.monitor.event_log import Chronicle, look_at
 from cluster.monitor.monitor import Monitor
 from cluster.monitor.sources import Sources
-from cluster.others import others_of
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.raft.types import InvariantBrokenError
-from cluster.routing.peer_handler import NodePeerHandler
-from cluster.routing.reception import Reception
 from cluster.upkeep.damage import RepairAdvice
+from cluster.util.addresses import Address
+from cluster.util.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
     from cluster.partition.partition import Partition
-    from cluster.routing.router import Router
+    from cluster.services.router import Router
 
 _HAND_OVER_S = 2.0
 

@@ -10,20 +10,20 @@ from typing import TYPE_CHECKING, TextIO
 
 import uvloop
 
-from cluster.describe import build
-from cluster.engine.child import ChildEngine
+from cluster.assembly.status import build
+from cluster.engine.host.child import ChildEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
-from cluster.log_lines import is_json, log_to_stderr
 from cluster.node import NodeCore
-from flo._display import escaped
-from flo._stdio import ignore_write_errors
-from flo._stopping import StopSignals
-from flo._system import allow_files
+from cluster.util.log_lines import is_json, log_to_stderr
+from flo._util.display import escaped
+from flo._util.shutdown import StopSignals
+from flo._util.stdio import ignore_write_errors
+from flo._util.system import allow_files
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
 
 logger = logging.getLogger("flo.node")
 

@@ -15,9 +15,8 @@ from types import TracebackType
 from typing import TypeVar
 
 from cluster import Node
-from cluster.clock import SystemClock
-from cluster.config import NodeConfig
-from cluster.engine.inline import was_busy
+from cluster.config.node import NodeConfig
+from cluster.engine.host.inline import was_busy
 from cluster.errors import StartError
 from cluster.held_ports import HOST as HOST
 from cluster.held_ports import PORTS as PORTS
@@ -26,14 +25,15 @@ from cluster.held_ports import free_ports as free_ports
 from cluster.primitives.runs.record import Run, read_run
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
-from flo._system import allow_files, new_event_loop
+from cluster.util.clock import SystemClock
+from flo._util.system import allow_files, new_event_loop
 from flo.argument_types import Duration
 from flo.client import FloClient
-from flo.functions._arguments import span_ms
+from flo.functions._store.arguments import span_ms
 from flo.functions.app import App
 from flo.functions.worker import FunctionWorker
-from flo.wire.run_ids import format_id
-from flo.wire.run_messages import RunTouch
+from flo.wire.messages.run import RunTouch
+from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState
 
 READY_TIMEOUT_S = 30.0

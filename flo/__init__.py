@@ -19,8 +19,8 @@ Example:
 
 __distribution__ = "flo-cluster"
 
-from flo._health import ClientHealth, NodeHealth
-from flo._observe import (
+from flo._rpc.health import ClientHealth, NodeHealth
+from flo._rpc.observer import (
     CallFinished,
     CallRetried,
     ClientEvent,
@@ -108,7 +108,7 @@ from flo.exceptions import (
     is_connection_error,
 )
 from flo.export_types import ImportResult
-from flo.functions._subscription import Subscription
+from flo.functions._sourcing.subscription import Subscription
 from flo.functions.app import App, Function
 from flo.functions.context import Context
 from flo.functions.endpoint import FunctionEndpoint

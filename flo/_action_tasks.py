@@ -3,11 +3,11 @@
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from flo._action_fields import locate, name_of, names_of, namespace_of, text_of
-from flo._caller import Caller
-from flo._checks import block_ms_of, ms_within, options_of, within
-from flo._names import encode_text
-from flo._payloads import payload_of
+from flo._rpc.caller import Caller
+from flo._validation.action_fields import locate, name_of, names_of, namespace_of, text_of
+from flo._validation.checks import block_ms_of, ms_within, options_of, within
+from flo._validation.names import encode_text
+from flo._validation.payloads import payload_of
 from flo.action_types import (
     TaskAssignment,
     WorkerAwaitOptions,
@@ -24,7 +24,8 @@ from flo.action_types import (
 )
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValueTooLargeError
-from flo.wire.action_messages import (
+from flo.wire.limits import U32_MAX, WORKER_LIST_LIMIT_MAX, cut_text
+from flo.wire.messages.action import (
     AWAIT_MS_DEFAULT,
     ActionAwait,
     ActionComplete,
@@ -34,9 +35,7 @@ from flo.wire.action_messages import (
     Assignment,
     Awaited,
 )
-from flo.wire.action_runs import excess_of
-from flo.wire.limits import U32_MAX, WORKER_LIST_LIMIT_MAX, cut_text
-from flo.wire.worker_messages import (
+from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
     WorkerEntry,
@@ -47,6 +46,7 @@ from flo.wire.worker_messages import (
     WorkerRegister,
     WorkerState,
 )
+from flo.wire.runs.action_runs import excess_of
 
 
 class WorkerOperations:

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterable
 from typing import cast
 
-from flo._caller import Caller
-from flo._checks import ms_within, options_of, retries_of
-from flo._names import decode_key, encode_key, encode_namespace, encode_text
-from flo._stream_forms import (
+from flo._rpc.caller import Caller
+from flo._validation.checks import ms_within, options_of, retries_of
+from flo._validation.names import decode_key, encode_key, encode_namespace, encode_text
+from flo._validation.stream_arguments import (
     claim_result,
     id_of,
     place_of,
@@ -28,11 +28,11 @@ from flo.stream_types import (
     StreamGroupJoinOptions,
     StreamID,
 )
-from flo.wire import group_messages as wire
 from flo.wire.limits import GROUP_LIST_LIMIT_MAX, LEASE_MS_MAX, READ_LIMIT_MAX
-from flo.wire.messages import Body, Deleted, Result
-from flo.wire.outcomes import Retries
-from flo.wire.queue_messages import Purged
+from flo.wire.messages import group as wire
+from flo.wire.messages.core import Body, Deleted, Result
+from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.queue import Purged
 from flo.wire.routing import stream_home
 
 _MODES = tuple(wire.GroupMode)

@@ -4,17 +4,17 @@ import json
 from collections.abc import Callable
 from typing import cast
 
-from flo._caller import Caller
-from flo._checks import options_of
-from flo._counters import marked
-from flo._names import encode_key, encode_namespace, encode_text
-from flo._payloads import payload_of
+from flo._rpc.caller import Caller
+from flo._util.counters import marked
+from flo._validation.checks import options_of
+from flo._validation.names import encode_key, encode_namespace, encode_text
+from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import NotFoundError, ProtocolError, ValidationError
 from flo.types import GetJsonResult, HistoryOptions, KVJsonOptions, PutResult, VersionEntry
-from flo.wire.kv_messages import History, KvHistory, KvJsonDelete, KvJsonGet, KvJsonSet
 from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX
-from flo.wire.messages import Stored, Value
+from flo.wire.messages.core import Stored, Value
+from flo.wire.messages.kv import History, KvHistory, KvJsonDelete, KvJsonGet, KvJsonSet
 from flo.wire.status import Reason
 
 

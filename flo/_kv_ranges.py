@@ -6,18 +6,12 @@ from typing import cast
 
 from flo._kv_documents import DocumentOperations
 from flo._kv_watch import START, Watch, places_after
-from flo._names import encode_key, encode_prefix
+from flo._validation.names import encode_key, encode_prefix
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.kv_types import KVChange
-from flo.wire.kv_watch_messages import (
-    KvDeletePrefix,
-    KvPrefixDeleted,
-    KvTtl,
-    KvTtlLeft,
-    KvWatch,
-)
-from flo.wire.messages import Deleted, KvDelete
+from flo.wire.messages.core import Deleted, KvDelete
+from flo.wire.messages.kv_watch import KvDeletePrefix, KvPrefixDeleted, KvTtl, KvTtlLeft, KvWatch
 
 _DELETES_AT_ONCE = 512
 

@@ -4,15 +4,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import cast
 
-from flo._caller import Caller
-from flo._checks import whole
-from flo._names import encode_key
+from flo._rpc.caller import Caller
+from flo._validation.checks import whole
+from flo._validation.names import encode_key
 from flo.argument_types import Duration
 from flo.exceptions import NoSuchTransactionError, ValidationError
 from flo.kv_txn import Transaction
 from flo.kv_txn_block import TransactionBlock
 from flo.types import KVBeginResult
-from flo.wire.kv_messages import TxnBegin, TxnBegun
+from flo.wire.messages.kv import TxnBegin, TxnBegun
 from flo.wire.status import Ran, Reason
 
 

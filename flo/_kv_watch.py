@@ -6,13 +6,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple, cast
 
-from flo._caller import Caller
-from flo._names import decode_key
-from flo._persistence import persist
+from flo._rpc.caller import Caller
+from flo._rpc.retry_loop import persist
+from flo._validation.names import decode_key
 from flo.exceptions import ValidationError
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
-from flo.wire.kv_watch_messages import KvChange, KvChanges, KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvChange, KvChanges, KvPlace, KvWatch
 
 WAIT_MS = 30_000
 BUFFER_BYTES_MAX = 16 << 20

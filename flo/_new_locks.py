@@ -5,8 +5,8 @@ import socket
 from math import inf
 from typing import TYPE_CHECKING, cast
 
-from flo._durations import amount_of, rounded
-from flo._names import encode_namespace
+from flo._util.durations import amount_of, rounded
+from flo._validation.names import encode_namespace
 from flo.argument_types import Duration
 from flo.election import Election
 from flo.exceptions import ValidationError

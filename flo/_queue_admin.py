@@ -3,8 +3,8 @@
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from flo._caller import Caller
-from flo._checks import (
+from flo._rpc.caller import Caller
+from flo._validation.checks import (
     lease_ms_of,
     limit_of,
     ms_within,
@@ -13,8 +13,8 @@ from flo._checks import (
     seqs_of,
     within_if_given,
 )
-from flo._names import decode_key, encode_key, encode_namespace, encode_prefix
-from flo._queue_items import messages_of
+from flo._validation.names import decode_key, encode_key, encode_namespace, encode_prefix
+from flo._validation.queue_items import messages_of
 from flo.argument_types import Duration
 from flo.queue_types import (
     Delivery,
@@ -26,9 +26,9 @@ from flo.queue_types import (
     QueueListOptions,
     QueueListResult,
 )
-from flo.wire import queue_messages as wire
 from flo.wire.limits import QUEUE_ATTEMPTS_MAX, TTL_MS_MAX
-from flo.wire.messages import Body, Deleted, Result
+from flo.wire.messages import queue as wire
+from flo.wire.messages.core import Body, Deleted, Result
 
 
 class QueueAdministration:

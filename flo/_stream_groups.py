@@ -3,11 +3,18 @@
 from collections.abc import Iterable
 from typing import cast
 
-from flo._checks import block_ms_of, ms_within, ms_within_if_given, options_of
-from flo._desks import GroupDesk
 from flo._group_admin import GroupAdministration, group_name
-from flo._names import decode_key, encode_text
-from flo._stream_forms import claim_result, id_of, ids_of, place_of, read_result, records_limit
+from flo._validation.checks import block_ms_of, ms_within, ms_within_if_given, options_of
+from flo._validation.names import decode_key, encode_text
+from flo._validation.stream_arguments import (
+    claim_result,
+    id_of,
+    ids_of,
+    place_of,
+    read_result,
+    records_limit,
+)
+from flo._worker.acks import GroupDesk
 from flo.argument_types import Duration
 from flo.stream_types import (
     FIRST_ID,
@@ -20,9 +27,9 @@ from flo.stream_types import (
     StreamID,
     StreamReadResult,
 )
-from flo.wire import group_messages as wire
 from flo.wire.limits import LEASE_MS_MAX
-from flo.wire.outcomes import Outcome
+from flo.wire.messages import group as wire
+from flo.wire.messages.outcomes import Outcome
 from flo.wire.routing import stream_home
 
 

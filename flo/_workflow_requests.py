@@ -3,26 +3,26 @@
 from collections.abc import Callable
 from typing import Any, cast
 
-from flo._action_fields import namespace_of
-from flo._caller import Caller
-from flo._checks import options_of, within
-from flo._names import encode_text
+from flo._rpc.caller import Caller
+from flo._validation.action_fields import namespace_of
+from flo._validation.checks import options_of, within
+from flo._validation.names import encode_text
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, ValidationError
-from flo.wire import workflow_messages as wire
-from flo.wire.engine_messages import SystemRead, SystemRows
-from flo.wire.engine_terms import name_key
 from flo.wire.errors import LocalProtocolError, ProtocolError
-from flo.wire.labels import json_object
 from flo.wire.limits import U32_MAX
-from flo.wire.messages import Body, Result
+from flo.wire.messages import workflow as wire
+from flo.wire.messages.core import Body, Result
+from flo.wire.messages.engine import SystemRead, SystemRows
+from flo.wire.messages.engine_terms import name_key
+from flo.wire.messages.labels import json_object
+from flo.wire.messages.run_ids import ID_BYTES, slot_of_id
+from flo.wire.messages.workflow_terms import function_name
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
 from flo.wire.rules import checked
-from flo.wire.run_ids import ID_BYTES, slot_of_id
+from flo.wire.runs.workflow_runs import id_in, name_value
 from flo.wire.status import Ran, Reason
-from flo.wire.workflow_runs import id_in, name_value
-from flo.wire.workflow_terms import function_name
 from flo.workflow_types import (
     WorkflowHistoryOptions,
     WorkflowListDefinitionsOptions,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias, TypeVar
 
-from flo._checks import block_ms_of, number_of, within
+from flo._validation.checks import block_ms_of, number_of, within
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError
 from flo.worker_types import WORKER_BLOCK_MS_DEFAULT

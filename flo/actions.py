@@ -5,12 +5,12 @@ import time
 from collections.abc import Callable
 from typing import cast
 
-from flo._action_fields import locate, name_of, namespace_of, text_of
 from flo._action_tasks import WorkerOperations as WorkerOperations
-from flo._caller import Caller
-from flo._checks import ms_within, options_of, within
-from flo._names import encode_text
-from flo._payloads import payload_of
+from flo._rpc.caller import Caller
+from flo._validation.action_fields import locate, name_of, namespace_of, text_of
+from flo._validation.checks import ms_within, options_of, within
+from flo._validation.names import encode_text
+from flo._validation.payloads import payload_of
 from flo.action_types import (
     ActionDeleteOptions,
     ActionInfo,
@@ -28,7 +28,9 @@ from flo.action_types import (
 )
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
-from flo.wire.action_messages import (
+from flo.wire.errors import ProtocolError
+from flo.wire.limits import TTL_MS_MAX, U8_MAX, U32_MAX, U64_MAX
+from flo.wire.messages.action import (
     ActionDelete,
     ActionEntry,
     ActionInvoke,
@@ -36,13 +38,11 @@ from flo.wire.action_messages import (
     ActionPage,
     ActionRegister,
 )
-from flo.wire.action_runs import STATUS_OF_STATE, run_of, start_of
-from flo.wire.errors import ProtocolError
-from flo.wire.limits import TTL_MS_MAX, U8_MAX, U32_MAX, U64_MAX
+from flo.wire.messages.run import RunDetails, RunGet, RunList, RunPage
+from flo.wire.messages.run_ids import format_id
 from flo.wire.routing import slot_of
-from flo.wire.run_ids import format_id
-from flo.wire.run_messages import RunDetails, RunGet, RunList, RunPage
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX
+from flo.wire.runs.action_runs import STATUS_OF_STATE, run_of, start_of
 
 
 class ActionOperations:

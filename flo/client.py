@@ -8,20 +8,20 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from time import perf_counter
 from typing import TYPE_CHECKING, cast
 
-from flo._access import checked_key, connector_of
-from flo._caller import Caller, timeout_s
-from flo._checks import number_of, whole
-from flo._endpoints import asks_for_tls, parse_endpoint, parse_endpoints
-from flo._export import export_objects
-from flo._health import ClientHealth
-from flo._import import import_objects
-from flo._link import Link, LinkSettings
-from flo._names import encode_namespace
+from flo._export.exporter import export_objects
+from flo._export.importer import import_objects
 from flo._new_locks import LockFactory
 from flo._new_workers import WorkerFactory
-from flo._observe import ClientObserver
-from flo._tls import context_of
-from flo._transport import Connector
+from flo._rpc.auth import checked_key, connector_of
+from flo._rpc.caller import Caller, timeout_s
+from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
+from flo._rpc.health import ClientHealth
+from flo._rpc.lifecycle import Link, LinkSettings
+from flo._rpc.observer import ClientObserver
+from flo._rpc.tls import context_of
+from flo._rpc.transport import Connector
+from flo._validation.checks import number_of, whole
+from flo._validation.names import encode_namespace
 from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration
 from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
@@ -38,7 +38,7 @@ from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.streams import StreamOperations
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest, Ping
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest, Ping
 from flo.workflows import WorkflowOperations
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
 
-from flo._caller import Caller
-from flo._persistence import persist
+from flo._rpc.caller import Caller
+from flo._rpc.retry_loop import persist
 from flo.kv import KVOperations
 from flo.lock import NEWS_MAX_S, RELEASED, Lock, news_of, owner_of
 from flo.types import GetResult

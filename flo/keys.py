@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from typing import cast
 
-from flo._caller import Caller
-from flo._checks import ms_within_if_given, within
-from flo._keys import digest_of, looks_like_key, name_problem, new_key
-from flo._names import decode_key, encode_namespace
+from flo._rpc.caller import Caller
+from flo._util.api_keys import digest_of, looks_like_key, name_problem, new_key
+from flo._validation.checks import ms_within_if_given, within
+from flo._validation.names import decode_key, encode_namespace
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
-from flo.wire.access_messages import (
+from flo.wire.messages.access import (
     KEY_TTL_MS_MAX,
     PAGE_MAX,
     RIGHT_NAMES,

@@ -9,13 +9,13 @@ them again after a lost connection. Reads see every write that returned before t
 from collections.abc import Sequence
 from typing import cast
 
-from flo._checks import options_of
-from flo._counters import marked
-from flo._kv_forms import cas_of, delta_of, put_with, ttl_of, wait_ms_of
 from flo._kv_ranges import RangeOperations
 from flo._kv_transactions import TransactionOperations
-from flo._names import decode_key, encode_key, encode_prefix
-from flo._payloads import payload_of
+from flo._util.counters import marked
+from flo._validation.checks import options_of
+from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of, wait_ms_of
+from flo._validation.names import decode_key, encode_key, encode_prefix
+from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import BadRequestError, NotFoundError, ValidationError
 from flo.types import (
@@ -40,7 +40,7 @@ from flo.wire.limits import (
     V1_SCAN_LIMIT_MAX,
     V2_SCAN_LIMIT_MAX,
 )
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Counter,
     Deleted,
     Exists,

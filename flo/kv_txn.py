@@ -12,12 +12,12 @@ from contextlib import suppress
 from types import TracebackType
 from typing import NoReturn, TypeVar, cast
 
-from flo._caller import Caller
-from flo._checks import options_of
-from flo._counters import marked
-from flo._kv_forms import cas_of, delta_of, put_with, ttl_of
-from flo._names import encode_key
-from flo._payloads import payload_of
+from flo._rpc.caller import Caller
+from flo._util.counters import marked
+from flo._validation.checks import options_of
+from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of
+from flo._validation.names import encode_key
+from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import (
     FloError,
@@ -28,7 +28,7 @@ from flo.exceptions import (
     TxnUnsupportedOpError,
     ValidationError,
 )
-from flo.functions._gateway import Gateway
+from flo.functions._store.gateway import Gateway
 from flo.functions.outbox import Letters, Outbox
 from flo.types import (
     DeleteOptions,
@@ -39,10 +39,10 @@ from flo.types import (
     PutOptions,
     PutResult,
 )
-from flo.wire import messages as wire
-from flo.wire.kv_messages import TxnCommit, TxnCommitted, TxnRollback
-from flo.wire.messages import Body, Result
-from flo.wire.run_messages import TxnCommitPosts
+from flo.wire.messages import core as wire
+from flo.wire.messages.core import Body, Result
+from flo.wire.messages.kv import TxnCommit, TxnCommitted, TxnRollback
+from flo.wire.messages.run import TxnCommitPosts
 
 _O = TypeVar("_O", PutOptions, DeleteOptions, KVExpireOptions)
 

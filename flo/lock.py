@@ -15,9 +15,9 @@ from types import TracebackType
 from typing import NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from flo._caller import Caller
-from flo._names import encode_key
-from flo._persistence import PAUSES
+from flo._rpc.caller import Caller
+from flo._rpc.retry_loop import PAUSES
+from flo._validation.names import encode_key
 from flo.exceptions import (
     ConflictError,
     FloError,
@@ -27,7 +27,7 @@ from flo.exceptions import (
 )
 from flo.kv import KVOperations
 from flo.types import GetOptions, GetResult, KVExpireOptions, PutOptions, WaitFor
-from flo.wire.messages import KvExpire
+from flo.wire.messages.core import KvExpire
 
 NEWS_MAX_S = 1.0
 """Nobody is told when a key expires, so those who wait look this often."""

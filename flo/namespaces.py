@@ -8,9 +8,9 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from flo._caller import Caller
-from flo._checks import options_of, within
-from flo._names import decode_key, encode_namespace
+from flo._rpc.caller import Caller
+from flo._validation.checks import options_of, within
+from flo._validation.names import decode_key, encode_namespace
 from flo.argument_types import Duration
 from flo.exceptions import FloError, UnavailableError, ValidationError
 from flo.namespace_types import (
@@ -19,8 +19,8 @@ from flo.namespace_types import (
     NamespaceListOptions,
     NamespaceListResult,
 )
-from flo.wire.kv_messages import NamespaceList, NamespacePage, NamespaceSet
 from flo.wire.limits import NAMESPACES_MAX
+from flo.wire.messages.kv import NamespaceList, NamespacePage, NamespaceSet
 from flo.wire.status import Ran, Reason
 
 HISTORY_BYTES_MAX = 1 << 40

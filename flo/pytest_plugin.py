@@ -26,7 +26,7 @@ def flo_cluster() -> "Iterator[EmbeddedCluster]":
     worker has its own cluster.
     """
     # Import here: every run of pytest loads this plugin, even in projects without Flo tests.
-    from flo._server import check_server
+    from flo._util.server_check import check_server
 
     check_server()
     from cluster.testing import EmbeddedCluster
@@ -42,7 +42,7 @@ def flo_node() -> "ClockedNode":
     `.serve(app)` starts a worker, `.client()` is a connected client, and `await
     .clock.advance("3d")` lets three days pass.
     """
-    from flo._server import check_server
+    from flo._util.server_check import check_server
 
     check_server()
     from cluster.testing import ClockedNode

@@ -14,15 +14,22 @@ from functools import partial
 from itertools import zip_longest
 from typing import cast
 
-from flo._batches import items_of
-from flo._checks import block_ms_of, count_of, lease_ms_of, ms_within, options_of, seqs_of
-from flo._consuming import Consumption
-from flo._desks import QueueDesk
-from flo._leases import LEASE_MS
-from flo._persistence import persist
 from flo._queue_admin import QueueAdministration
-from flo._queue_items import item_of, messages_of, steps_of
-from flo._signals import listening, watching
+from flo._rpc.retry_loop import persist
+from flo._util.signals import listening, watching
+from flo._validation.batches import items_of
+from flo._validation.checks import (
+    block_ms_of,
+    count_of,
+    lease_ms_of,
+    ms_within,
+    options_of,
+    seqs_of,
+)
+from flo._validation.queue_items import item_of, messages_of, steps_of
+from flo._worker.acks import QueueDesk
+from flo._worker.consuming import Consumption
+from flo._worker.leases import LEASE_MS
 from flo.argument_types import Duration, Payload
 from flo.queue_types import (
     AckOptions,
@@ -43,9 +50,9 @@ from flo.queue_types import QueueConfigureOptions as QueueConfigureOptions
 from flo.queue_types import QueueInfo as QueueInfo
 from flo.queue_types import QueueListOptions as QueueListOptions
 from flo.queue_types import QueueListResult as QueueListResult
-from flo.wire import queue_messages as wire
 from flo.wire.limits import LEASE_MS_MAX
-from flo.wire.outcomes import Outcome
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome
 
 _FOLLOW_BLOCK_MS = 30_000
 

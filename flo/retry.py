@@ -5,7 +5,7 @@ import random
 from dataclasses import dataclass
 from typing import cast
 
-from flo._checks import number_of
+from flo._validation.checks import number_of
 from flo.argument_types import Duration
 from flo.exceptions import OverloadedError, UnavailableError, ValidationError
 from flo.types import Ran

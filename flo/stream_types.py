@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from flo.argument_types import Duration, Payload
-from flo.wire.group_messages import GroupMode as GroupMode
+from flo.wire.messages.group import GroupMode as GroupMode
 
 _U64_MAX = (1 << 64) - 1
 

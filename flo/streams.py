@@ -12,11 +12,12 @@ from collections.abc import AsyncGenerator, Iterable
 from functools import partial
 from typing import cast
 
-from flo._batches import items_of
-from flo._checks import age_s_of, block_ms_of, limit_of, options_of, within
-from flo._names import decode_key, encode_prefix, encode_text
-from flo._persistence import persist
-from flo._stream_forms import (
+from flo._rpc.retry_loop import persist
+from flo._stream_groups import GroupOperations
+from flo._validation.batches import items_of
+from flo._validation.checks import age_s_of, block_ms_of, limit_of, options_of, within
+from flo._validation.names import decode_key, encode_prefix, encode_text
+from flo._validation.stream_arguments import (
     id_of,
     item_of,
     partition_of,
@@ -26,7 +27,6 @@ from flo._stream_forms import (
     steps_of,
     wire_id,
 )
-from flo._stream_groups import GroupOperations
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError
 from flo.stream_types import (
@@ -47,9 +47,9 @@ from flo.stream_types import (
     StreamTrimOptions,
     StreamTrimResult,
 )
-from flo.wire import stream_messages as wire
 from flo.wire.limits import RETENTION_AGE_S_MAX, STREAM_PARTITIONS_MAX
-from flo.wire.messages import Deleted
+from flo.wire.messages import stream as wire
+from flo.wire.messages.core import Deleted
 
 _FOLLOW_BLOCK_MS = 30_000
 

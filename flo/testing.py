@@ -5,15 +5,15 @@ from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 
 from flo.exceptions import RunFailedError, ValidationError
-from flo.functions._event_records import data_of, new_event
-from flo.functions._journal import UNDO
-from flo.functions._rehearsal import Played, Rehearsal
-from flo.functions._values import UNKNOWN, text_of
+from flo.functions._runtime.in_memory import Played, Rehearsal
+from flo.functions._store.event_records import data_of, new_event
+from flo.functions._store.step_ids import UNDO
+from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import Function, In
 from flo.functions.record_types import Record, RecordedStep
 from flo.functions.run import message_of
-from flo.wire.run_ids import format_id
-from flo.wire.run_messages import Step
+from flo.wire.messages.run import Step
+from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 __all__ = ["Record", "RecordedStep", "record", "run"]

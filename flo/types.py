@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Generic, TypeVar
 
-from flo._counters import MayCount
-from flo._op_codes import OpCode as OpCode
+from flo._util.counters import MayCount
+from flo._util.op_codes import OpCode as OpCode
 from flo.action_types import ActionDeleteOptions as ActionDeleteOptions
 from flo.action_types import ActionInfo as ActionInfo
 from flo.action_types import ActionInvokeOptions as ActionInvokeOptions

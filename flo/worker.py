@@ -11,13 +11,13 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from flo._action_worker import ActionWorker as ActionWorker
-from flo._base_worker import BaseWorker as BaseWorker
-from flo._base_worker import Shift as Shift
-from flo._crew import Crew, Measures
-from flo._line import Source
-from flo._observe import Reporter
-from flo._sources import QueueSource, StreamSource
+from flo._rpc.observer import Reporter
+from flo._worker.action_worker import ActionWorker as ActionWorker
+from flo._worker.base import BaseWorker as BaseWorker
+from flo._worker.base import Shift as Shift
+from flo._worker.inflight import Source
+from flo._worker.loop import Crew, Measures
+from flo._worker.sources import QueueSource, StreamSource
 from flo.action_context import ActionContext as ActionContext
 from flo.action_context import ActionHandler as ActionHandler
 from flo.action_context import ActionResult as ActionResult

@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias, TypeVar, cast
 
-from flo._checks import block_ms_of, ms_within, number_of, within
+from flo._validation.checks import block_ms_of, ms_within, number_of, within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.queue_types import Message
 from flo.stream_types import StreamID, StreamRecord
 from flo.wire.limits import LEASE_MS_MAX, QUEUE_COUNT_MAX, READ_LIMIT_MAX
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 
 WORKER_BLOCK_MS_DEFAULT = 30_000
 

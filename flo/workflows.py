@@ -9,18 +9,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
-from flo._caller import Caller
-from flo._checks import number_of, options_of
-from flo._names import encode_text
-from flo._payloads import payload_of
+from flo._rpc.caller import Caller
+from flo._validation.checks import number_of, options_of
+from flo._validation.names import encode_text
+from flo._validation.payloads import payload_of
+from flo._validation.workflow_texts import check_size, files_in, heading_of, read_source
 from flo._workflow_requests import Requests, status_fields, text
-from flo._workflow_texts import check_size, files_in, heading_of, read_source
 from flo.argument_types import Duration, Payload
 from flo.exceptions import NotFoundError, RequestTimeoutError, ValidationError
-from flo.wire import workflow as codecs
-from flo.wire import workflow_messages as wire
-from flo.wire.run_ids import format_id
-from flo.wire.run_messages import RunAwait, RunEnd
+from flo.wire.messages import workflow as wire
+from flo.wire.messages.run import RunAwait, RunEnd
+from flo.wire.messages.run_ids import format_id
+from flo.wire.runs import workflow as codecs
 from flo.workflow_types import (
     WorkflowCancelOptions,
     WorkflowCreateOptions,

@@ -3,8 +3,8 @@ and the routes, which also decide what answers 402 and 501."""
 
 from pathlib import Path
 
-from flo.engine.ironflow import catalog
-from flo.engine.ironflow.routes import ROUTES
+from cluster.engine.ironflow import catalog
+from cluster.engine.ironflow.routes import ROUTES
 
 PAGE = Path(__file__).parents[1] / "docs" / "ironflow.md"
 _BEGIN = "<!-- `make generate` writes this table. -->\n"

@@ -49,7 +49,7 @@ CLASSES = (
 
 WRITTEN = (
     Row("flo.functions.worker", "FunctionWorker", "flo.sync._worker"),
-    Row("flo.functions._subscription", "Subscription", "flo.sync._subscription"),
+    Row("flo.functions._sourcing.subscription", "Subscription", "flo.sync._subscription"),
 )
 """Twins that are not generated."""
 

@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.footprint import Resident, resident_of
-from bench.local_cluster import NODE_PYTHON, LocalCluster
+from bench.harness.footprint import Resident, resident_of
+from bench.harness.local_cluster import NODE_PYTHON, LocalCluster
 
 _LOOK_S = 0.01
 _TOLD_CHARACTERS = 2_000

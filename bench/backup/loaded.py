@@ -6,11 +6,11 @@ import time
 from bench.backup.commands import Command, Watch, Watched
 from bench.backup.plan import MEMORY, BackupPlan, memory_cells
 from bench.backup.waits import Waits, midway, spread
-from bench.cluster_view import leaders_of, wait_until_settled
-from bench.load import Workload
-from bench.measured_cluster import MeasuredCluster
-from bench.paced import PacedLoad
-from bench.tables import Tables
+from bench.harness.cluster_view import leaders_of, wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.tables import Tables
+from bench.load.closed_loop import Workload
+from bench.load.paced import PacedLoad
 
 _SETTLE_S = 1.0
 _PUTS = {

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from bench.backup.commands import Watched
-from bench.tables import Row
+from bench.harness.tables import Row
 
 MEMORY = {
     "peak_mib": "peak MiB",

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from bench.backup.commands import Command, Watched
 from bench.backup.plan import MEMORY, BackupPlan, memory_cells
-from bench.cluster_view import leaders_of
-from bench.load import Workload, preload
-from bench.measured_cluster import MeasuredCluster
-from bench.tables import Row, Tables
+from bench.harness.cluster_view import leaders_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.tables import Row, Tables
+from bench.load.closed_loop import Workload, preload
 
 _REPARTITION = "restore --partitions 16"
 _COMMANDS = {

@@ -6,9 +6,9 @@ from bisect import bisect_left
 from operator import add
 
 from bench.backup.commands import Span
-from bench.paced import Record
-from bench.tables import Row
-from bench.window import Sample
+from bench.harness.tables import Row
+from bench.load.paced import Record
+from bench.load.window import Sample
 from cluster.backup.holds import HOLD_S
 
 _AFTER_CUT_S = 0.05

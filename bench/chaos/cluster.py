@@ -24,11 +24,11 @@ from bench.chaos.proxy import HOST
 from bench.chaos.reach import Reach
 from bench.chaos.result import Check
 from bench.chaos.waiting import PATIENCE_S
-from bench.cluster_view import Replica, ask, replicas_of
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import Replica, ask, replicas_of
+from bench.harness.local_cluster import LocalCluster
+from cluster.config.http import IRONFLOW_PORT_DISTANCE
 from cluster.held_ports import HeldPorts
-from cluster.http_config import IRONFLOW_PORT_DISTANCE
-from flo.wire.member_messages import REMOVE, MembersChange
+from flo.wire.messages.member import REMOVE, MembersChange
 
 NODES = 3
 """At first, and at least. It is also the number of replicas."""

@@ -25,13 +25,13 @@ from bench.chaos.power import build_shim, find_compiler
 from bench.chaos.reach import Reach
 from bench.chaos.rounds import Settings as Schedule
 from flo import FloClient, UnauthorizedError
-from flo._display import escaped
-from flo._endpoints import asks_for_tls
-from flo.cli import output
-from flo.cli.config_errors import ConfigurationError
-from flo.cli.connecting import run_with_client
-from flo.cli.credentials import SECRET_FLAG, TlsFiles
-from flo.cli.settings import Settings
+from flo._rpc.endpoints import asks_for_tls
+from flo._util.display import escaped
+from flo.cli.common import output
+from flo.cli.common.connecting import run_with_client
+from flo.cli.common.credentials import SECRET_FLAG, TlsFiles
+from flo.cli.common.settings import Settings
+from flo.cli.config.errors import ConfigurationError
 
 _DURATION_S = 60.0
 _FAULT_S = (0.5, 3.0)

@@ -20,7 +20,7 @@ from typing import NoReturn
 
 import uvloop
 
-from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED
+from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED
 
 _SAME_S = 0.2
 """`timeout` and `make` pass on a signal that this process also gets directly."""

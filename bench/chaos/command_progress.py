@@ -9,8 +9,8 @@ import click
 
 from bench.chaos.load import Scene
 from bench.chaos.result import Round
-from flo._display import escaped
-from flo.cli import output
+from flo._util.display import escaped
+from flo.cli.common import output
 
 _EVERY_S = 0.2
 _ERASE = "\r\x1b[K"

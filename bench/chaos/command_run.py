@@ -27,7 +27,7 @@ from bench.chaos.run import CLUSTER, STATE_FILE, Run
 from bench.chaos.subject import Subject
 from flo import FloError
 from flo._version import full_version
-from flo.cli import output
+from flo.cli.common import output
 
 LOG_FILE = "chaos.log"
 _EXIT_CODES = {

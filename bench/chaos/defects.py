@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import partialmethod
 from typing import TYPE_CHECKING, NamedTuple, cast
 
+from cluster.assembly.status import build
 from cluster.control.topology import CONTROL
-from cluster.describe import build
 from cluster.partition.replica import Replica
 from cluster.primitives.context import Context
 from cluster.primitives.kv.operations import KV_OPERATIONS
@@ -30,7 +30,7 @@ from cluster.storage.records import NOOP_KIND, Entry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_buffer import Batch
 from cluster.storage.wal_writer import SegmentWriter
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 
 if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup

@@ -20,11 +20,11 @@ from bench.chaos.reach import Reach
 from bench.chaos.result import Check
 from bench.chaos.rounds import TooLittle
 from bench.chaos.waiting import PATIENCE_S, eventually
-from bench.cluster_view import Replica
+from bench.harness.cluster_view import Replica
 from flo import FloClient, FloError
-from flo._endpoints import parse_endpoint
-from flo.cli import overview
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest
+from flo._rpc.endpoints import parse_endpoint
+from flo.cli.cluster import overview
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 
 LOG_FILE = "hooks.log"
 ANSWER_MS = 2_000

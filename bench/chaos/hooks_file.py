@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from flo._durations import amount_of
+from flo._util.durations import amount_of
 
 BYTES_MAX = 64 << 10
 TIMEOUT_S, TIMEOUT_S_MAX = 60, 600

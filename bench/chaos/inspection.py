@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any, cast
 
 from bench.chaos.waiting import eventually
-from bench.cluster_view import ask
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest
+from bench.harness.cluster_view import ask
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 
 ANSWER_S = 5.0
 """Who does not answer in this time may be stopped."""

@@ -12,7 +12,7 @@ import signal
 import sys
 from collections.abc import Callable
 
-from flo import _reaching
+from flo._util import happy_eyeballs as _reaching
 
 MODULE = "bench.chaos.launch"
 _PR_SET_PDEATHSIG = 1

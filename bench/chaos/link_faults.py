@@ -9,7 +9,7 @@ from functools import partial
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.proofs import Ineffective, until, within
 from bench.chaos.proxy import Direction, Link, Slowness
-from bench.cluster_view import replicas_of
+from bench.harness.cluster_view import replicas_of
 
 _CLIENTS_S = 2.0
 """How long a fault waits for a client of the loads, before it makes a call itself."""

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 
-from cluster.listening import stop_listening
+from cluster.util.listening import stop_listening
 
 HOST = "127.0.0.1"
 _CHUNK_BYTES = 1 << 16

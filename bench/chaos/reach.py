@@ -7,9 +7,9 @@ from dataclasses import asdict, dataclass, field
 from errno import ECONNREFUSED
 
 from flo import FloClient
-from flo._connection import TcpConnector
-from flo._endpoints import Endpoint, parse_endpoints
-from flo._transport import Channel, LostCallback
+from flo._rpc.connection import TcpConnector
+from flo._rpc.endpoints import Endpoint, parse_endpoints
+from flo._rpc.transport import Channel, LostCallback
 
 _VARIABLE = "FLO_CHAOS_REACH"
 

@@ -9,7 +9,7 @@ import logging
 import sys
 
 from bench.chaos import defects
-from cluster.config import Limits, NodeConfig
+from cluster.config.node import Limits, NodeConfig
 from cluster.process import run
 from cluster.storage.wal_config import WalConfig
 

@@ -6,7 +6,7 @@ from typing import Protocol
 from bench.chaos.clocks import Clocks
 from bench.chaos.reach import Reach
 from bench.chaos.result import Check
-from bench.cluster_view import Replica
+from bench.harness.cluster_view import Replica
 
 
 class Subject(Protocol):

@@ -3,8 +3,6 @@
 from functools import partial
 from pathlib import Path
 
-from bench.access import check_costs, systems
-from bench.beside import BesidePlan, Case, run_beside
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     keep,
@@ -15,7 +13,9 @@ from bench.commands.options import (
     window_options,
 )
 from bench.commands.peers import complain
-from bench.window import Window
+from bench.load.window import Window
+from bench.scenarios.access import check_costs, systems
+from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
 
 _CALLS = 100_000
 _OUTSTANDING = 64

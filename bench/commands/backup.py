@@ -9,7 +9,6 @@ import uvloop
 
 from bench.backup import loaded, sizes
 from bench.backup.plan import BackupPlan
-from bench.cluster_view import wait_until_settled
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     VALUE_BYTES_MAX,
@@ -19,8 +18,9 @@ from bench.commands.options import (
     seconds_option,
     told_in_a_sentence,
 )
-from bench.measured_cluster import MeasuredCluster
-from bench.tables import Tables
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.tables import Tables
 
 _NODES, _PARTITIONS = 3, 8
 _LOG_LINES = 3

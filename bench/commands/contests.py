@@ -19,10 +19,10 @@ from bench.commands.options import (
     together,
     told_in_a_sentence,
 )
+from bench.load.window import Window
 from bench.runs.contest import RunsPlan, run_contest
 from bench.runs.program import OUTSTANDING_MAX
 from bench.runs.systems import Place, System
-from bench.window import Window
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _VALUES: dict[type, tuple[str, str]] = {

@@ -5,7 +5,6 @@ from pathlib import Path
 import click
 import uvloop
 
-from bench.client_cost import run_client_cost
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
@@ -18,8 +17,9 @@ from bench.commands.options import (
     seconds_option,
     value_bytes_option,
 )
-from bench.idle import run_idle
-from bench.queue_length import QueueLengthPlan, run_queue_length
+from bench.scenarios.client_cost import run_client_cost
+from bench.scenarios.idle import run_idle
+from bench.scenarios.queue_length import QueueLengthPlan, run_queue_length
 
 
 @measurement("idle", "--partitions 64 --seconds 10")

@@ -18,11 +18,11 @@ from bench.commands.options import (
     seconds_option,
     value_bytes_option,
 )
-from bench.endurance import run_endurance
-from bench.failover import run_failover
-from bench.plot import draw
-from bench.recovery import SCENARIOS, RecoveryPlan, run_recovery
-from bench.report import endurance_table, recovery_tables, write_between_marks
+from bench.scenarios.endurance import run_endurance
+from bench.scenarios.failover import run_failover
+from bench.scenarios.plot import draw
+from bench.scenarios.recovery import SCENARIOS, RecoveryPlan, run_recovery
+from bench.scenarios.report import endurance_table, recovery_tables, write_between_marks
 
 
 @measurement("failover", "--trials 3 --freeze")

@@ -7,15 +7,15 @@ import click
 
 from bench.commands.measurement import measurement
 from bench.commands.options import picture_option
-from bench.compare import comparison, differences, rows_of
-from bench.plot import draw
-from bench.plot_rows import draw_rows
-from bench.results import ResultsError, load
 from bench.scaling.picture import draw_points
+from bench.scenarios.compare import comparison, differences, rows_of
+from bench.scenarios.plot import draw
+from bench.scenarios.plot_rows import draw_rows
+from bench.scenarios.results import ResultsError, load
 
 if TYPE_CHECKING:
-    from bench.endurance import Second
     from bench.scaling.points import Point
+    from bench.scenarios.endurance import Second
 
 _READ = '{"header", "rows"}, in the files that it reads'
 _RESULTS = click.Path(exists=True, dir_okay=False, path_type=Path)

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import click
 
-from bench.beside import BesidePlan, Case, flo, run_beside
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     keep,
@@ -19,8 +18,9 @@ from bench.commands.options import (
     window_options,
 )
 from bench.commands.peers import complain
-from bench.http_load import OPERATIONS, over_http
-from bench.window import Window
+from bench.load.window import Window
+from bench.scenarios.http_load import OPERATIONS, over_http
+from bench.scenarios.peer_comparison import BesidePlan, Case, flo, run_beside
 
 _CONNECTIONS_MAX = 768
 """What three nodes take from one address."""

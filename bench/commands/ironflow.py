@@ -7,11 +7,11 @@ import click
 
 from bench.commands.contests import Given, contest_options, hold_contest
 from bench.commands.measurement import measurement
+from bench.load.window import Window
 from bench.runs import systems
-from bench.window import Window
 
 # By name, since the program needs the SDK and the other commands do not.
-SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.ironflow_program")}
+SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.scenarios.ironflow_program")}
 
 
 @measurement("ironflow", "--workloads sync")

@@ -10,8 +10,8 @@ from types import FrameType
 import click
 
 from bench.installation import own_environment
-from flo.cli.groups import TopGroup
-from flo.cli.settings import Settings
+from flo.cli.common.groups import TopGroup
+from flo.cli.common.settings import Settings
 
 _RESULTS = '{"header", "rows"}, in the file of --json'
 

@@ -22,11 +22,11 @@ from bench.commands.options import (
     told_in_a_sentence,
     value_bytes_option,
 )
-from bench.measured_cluster import MeasuredCluster
-from bench.members import FOUNDERS, LoadPlan, run_members, run_rolling
-from bench.programs import NoSuchProgramError, Program, find_program
-from bench.report import write_between_marks
-from bench.timeline import Outcome, draw_outcome, is_sound, outcome_table
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.releases import NoSuchProgramError, Program, find_program
+from bench.scenarios.members import FOUNDERS, LoadPlan, run_members, run_rolling
+from bench.scenarios.report import write_between_marks
+from bench.scenarios.timeline import Outcome, draw_outcome, is_sound, outcome_table
 
 _C = TypeVar("_C", bound=Callable[..., object])
 

@@ -10,14 +10,14 @@ from typing import TypeVar
 import click
 from click.core import ParameterSource
 
-from bench.dialogues import RanDryError
-from bench.measured_cluster import MeasuredCluster
-from bench.plot import CannotDrawError, check_can_draw
-from bench.report import PageError, check_marks
-from bench.results import header, save
-from bench.window import Window
-from flo._durations import amount_of
-from flo.cli.parameters import TAKES_UNITS
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.multi_request import RanDryError
+from bench.load.window import Window
+from bench.scenarios.plot import CannotDrawError, check_can_draw
+from bench.scenarios.report import PageError, check_marks
+from bench.scenarios.results import header, save
+from flo._util.durations import amount_of
+from flo.cli.common.parameters import TAKES_UNITS
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]

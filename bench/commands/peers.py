@@ -5,7 +5,6 @@ from pathlib import Path
 
 import click
 
-from bench.beside import OPERATIONS, BesidePlan, Case, flo, run_beside
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
@@ -19,6 +18,7 @@ from bench.commands.options import (
     window_options,
 )
 from bench.peers import PEERS, Peer
+from bench.scenarios.peer_comparison import OPERATIONS, BesidePlan, Case, flo, run_beside
 
 
 @measurement("peers", "--operations put,get --outstanding 64")

@@ -7,11 +7,11 @@ from pathlib import Path
 import click
 import uvloop
 
-from bench.cluster_view import wait_until_settled
 from bench.commands.measurement import measurement
 from bench.commands.options import chosen, cluster_options, keep, told_in_a_sentence
-from bench.measured_cluster import MeasuredCluster
-from bench.tables import Tables
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.tables import Tables
 
 _PARTS = ("projections", "subscribers", "rebuilds")
 _RATES = {"events": "events", "emitted_s": "emitted/s", "per_s": "consumed/s", "lag_ms": "lag ms"}

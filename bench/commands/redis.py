@@ -7,7 +7,6 @@ from pathlib import Path
 
 import click
 
-from bench.beside import BesidePlan, Case, run_beside
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     chosen,
@@ -20,10 +19,11 @@ from bench.commands.options import (
     window_options,
 )
 from bench.commands.peers import complain, is_installed
+from bench.load.window import Window
 from bench.resp.cross_check import cross_check
 from bench.resp.load import OPERATIONS, PIPELINE
 from bench.resp.systems import systems as all_systems
-from bench.window import Window
+from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
 
 _CONNECTIONS_MAX = 1_000
 """Below the usual limit of open files."""

@@ -22,12 +22,12 @@ from bench.commands.options import (
     window_of,
     window_options,
 )
-from bench.plot_rows import draw_rows
-from bench.rows import Clients, Row
-from bench.runner import RunPlan, run_plan
-from bench.users_cluster import UsersCluster
-from bench.workloads import ON_KEYS, WORKLOADS, Measurable
-from flo.cli.settings import Settings, global_options, pass_settings
+from bench.harness.existing_cluster import UsersCluster
+from bench.load.rows import Clients, Row
+from bench.load.workloads import ON_KEYS, WORKLOADS, Measurable
+from bench.scenarios.plot_rows import draw_rows
+from bench.scenarios.runner import RunPlan, run_plan
+from flo.cli.common.settings import Settings, global_options, pass_settings
 
 _OF_OWN_NODES = {
     "nodes": "--nodes",

@@ -8,10 +8,10 @@ import click
 from bench.commands.contests import Given, contest_options, hold_contest
 from bench.commands.measurement import measurement
 from bench.commands.options import Seconds, cluster_of, cluster_options, keep, seconds_option
+from bench.load.window import Window
 from bench.runs.contest import WORKLOADS
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS
-from bench.window import Window
 
 
 @measurement("runs", "--systems flo,celery --workloads job")

@@ -21,13 +21,13 @@ from bench.commands.options import (
     told_in_a_sentence,
     window_of,
 )
-from bench.report import write_between_marks
+from bench.load.window import Window
 from bench.scaling.dimensions import DIMENSIONS, NODES_PARTITIONS
 from bench.scaling.lab import Lab, ScalingPlan
 from bench.scaling.page import MODEL, mark, model_rows, model_text, table
 from bench.scaling.picture import draw_points
 from bench.scaling.points import Point, title
-from bench.window import Window
+from bench.scenarios.report import write_between_marks
 
 _C = TypeVar("_C", bound=Callable[..., object])
 

@@ -16,8 +16,8 @@ from bench.commands.options import (
     keep,
     seconds_option,
 )
-from bench.progress import Progress
-from bench.window import Window
+from bench.harness.progress import Progress
+from bench.load.window import Window
 from bench.workflows import deploys, waiting
 from bench.workflows.systems import SYSTEMS
 from bench.workflows.workloads import STEPS_BY_WORKLOAD, WORKLOADS

@@ -5,10 +5,10 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 
-from bench.dialogues import RanDryError
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample
 from bench.peers import amqp
 from bench.peers.closed_loop import Link, LostError
-from bench.window import Sample
 
 FRAME_BYTES_MAX = 131_072
 _CHANNELS_MAX = 8

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from bench.load.window import Sample
 from bench.peers import http2
 from bench.peers.closed_loop import Link, LostError
-from bench.window import Sample
 
 _SEND_HEADERS = 4_096
 """The default size of the server's header table."""

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import TypeVar, cast
 
-from bench.dialogues import RanDryError
-from bench.window import Sample, Window, measure
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample, Window, measure
 
 _RequestT = TypeVar("_RequestT")
 _LinkT = TypeVar("_LinkT", bound="Link")

@@ -10,14 +10,14 @@ from functools import partial
 from pathlib import Path
 from typing import NotRequired, TypedDict, cast
 
-from bench.local_cluster import free_ports
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers, StartError
+from bench.load.window import Sample
 from bench.peers.call_link import CallLink, Method
 from bench.peers.closed_loop import connect, drive, forever, send_all
 from bench.peers.http2 import message
 from bench.peers.peer import Load, Peer, version_of
 from bench.peers.protobuf import put_request, puts_request, range_request
-from bench.peers.servers import Servers, StartError
-from bench.window import Sample
 
 _MEMBERS = 3
 _LINKS = 4

@@ -11,13 +11,13 @@ from itertools import islice
 from pathlib import Path
 from typing import cast
 
-from bench.local_cluster import free_ports
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers, StartError
+from bench.load.window import Sample
 from bench.peers.closed_loop import close, connect, drive, forever, send_all
 from bench.peers.nats_links import ControlLink, GroupLink, Request, RequestReplyLink
 from bench.peers.nats_text import publication
 from bench.peers.peer import Load, Peer, Stock, version_of
-from bench.peers.servers import Servers, StartError
-from bench.window import Sample
 
 _NODES = 3
 _START_S = 60.0

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from secrets import token_hex
 from typing import cast
 
-from bench.dialogues import RanDryError
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample
 from bench.peers.closed_loop import Link, LostError
 from bench.peers.nats_text import Message, cut_events, publication, status_of
-from bench.window import Sample
 
 Request = tuple[bytes, bytes]
 """The parts of a request before and after its reply subject."""

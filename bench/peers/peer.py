@@ -9,9 +9,9 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple, Protocol
 
-from bench.dialogues import RanDryError
-from bench.rows import Clients
-from bench.window import Sample, Window
+from bench.load.multi_request import RanDryError
+from bench.load.rows import Clients
+from bench.load.window import Sample, Window
 
 KEYS = 100_000
 _KEYS_BYTES_MAX = 256 << 20

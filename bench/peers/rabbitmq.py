@@ -8,7 +8,9 @@ from functools import partial
 from itertools import islice, repeat
 from pathlib import Path
 
-from bench.local_cluster import free_ports
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers, StartError
+from bench.load.window import Sample
 from bench.peers import amqp
 from bench.peers.amqp_links import (
     FRAME_BYTES_MAX,
@@ -19,8 +21,6 @@ from bench.peers.amqp_links import (
 )
 from bench.peers.closed_loop import close, connect, drive, send_all
 from bench.peers.peer import Load, Peer, Stock
-from bench.peers.servers import Servers, StartError
-from bench.window import Sample
 
 _NODES = 3
 _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64

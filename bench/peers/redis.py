@@ -7,13 +7,13 @@ from functools import partial
 from itertools import repeat
 from pathlib import Path
 
-from bench.local_cluster import free_ports
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers
+from bench.load.window import Sample
 from bench.peers.closed_loop import Link, connect, drive, forever, send_all
 from bench.peers.peer import Load, Peer, Stock, version_of
 from bench.peers.redis_links import CommandLink, GroupLink
 from bench.peers.resp import encode
-from bench.peers.servers import Servers
-from bench.window import Sample
 
 _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64
 _FILL_OUTSTANDING, _FILL_SIZE, _FILL_BYTES = 16, 1_000, 256 << 10

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from bench.dialogues import RanDryError
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample
 from bench.peers.closed_loop import Link
 from bench.peers.resp import RefusedError, Reply, cut_replies, encode
-from bench.window import Sample
 
 
 class CommandLink(Link):

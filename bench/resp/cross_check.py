@@ -9,12 +9,12 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.compare import MARKED_FROM
+from bench.harness.servers import Servers
+from bench.load.rows import Row
+from bench.load.window import Window
 from bench.peers.redis import start_redis
-from bench.peers.servers import Servers
 from bench.resp.load import KEYS, SINGLE, Endpoint, connections, words
-from bench.rows import Row
-from bench.window import Window
+from bench.scenarios.compare import MARKED_FROM
 
 _RANDOM = b"__rand_int__"
 _BUSY_CORES = 0.9

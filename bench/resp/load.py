@@ -6,12 +6,12 @@ from functools import partial
 from itertools import cycle, islice
 from random import Random
 
+from bench.load.window import Sample
 from bench.peers.closed_loop import Link, close, connect, drive, send_all
 from bench.peers.peer import Load
 from bench.peers.redis_links import CommandLink
 from bench.peers.resp import RefusedError, cut_replies, encode
 from bench.resp import pairs
-from bench.window import Sample
 
 KEYS = 10_000
 PIPELINE = 16

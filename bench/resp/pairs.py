@@ -8,10 +8,10 @@ from hashlib import sha1
 from itertools import repeat
 from secrets import token_hex
 
+from bench.load.window import Sample
 from bench.peers.closed_loop import Link, LostError, connect, send_all
 from bench.peers.redis_links import CommandLink
 from bench.peers.resp import RefusedError, cut_replies, encode
-from bench.window import Sample
 
 WAIT = encode(b"WAIT", b"1", b"0")
 RELEASE = b"if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end"

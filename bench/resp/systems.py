@@ -6,11 +6,11 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from bench.cluster_view import leader_of_database
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.cluster_view import leader_of_database
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.servers import Servers
 from bench.peers.peer import Peer, version_of
 from bench.peers.redis import REDIS, start_redis, start_with_replica
-from bench.peers.servers import Servers
 from bench.resp.load import OPERATIONS, Endpoint
 from flo import __version__
 

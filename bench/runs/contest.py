@@ -7,14 +7,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from itertools import product
 
-from bench.apart import NotInstalledError
-from bench.local_cluster import free_ports
-from bench.peers.servers import Servers
-from bench.progress import Progress
+from bench.harness.isolated_env import NotInstalledError
+from bench.harness.local_cluster import free_ports
+from bench.harness.progress import Progress
+from bench.harness.servers import Servers
+from bench.load.window import Window, machine_cpu_seconds
 from bench.runs import figures
 from bench.runs.program import OUTCOME_FILE, Assignment
 from bench.runs.systems import Place, System
-from bench.window import Window, machine_cpu_seconds
 
 WORKLOADS = ("job", "function", "call")
 

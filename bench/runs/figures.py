@@ -5,7 +5,7 @@ from itertools import pairwise
 from statistics import median
 from typing import NamedTuple
 
-from bench.window import Sample
+from bench.load.window import Sample
 
 _COLUMNS = {
     "ops_s": "done/s",

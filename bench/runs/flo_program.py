@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 
 import uvloop
 
-from bench.cluster_view import ask
+from bench.harness.cluster_view import ask
 from bench.runs import program
 from flo import App, Context, FloClient
-from flo.wire.messages import Body
+from flo.wire.messages.core import Body
+from flo.wire.messages.run import FunctionList, Functions, RunReport
 from flo.wire.routing import slot_of
-from flo.wire.run_messages import FunctionList, Functions, RunReport
 from flo.wire.run_terms import Next, RunState
 
 NAMESPACE = "default"

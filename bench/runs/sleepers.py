@@ -8,10 +8,10 @@ from contextlib import contextmanager
 
 import uvloop
 
-from bench.cluster_view import wait_until_settled
-from bench.measured_cluster import MeasuredCluster
-from bench.peers.servers import Servers
-from bench.progress import Progress
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.progress import Progress
+from bench.harness.servers import Servers
 from bench.runs.flo_program import NAMESPACE, app_of, counts
 from bench.runs.program import Assignment
 from bench.runs.systems import SYSTEMS

@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 import uvloop
 
-from bench.apart import installed
-from bench.cluster_view import leader_of_database, wait_until_settled
+from bench.harness.cluster_view import leader_of_database, wait_until_settled
+from bench.harness.isolated_env import installed
+from bench.harness.local_cluster import free_ports
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.servers import Servers
 from bench.installation import ROOT
-from bench.local_cluster import free_ports
-from bench.measured_cluster import MeasuredCluster
 from bench.peers.peer import version_of
 from bench.peers.redis import RedisNode, start_with_replica
-from bench.peers.servers import Servers
 from bench.runs import celery_program, dbos_program, flo_program
 from bench.runs.program import READY, Assignment
 from flo import __version__

@@ -2,8 +2,8 @@
 
 import time
 
-from bench.cluster_view import replicas_of
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.cluster_view import replicas_of
+from bench.harness.measured_cluster import MeasuredCluster
 from bench.runs.flo_program import counts
 from bench.runs.program import PATIENCE_S
 from flo.wire.run_terms import RunState

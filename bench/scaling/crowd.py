@@ -7,14 +7,14 @@ from contextlib import asynccontextmanager
 from functools import partial
 from random import Random
 
-from bench.cluster_view import leaders_of
-from bench.frames import Workload
-from bench.load import LoadConnection, close_load, connect_load
-from bench.measured_cluster import MeasuredCluster
-from bench.window import Sample, Window, measure
-from flo._system import allow_files
+from bench.harness.cluster_view import leaders_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.closed_loop import LoadConnection, close_load, connect_load
+from bench.load.frames import Workload
+from bench.load.window import Sample, Window, measure
+from flo._util.system import allow_files
 from flo.wire.connection import encode_request
-from flo.wire.messages import Ping
+from flo.wire.messages.core import Ping
 from flo.wire.registry import OP_OF_REQUEST
 
 _AT_ONCE = 50

@@ -5,16 +5,16 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from bench import frames
-from bench.cluster_view import leaders_of
-from bench.frames import NAMESPACE, Workload, payload
-from bench.load import preload
-from bench.measured_cluster import MeasuredCluster
-from bench.rows import VALUE_BYTES
+from bench.harness.cluster_view import leaders_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load import frames
+from bench.load.closed_loop import preload
+from bench.load.frames import NAMESPACE, Workload, payload
+from bench.load.rows import VALUE_BYTES
 from bench.scaling import held
 from bench.scaling.crowd import busy_crowd, idle_crowd
 from bench.scaling.lab import Lab, Load, Place
-from flo.wire.messages import KvGet, KvPut
+from flo.wire.messages.core import KvGet, KvPut
 
 NODES_PARTITIONS = 30
 """For clusters with different numbers of nodes: 1, 3, 5 and 6 nodes lead equally many partitions

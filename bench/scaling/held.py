@@ -8,22 +8,22 @@ import itertools
 from collections.abc import Callable, Iterator
 from typing import cast
 
-from bench.cluster_view import ask, leaders_of
-from bench.dialogues import Dialogue, Operation
-from bench.frames import NAMESPACE, Workload, payload
-from bench.measured_cluster import MeasuredCluster
-from bench.operations import ids_of, sequences_of
-from bench.rows import VALUE_BYTES
-from flo.wire.group_messages import GroupAck, GroupRead
-from flo.wire.messages import Body, Result
-from flo.wire.queue_messages import (
+from bench.harness.cluster_view import ask, leaders_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.frames import NAMESPACE, Workload, payload
+from bench.load.multi_request import Dialogue, Operation
+from bench.load.operations import ids_of, sequences_of
+from bench.load.rows import VALUE_BYTES
+from flo.wire.messages.core import Body, Result
+from flo.wire.messages.group import GroupAck, GroupRead
+from flo.wire.messages.queue import (
     QueueAck,
     QueueDequeue,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
 )
-from flo.wire.stream_messages import Appended, StreamAppend, StreamId, StreamItem
+from flo.wire.messages.stream import Appended, StreamAppend, StreamId, StreamItem
 
 NAME = b"long"
 _GROUP, _CONSUMER = b"group", b"consumer"

@@ -8,18 +8,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.calibration import calibrated
-from bench.cluster_view import leaders_of, wait_until_settled
-from bench.dialogues import Operation, Stage, run_dialogues
-from bench.frames import Workload, payload
-from bench.load import run_load
-from bench.progress import Progress
-from bench.rows import VALUE_BYTES, row
+from bench.harness.calibration import calibrated
+from bench.harness.cluster_view import leaders_of, wait_until_settled
+from bench.harness.progress import Progress
+from bench.load.closed_loop import run_load
+from bench.load.frames import Workload, payload
+from bench.load.multi_request import Operation, Stage, run_dialogues
+from bench.load.rows import VALUE_BYTES, row
+from bench.load.window import Sample, Window
+from bench.load.workloads import Target, Workbench
 from bench.scaling.limits import Use, limit_of, measure_sync_ms
 from bench.scaling.points import Point, cores_used, line
 from bench.scaling.watch import WatchedCluster, applied, idle_percent
-from bench.window import Sample, Window
-from bench.workloads import Target, Workbench
 
 _READS = frozenset({"get", "read"})
 _KEYS, _KEYS_BYTES = 10_000, 64 << 20

@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from bench.plot import picture
 from bench.scaling.points import Point
+from bench.scenarios.plot import picture
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

@@ -1,6 +1,6 @@
 """The results of one workload at one point of a dimension."""
 
-from bench.rows import Row
+from bench.load.rows import Row
 from bench.scaling.limits import Limit
 
 

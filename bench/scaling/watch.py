@@ -4,9 +4,9 @@ import asyncio
 import time
 from typing import NamedTuple
 
-from bench.cluster_view import replicas_of
-from bench.idle import cpu_ns
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.cluster_view import replicas_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.scenarios.idle import cpu_ns
 
 _CALM_S = 1.0
 """Pause after a load, in which most of its background work ends."""

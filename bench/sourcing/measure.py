@@ -12,15 +12,15 @@ from ironflow import AsyncIronflowRPC
 from ironflow.rpc import v1
 from protobuf.wkt import Struct
 
-from bench.footprint import resident_of
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.footprint import resident_of
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.tables import Row
 from bench.sourcing import consumers
 from bench.sourcing.consumers import COUNTED, HELLO, NAME
-from bench.tables import Row
 from flo import FloClient, NotFoundError
-from flo.functions._event_records import encode_event, new_event
-from flo.wire.engine_terms import EVENTS
-from flo.wire.stream_messages import StreamAppend, StreamItem
+from flo.functions._store.event_records import encode_event, new_event
+from flo.wire.messages.engine_terms import EVENTS
+from flo.wire.messages.stream import StreamAppend, StreamItem
 
 KEYS = 1000
 _FILLING = "x" * 100

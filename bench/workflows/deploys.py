@@ -7,12 +7,12 @@ from itertools import count
 from statistics import median
 from typing import NamedTuple, TypedDict
 
-from bench.cluster_view import wait_until_settled
-from bench.frames import Workload
-from bench.measured_cluster import MeasuredCluster
-from bench.paced import PacedLoad
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.frames import Workload
+from bench.load.paced import PacedLoad
+from bench.load.window import Sample
 from bench.runs.flo_program import NAMESPACE
-from bench.window import Sample
 from flo import FloClient
 
 _WORKFLOW = "large"

@@ -9,7 +9,7 @@ from bench.runs import program
 from bench.runs.flo_program import NAMESPACE, counts, echo, notify_of_completions, serve, tickets_of
 from bench.workflows.workloads import STEPS
 from flo import App, Context, FloClient
-from flo.wire.engine_terms import EVENTS
+from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import RunState
 

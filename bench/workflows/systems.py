@@ -3,9 +3,9 @@
 from collections.abc import Generator
 from contextlib import contextmanager
 
-from bench.apart import installed_from_conda, installed_from_npm
-from bench.local_cluster import free_ports
-from bench.peers.servers import Servers
+from bench.harness.isolated_env import installed_from_conda, installed_from_npm
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers
 from bench.runs import systems as runs
 from bench.runs.systems import Backend, Place, System
 from bench.workflows import dbos_program, flo_program, restate_program, temporal_program

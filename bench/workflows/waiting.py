@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import uvloop
 
-from bench.cluster_view import wait_until_settled
-from bench.footprint import memory_of
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.cluster_view import wait_until_settled
+from bench.harness.footprint import memory_of
+from bench.harness.measured_cluster import MeasuredCluster
 from bench.runs.flo_program import NAMESPACE, counts
 from bench.runs.program import PATIENCE_S
 from bench.runs.watching import disk_growth, entries, until_none

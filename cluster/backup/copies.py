@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.backup.node_calls import refused
 from cluster.storage.wal_errors import WalDamaged, WalFailed
-from flo.wire.backup_messages import RECORD_HEAD
 from flo.wire.crc import crc32
+from flo.wire.messages.backup import RECORD_HEAD
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from typing import Any
 
     from cluster.backup.node_calls import Serve, Tell
-    from cluster.clock import Clock
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
     from cluster.storage.snapshots import Source
     from cluster.storage.wal import Wal
     from cluster.upkeep.compaction import Compaction
-    from flo.wire.backup_messages import AtNode, LogRead, SnapshotRead, SnapshotTake
+    from cluster.util.clock import Clock
+    from flo.wire.messages.backup import AtNode, LogRead, SnapshotRead, SnapshotTake
 
 _PIECE_BYTES: Final = 256 << 10
 _ENTRIES_MAX: Final = 512

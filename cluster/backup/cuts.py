@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.backup.holds import APPEND, COMMIT_S, HOLD, HOLD_S, LEADS, RELEASE
 from cluster.backup.node_calls import busy, no_replica, unreadable
 from cluster.control.topology import CONTROL
-from flo.wire.backup_messages import CutMade, Mark
+from flo.wire.messages.backup import CutMade, Mark
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:

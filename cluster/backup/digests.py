@@ -11,9 +11,9 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.backup.node_calls import Tell
-    from cluster.devices import Devices
+    from cluster.control.devices import Devices
     from cluster.partition.partition import Partition
-    from flo.wire.backup_messages import CutDigest
+    from flo.wire.messages.backup import CutDigest
 
 logger = logging.getLogger("flo.backup")
 

@@ -9,8 +9,8 @@ from cluster.raft.types import LogFullError
 from cluster.state.commands import encode_entry
 from cluster.storage.records import COMMANDS_KIND
 from cluster.storage.wal_errors import WalFailed
-from flo.wire.backup_messages import Mark
 from flo.wire.crc import crc32
+from flo.wire.messages.backup import Mark
 from flo.wire.shapes import Bool, Int, Many, Record
 from flo.wire.status import Reason
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from cluster.backup.digests import Digests
     from cluster.backup.node_calls import Tell
-    from cluster.devices import Devices
+    from cluster.control.devices import Devices
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
     from cluster.raft.types import NodeId

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.control.keys import NAMESPACE, encoded
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
-from flo.wire.engine_messages import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemChange, SystemCommit
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction

@@ -15,11 +15,11 @@ from flo.wire.status import Ran, Reason, Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable, Container
 
-    from cluster.clock import Clock
     from cluster.primitives.view import Result
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
     from cluster.routing.forwarding import Forwarding
+    from cluster.util.clock import Clock
     from flo.wire.shapes import Shape
 
 Tell: TypeAlias = "Callable[[Result], None]"

@@ -1,4 +1,4 @@
-"""What a node does for backups: it answers the requests of `flo.wire.backup_messages`."""
+"""What a node does for backups: it answers the requests of `flo.wire.messages.backup`."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ from cluster.backup.node_calls import NodeCalls
 from cluster.control.topology import CONTROL
 from cluster.gate.refusals import out_of_range
 from cluster.routing.calls import answering
-from cluster.routing.control_calls import control_relay
-from cluster.routing.relay import translating, without_session
-from flo.wire import backup_messages as wire
-from flo.wire import backup_ops as shapes
-from flo.wire.messages import Done
+from cluster.services.control_calls import control_relay
+from cluster.services.relay import translating, without_session
+from flo.wire.admin import backup_ops as shapes
+from flo.wire.messages import backup as wire
+from flo.wire.messages.core import Done
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.shapes import Blob, Int, Shape
 
 if TYPE_CHECKING:
+    from cluster.control.devices import Data, Devices
     from cluster.control.topology import Topology
-    from cluster.devices import Data, Devices
     from cluster.gate.ask import Ask
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
     from cluster.raft.configuration import Configuration
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import Forwarding
-    from cluster.routing.router import Router
+    from cluster.services.router import Router
     from cluster.upkeep.compaction import Compaction
 
 _ANSWER_S: Final = 3.0

@@ -8,15 +8,15 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.addresses import parse_address
 from cluster.levels import MEMBERS
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
-from flo._system import sync_file
+from cluster.util.addresses import parse_address
+from flo._util.system import sync_file
 
 if TYPE_CHECKING:
-    from cluster.addresses import Address
     from cluster.control.data_directory import DataDirectory
     from cluster.control.topology import Topology
+    from cluster.util.addresses import Address
 
 logger = logging.getLogger("flo.peers")
 

@@ -5,10 +5,10 @@
 
 from collections.abc import Collection, Mapping
 
-from cluster.addresses import NODE_ID_MAX
 from cluster.control.document import ACTIVE, CONTROL, DRAINING, LEAVING, Document, NodeRecord
 from cluster.control.plan import planned
-from flo.wire.member_messages import NODES_MAX, REPLICATION_MAX, zone_problem
+from cluster.util.addresses import NODE_ID_MAX
+from flo.wire.messages.member import NODES_MAX, REPLICATION_MAX, zone_problem
 
 
 class ChangeRefused(Exception):

@@ -58,7 +58,7 @@ from cluster.storage.sealed_files import (
     sync_directory,
     write_sealed,
 )
-from flo._system import sync_file
+from flo._util.system import sync_file
 
 
 class IncarnationMismatch(DataDirectoryError):

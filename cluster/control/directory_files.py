@@ -15,7 +15,6 @@ from cluster.control.document import Document, document_of
 from cluster.control.founding import FoundingConfig
 from cluster.control.joining import Welcome
 from cluster.control.key_file import KEYS_FILE, store_keys
-from cluster.forks import forget, keep_from_children
 from cluster.levels import FIRST, MEMBERS, NEWEST, release_of, too_new
 from cluster.storage.sealed_files import (
     LEVEL_FORMAT,
@@ -25,7 +24,8 @@ from cluster.storage.sealed_files import (
     sync_directory,
     write_sealed,
 )
-from flo._system import sync_file
+from cluster.util.forks import forget, keep_from_children
+from flo._util.system import sync_file
 
 FOUNDING_FILE: Final = "founding.json"
 PEERS_FILE: Final = "peers.json"

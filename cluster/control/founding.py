@@ -7,9 +7,9 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import cast
 
-from cluster.addresses import Member
 from cluster.control.placement import effective_replication, place_replicas
 from cluster.storage.sealed_files import DataDirectoryError, canonical
+from cluster.util.addresses import Member
 
 DEFAULT_PARTITION_COUNT = 8
 DEFAULT_CLUSTER_NAME = "flo"

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from concurrent.futures import Future
 
+    from cluster.control.devices import Data, Devices
     from cluster.control.topology import Topology
-    from cluster.devices import Data, Devices
     from cluster.partition.partition import Partition
 
 logger = logging.getLogger("flo.members")

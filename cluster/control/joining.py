@@ -7,10 +7,10 @@
 import json
 from typing import Final, NamedTuple
 
-from cluster.addresses import NODE_ID_MAX, Address, check_zone, parse_address
 from cluster.control.document import Document, document_of
 from cluster.control.founding import FoundingConfig
 from cluster.gate.grants import KeyTable, table_of_json
+from cluster.util.addresses import NODE_ID_MAX, Address, check_zone, parse_address
 
 JOIN: Final = 1
 WELCOME: Final = 2

@@ -14,7 +14,7 @@ from cluster.storage.sealed_files import (
     read_sealed,
     write_sealed,
 )
-from flo._system import sync_file
+from flo._util.system import sync_file
 
 logger = logging.getLogger("flo.node")
 

@@ -27,8 +27,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
-from flo._key_files import accepted_secrets, key_lines, legacy_key_lines, legacy_secret_lines
-from flo._system import sync_file
+from flo._util.key_files import accepted_secrets, key_lines, legacy_key_lines, legacy_secret_lines
+from flo._util.system import sync_file
 
 FILE = "keyring.json"
 

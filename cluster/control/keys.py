@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.gate.grants import ApiKey, KeyTable, key_of_json
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv.system import system_namespace
-from flo.wire.access_messages import KEYS_MAX, AuditRow
+from flo.wire.messages.access import KEYS_MAX, AuditRow
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction

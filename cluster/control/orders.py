@@ -8,7 +8,7 @@ from cluster.control.changes import ChangeRefused
 from cluster.control.document import ACTIVE, CONTROL, Document
 from cluster.control.plan import planned
 from cluster.levels import release_of
-from flo.wire import member_messages as wire
+from flo.wire.messages import member as wire
 
 _LISTED_MAX: Final = 5
 

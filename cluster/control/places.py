@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 from cluster.peers.identity import RefusalCode, Refused
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.peers.identity import Identity
     from cluster.raft.types import NodeId
+    from cluster.util.clock import Clock
 
 
 class Places:

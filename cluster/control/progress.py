@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.control.document import CONTROL, LEAVING
-from cluster.moves import Crowded, Move, Plan
+from cluster.findings.moves import Crowded, Move, Plan
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology

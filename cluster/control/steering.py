@@ -14,13 +14,13 @@ from cluster.raft.types import LogFullError
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.clock import Clock
     from cluster.control.document import Placement
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
     from cluster.raft.group import RaftGroup
     from cluster.raft.pulses import Pulses
     from cluster.raft.types import NodeId
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.members")
 

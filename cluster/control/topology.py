@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.addresses import Member, parse_address
 from cluster.control.document import ACTIVE, founding_document
 from cluster.control.document import CONTROL as CONTROL
 from cluster.raft.configuration import founding_configuration
+from cluster.util.addresses import Member, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.addresses import Address
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
     from cluster.control.document import Document
     from cluster.control.founding import FoundingConfig
     from cluster.raft.configuration import Configuration
     from cluster.raft.types import NodeId
+    from cluster.util.addresses import Address
 
 ADDRESSES_MAX = 2
 """Peer addresses that are kept of what a node tells of itself."""

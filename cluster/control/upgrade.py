@@ -22,10 +22,10 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from cluster.clock import Clock
     from cluster.levels import Level
     from cluster.raft.types import NodeId, Position
     from cluster.state.commands import Command, Result
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.node")
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from cluster.doors.given import Given, give_back, is_repeatable
 from cluster.doors.presence import Presence
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
-from flo.wire import messages as wire
-from flo.wire.access_messages import Auth
-from flo.wire.deliveries import REPORTS, TAKES, without_deliveries
-from flo.wire.messages import CancelWait
+from flo.wire.messages import core as wire
+from flo.wire.messages.access import Auth
+from flo.wire.messages.core import CancelWait
+from flo.wire.messages.deliveries import REPORTS, TAKES, without_deliveries
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cluster.doors.runner import RequestRunner
     from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
-    from cluster.routing.relay import Blocked
+    from cluster.services.relay import Blocked
 
 logger = logging.getLogger("flo.gateway")
 

@@ -6,8 +6,8 @@ import socket
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
 from cluster.gate.callers import UNKNOWN, origin_of
-from flo._keepalive import keep_alive
-from flo._system import peer_has_closed, unsent_bytes
+from flo._util.keepalive import keep_alive
+from flo._util.system import peer_has_closed, unsent_bytes
 
 if TYPE_CHECKING:
     import asyncio

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Asker
     from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
-    from flo.wire.messages import Body, CallContext
+    from flo.wire.messages.core import Body, CallContext
     from flo.wire.status import Refusal
 
 

@@ -8,22 +8,22 @@ from cluster.doors.connection import Introduction
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
 from flo.wire import connection as wire
-from flo.wire.action_messages import ActionAwait, ActionInvoke
-from flo.wire.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
 from flo.wire.limits import (
     V2_ANSWER_BYTES_MAX,
     V2_CURSOR_BYTES_MAX,
     V2_VALUE_BYTES_MAX,
     VALUE_BYTES_MAX_DEFAULT,
 )
+from flo.wire.messages.action import ActionAwait, ActionInvoke
+from flo.wire.messages.stream import StreamAppend
 from flo.wire.registry import OPS
-from flo.wire.stream import unwrapped
-from flo.wire.stream_messages import StreamAppend
+from flo.wire.runs.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
+from flo.wire.stream.sdk import unwrapped
 
 if TYPE_CHECKING:
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.primitives.operation import Answer
-    from flo.wire.op import Op
+    from flo.wire.codec.op import Op
     from flo.wire.status import Refusal
 
 V1 = Asker()

@@ -13,13 +13,13 @@ from cluster.doors.handshakes import HANDSHAKES_MAX, Handshakes
 from cluster.doors.intake import READ_BYTES, Intake
 from cluster.doors.plain_door import PlainDoor
 from cluster.gate.refusals import CONNECTIONS_FULL, STOPPING
-from cluster.listening import listen, outer_address, port_of, stop_listening
+from cluster.util.listening import listen, outer_address, port_of, stop_listening
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.doors.client_answers import ClientAnswers
     from cluster.doors.connection import Connection, Seen, Successor
     from cluster.doors.door import Door, Link, SerialDoor

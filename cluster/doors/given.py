@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Protocol
 
 from cluster.doors.held import Held
 from cluster.gate.ask import Ask, Asker
-from cluster.routing.relay import ignore
-from flo.wire.deliveries import report
-from flo.wire.group_messages import GroupSettle
-from flo.wire.outcomes import Outcome
+from cluster.services.relay import ignore
+from flo.wire.messages.deliveries import report
+from flo.wire.messages.group import GroupSettle
+from flo.wire.messages.outcomes import Outcome
 
 if TYPE_CHECKING:
     from cluster.doors.runner import RequestRunner
     from cluster.primitives.operation import Answer
-    from flo.wire.deliveries import Settle
-    from flo.wire.messages import Body, CallContext
+    from flo.wire.messages.core import Body, CallContext
+    from flo.wire.messages.deliveries import Settle
 
 _ASKER = Asker()
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from flo.wire.group_messages import GroupAck, GroupNack, GroupSettle, SettledRecord
-from flo.wire.outcomes import Outcome
-from flo.wire.queue_messages import QueueAck, QueueNack, QueueSettle, SettledMessage
+from flo.wire.messages.group import GroupAck, GroupNack, GroupSettle, SettledRecord
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.queue import QueueAck, QueueNack, QueueSettle, SettledMessage
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from flo.wire.deliveries import Settle
-    from flo.wire.messages import Body
-    from flo.wire.stream_messages import StreamId
+    from flo.wire.messages.core import Body
+    from flo.wire.messages.deliveries import Settle
+    from flo.wire.messages.stream import StreamId
 
 HELD_MAX = 8_192
 """Above so many deliveries, no answer of the connection adds to them: their leases end by

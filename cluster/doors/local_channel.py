@@ -11,27 +11,27 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.given import give_back
 from cluster.gate.ask import Ask, Asker
-from flo._transport import Channel, Lost, LostCallback, Reply
+from flo._rpc.transport import Channel, Lost, LostCallback, Reply
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.wire.errors import LocalProtocolError, ProtocolError
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     PartitionRow,
     PartitionTable,
     PartitionTableRequest,
 )
-from flo.wire.node_messages import NodeListRequest
+from flo.wire.messages.node import NodeListRequest
 from flo.wire.rules import checked
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.doors.runner import RequestRunner
     from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
-    from cluster.routing.relay import Blocked
-    from flo._endpoints import Endpoint
+    from cluster.services.relay import Blocked
+    from flo._rpc.endpoints import Endpoint
 
 _ONLY_HERE: Final = "the client of an embedded node asks that node only"
 

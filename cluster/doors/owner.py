@@ -8,13 +8,13 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.doors.client_answers import ClientAnswers
     from cluster.doors.connection import Connection, Successor
     from cluster.doors.door import Door, Link, SerialDoor
     from cluster.doors.intake import Intake
     from cluster.doors.runner import RequestRunner
-    from cluster.room import Room
+    from cluster.util.byte_budget import Room
     from flo.wire.status import Refusal
 
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.doors.door import Received, Replied
 from cluster.doors.wrong_port import not_flo
-from flo.wire.messages import PartitionRow, PartitionTable, PartitionTableRequest
-from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.core import PartitionRow, PartitionTable, PartitionTableRequest
+from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
 
 if TYPE_CHECKING:
     from collections.abc import Callable

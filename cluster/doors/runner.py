@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from cluster.gate.admission import Admission
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
-    from cluster.routing.relay import Blocked
+    from cluster.services.relay import Blocked
 
 
 class RequestRunner(Protocol):

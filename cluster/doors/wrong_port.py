@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from cluster.config.limits import Limits
 from cluster.doors.door import Received
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.http.heads import problem
 from cluster.gate.refusals import malformed
-from cluster.limits import Limits
-from flo.wire.access_messages import Auth
+from flo.wire.messages.access import Auth
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 _HTTP: Final = b"CDGHOPT"

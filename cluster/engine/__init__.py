@@ -1,1 +1,1 @@
-"""Starts, watches and restarts the engine of a node; `flo/engine/DESIGN.md` describes both."""
+"""The engine: workflows, schedules and followers of streams, in a process beside each node."""

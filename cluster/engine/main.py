@@ -20,18 +20,18 @@ from typing import Any, NoReturn
 
 import uvloop
 
-from cluster.access_config import TlsConfig
-from cluster.certificates import LOOK_S, Certificates
-from cluster.clock import SystemClock
-from cluster.engine.key_copy import KeyCopy
-from cluster.engine.mail import Inbox, Letter, Outbox
-from cluster.engine.pairs import PairConnector
-from cluster.engine.porter import GatePorter
+from cluster.config.access import TlsConfig
+from cluster.config.certificates import LOOK_S, Certificates
+from cluster.engine.engine import FINISH_S, Engine
+from cluster.engine.host.auth import GatePorter
+from cluster.engine.host.ipc import Inbox, Letter, Outbox
+from cluster.engine.host.key_replica import KeyCopy
+from cluster.engine.host.socket_pairs import PairConnector
 from cluster.errors import StartError
-from cluster.log_lines import log_to_stderr
-from flo._system import die_with_parent
+from cluster.util.clock import SystemClock
+from cluster.util.log_lines import log_to_stderr
+from flo._util.system import die_with_parent
 from flo.client import FloClient
-from flo.engine.engine import FINISH_S, Engine
 from flo.exceptions import FloError
 
 HEARTBEAT_S = 0.5

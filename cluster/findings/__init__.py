@@ -5,11 +5,11 @@ asks the same questions about what it learned from several nodes. DESIGN.md says
 """
 
 from cluster.findings.members import moves_in_words
+from cluster.findings.moves import Plan, plan_of
 from cluster.findings.nodes import CLOCKS_DIFFER_MS, RELEASES_DIFFER_S, release
 from cluster.findings.rows import Finding, Row, Severity, Trouble, listed
 from cluster.findings.table import TABLE, find
 from cluster.findings.work import BEHIND_MAX
-from cluster.moves import Plan, plan_of
 
 __all__ = [
     "BEHIND_MAX",

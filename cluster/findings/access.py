@@ -2,8 +2,8 @@
 
 from datetime import UTC, datetime
 
+from cluster.findings.cluster_view import Known
 from cluster.findings.rows import Trouble, listed
-from cluster.knowledge import Known
 
 ENDING_DAYS = 14
 _RENEW = "the node takes them up without a restart"

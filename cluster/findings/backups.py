@@ -1,7 +1,7 @@
 """The finding about backups."""
 
+from cluster.findings.cluster_view import Known, newest_cut
 from cluster.findings.rows import Trouble, span
-from cluster.knowledge import Known, newest_cut
 
 GRACE_S = 3_600
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
+from cluster.findings.cluster_view import Known, Partition, Vitals
 from cluster.findings.rows import Trouble, by_partition, size, span
-from cluster.knowledge import Known, Partition, Vitals
 
 FULL_WITHIN_S = 86_400
 SLOW_SYNC_S = 0.1

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Sequence
 
+from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, Known, Partition
+from cluster.findings.moves import Move
 from cluster.findings.nodes import release
 from cluster.findings.rows import RESTORE, Trouble, about, by_partition, listed
-from cluster.knowledge import CONTROL_LED, CONTROL_UNLED, Known, Partition
 from cluster.levels import MEMBERS, release_of
-from cluster.moves import Move
 
 
 def no_spare(known: Known) -> list[Trouble]:

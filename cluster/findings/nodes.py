@@ -2,8 +2,8 @@
 
 from statistics import median_low
 
+from cluster.findings.cluster_view import Known
 from cluster.findings.rows import Trouble, listed
-from cluster.knowledge import Known
 
 CLOCKS_DIFFER_MS = 1_000
 RELEASES_DIFFER_S = 86_400.0

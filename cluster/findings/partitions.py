@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
+from cluster.findings.cluster_view import Partition
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import RESTORE, Trouble, listed, span
-from cluster.knowledge import Partition
 
 
 def no_leader(partition: Partition) -> Iterable[Trouble]:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Literal, NamedTuple, TypeAlias
 
-from cluster.knowledge import Known, Partition
+from cluster.findings.cluster_view import Known, Partition
 
 Severity: TypeAlias = Literal["critical", "warning", "advisory"]
 """`critical`: some requests fail now. `warning`: none does, but somebody should look.

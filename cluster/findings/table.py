@@ -14,6 +14,7 @@ from cluster.findings.access import (
     unusable,
 )
 from cluster.findings.backups import late
+from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
 from cluster.findings.members import (
     copies_waiting,
@@ -32,7 +33,6 @@ from cluster.findings.partitions import (
 )
 from cluster.findings.rows import Finding, Row, Trouble, by_partition
 from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, stalled
-from cluster.knowledge import Known, Partition
 
 
 def find(known: Known) -> list[Finding]:

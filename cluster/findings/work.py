@@ -1,7 +1,7 @@
 """Findings about work that is not done in time: by followers, copies, leaders and engines."""
 
+from cluster.findings.cluster_view import Known, Stalled, Vitals
 from cluster.findings.rows import Trouble, about, size
-from cluster.knowledge import Known, Stalled, Vitals
 
 BEHIND_MAX = 10_000
 """Committed entries that a replica may lack: what is known of it may be a few seconds old."""

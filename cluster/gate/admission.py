@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Protocol
 from cluster.gate import refusals
 from cluster.gate.counts import Counts
 from cluster.gate.gate import Gate
-from cluster.room import Room
+from cluster.util.byte_budget import Room
 
 if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 
 class AdmissionLimits(Protocol):
-    """The part of `cluster.config.Limits` that `Admission` uses."""
+    """The part of `cluster.config.node.Limits` that `Admission` uses."""
 
     @property
     def calls_max(self) -> int: ...

@@ -9,7 +9,7 @@ from flo.wire.limits import V1_CURSOR_BYTES_MAX
 
 if TYPE_CHECKING:
     from cluster.gate.callers import Caller
-    from flo.wire.messages import Body, CallContext
+    from flo.wire.messages.core import Body, CallContext
 
 
 class Asker(NamedTuple):

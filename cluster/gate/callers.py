@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.gate import refusals
 from cluster.gate.grants import ANYBODY, NOBODY, OWN, Grant
 from cluster.gate.needs import IN_NAMESPACE, OF_NODE, needs_of
-from flo.wire.access_messages import Auth
+from flo.wire.messages.access import Auth
 from flo.wire.registry import OP_OF_REQUEST
 
 if TYPE_CHECKING:

@@ -5,18 +5,18 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from cluster.clock import SystemClock
 from cluster.gate import refusals
 from cluster.gate.callers import Caller, Origin
 from cluster.gate.grants import ANYBODY, NOBODY, OWN, ROOT, Grant, KeyTable
-from flo._key_files import accepted_secrets
-from flo._keys import digest_of, root_key
+from cluster.util.clock import SystemClock
+from flo._util.api_keys import digest_of, root_key
+from flo._util.key_files import accepted_secrets
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from cluster.clock import Clock
     from cluster.gate.grants import TrustedNetwork
+    from cluster.util.clock import Clock
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")

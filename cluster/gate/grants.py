@@ -5,8 +5,8 @@ from __future__ import annotations
 from ipaddress import IPv4Network, IPv6Network  # noqa: TC003  # mypyc needs them
 from typing import Any, Final, NamedTuple
 
-from flo.wire.access_messages import ADMIN
-from flo.wire.engine_terms import ENGINE
+from flo.wire.messages.access import ADMIN
+from flo.wire.messages.engine_terms import ENGINE
 
 
 class Grant:

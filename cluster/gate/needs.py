@@ -2,7 +2,7 @@
 
 A request with a namespace needs `read` or `write` there, as its operation's kind says. The
 exceptions are listed here. A request that is in neither table needs every right.
-`cluster/routing/confinement.py` has what cannot be told from the body alone.
+`cluster/services/authorization.py` has what cannot be told from the body alone.
 """
 
 from __future__ import annotations
@@ -10,21 +10,21 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
-from flo.wire import access_messages as access
-from flo.wire import backup_ops, member_ops
-from flo.wire import messages as wire
-from flo.wire.access_messages import ADMIN, READ, WRITE
-from flo.wire.engine_messages import EngineTake, SystemChange, SystemCommit, SystemRead
-from flo.wire.engine_terms import ENDPOINT_END, ENGINE, REGISTRY, owner_of_entries
-from flo.wire.export_messages import ExportRead, ImportRows
-from flo.wire.export_runs import OF_POSTS
-from flo.wire.group_messages import GroupDlqPurge
-from flo.wire.kv_messages import NamespaceList, NamespaceSet
-from flo.wire.node_messages import NodeListRequest
-from flo.wire.queue_messages import QueueDelete, QueueDlqPurge, QueuePurge
+from flo.wire.admin import backup_ops, member_ops
+from flo.wire.messages import access
+from flo.wire.messages import core as wire
+from flo.wire.messages.access import ADMIN, READ, WRITE
+from flo.wire.messages.engine import EngineTake, SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine_terms import ENDPOINT_END, ENGINE, REGISTRY, owner_of_entries
+from flo.wire.messages.export import ExportRead, ImportRows
+from flo.wire.messages.export_runs import OF_POSTS
+from flo.wire.messages.group import GroupDlqPurge
+from flo.wire.messages.kv import NamespaceList, NamespaceSet
+from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.queue import QueueDelete, QueueDlqPurge, QueuePurge
+from flo.wire.messages.run import Commit, RunReport, TxnCommitPosts
+from flo.wire.messages.stream import StreamDelete
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.run_messages import Commit, RunReport, TxnCommitPosts
-from flo.wire.stream_messages import StreamDelete
 
 if TYPE_CHECKING:
     from collections.abc import Callable

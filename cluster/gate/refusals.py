@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.state.commands import GROUP_LOCKED
-from flo.wire.access_messages import RIGHT_NAMES
+from flo.wire.messages.access import RIGHT_NAMES
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 if TYPE_CHECKING:

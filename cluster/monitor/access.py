@@ -4,15 +4,15 @@ from ipaddress import collapse_addresses
 from typing import TYPE_CHECKING, Any
 
 from cluster.control.topology import CONTROL
-from cluster.knowledge import CONTROL_LED, CONTROL_UNLED
+from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED
 from cluster.peers.secret import has_legacy_key, has_legacy_secret
 from cluster.upkeep.compaction import INSTALLING
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from cluster.findings.cluster_view import Vitals
     from cluster.gate.grants import TrustedNetwork
-    from cluster.knowledge import Vitals
     from cluster.monitor.sources import Sources
 
 

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from cluster.knowledge import Vitals
+    from cluster.findings.cluster_view import Vitals
     from cluster.monitor.sources import Sources
 
 

@@ -15,7 +15,7 @@ from cluster.storage.lmdb_store import LmdbStore
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.knowledge import Vitals
+    from cluster.findings.cluster_view import Vitals
     from cluster.monitor.sources import Sources
     from cluster.partition.partition import Partition
 

@@ -16,7 +16,7 @@ from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch
 from cluster.monitor.survey import Survey, Surveyor
 
 if TYPE_CHECKING:
-    from cluster.knowledge import Vitals
+    from cluster.findings.cluster_view import Vitals
     from cluster.monitor.sources import Sources
 
 TEXT: Final = "text/plain; version=0.0.4; charset=utf-8"

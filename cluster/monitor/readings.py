@@ -3,10 +3,10 @@ may format."""
 
 from typing import TYPE_CHECKING
 
-from cluster.describe import build
+from cluster.assembly.status import build
+from cluster.findings.cluster_view import ENGINE_DOWN
 from cluster.findings.table import TABLE
 from cluster.gate.counts import DOORS
-from cluster.knowledge import ENGINE_DOWN
 from cluster.monitor.disk import state_bytes
 from cluster.monitor.labels import text_of
 from cluster.monitor.table import METRICS, Series

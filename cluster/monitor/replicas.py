@@ -4,7 +4,7 @@ from math import ceil, inf
 from typing import TYPE_CHECKING, cast
 
 from cluster.control.topology import CONTROL
-from cluster.knowledge import Busy, Stalled, Vitals
+from cluster.findings.cluster_view import Busy, Stalled, Vitals
 from cluster.monitor.labels import text_of
 from cluster.upkeep.compaction import INSTALLING
 from cluster.upkeep.reports import COLUMNS

@@ -3,15 +3,15 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from cluster.assembly import Assembly
-    from cluster.certificates import Certificates
-    from cluster.clock import Clock
-    from cluster.config import NodeConfig
+    from cluster.assembly.core import Assembly
+    from cluster.config.certificates import Certificates
+    from cluster.config.node import NodeConfig
+    from cluster.control.devices import Data
     from cluster.control.topology import Topology
-    from cluster.devices import Data
     from cluster.doors.gateway import Gateway
     from cluster.peers.network import PeerNetwork
     from cluster.upkeep.reports import Reports
+    from cluster.util.clock import Clock
 
 
 class Sources:

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Final
 from cluster.state.errors import StoreFull
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.partition.replica import Replica
     from cluster.raft.group import RaftGroup
     from cluster.state.commands import Result
     from cluster.storage.group_log import GroupLog
     from cluster.storage.records import Entry
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.partition")
 

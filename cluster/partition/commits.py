@@ -10,7 +10,7 @@ from cluster.partition.transactions import PROPOSE
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
-from flo.wire.run_ops import COMMIT
+from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

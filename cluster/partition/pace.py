@@ -9,7 +9,7 @@ is what gets done within `wait_s`. Reads have a limit of their own.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from cluster.config import Limits
+    from cluster.config.node import Limits
 
 _COMMANDS_FIRST, _COMMANDS_LEAST = 4096, 256
 _BYTES_FIRST, _BYTES_LEAST = 4 << 20, 1 << 20

@@ -27,13 +27,12 @@ from cluster.partition.waiting_commands import WaitingCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import NodeId
-from cluster.room import Room
 from cluster.state.errors import CorruptState
+from cluster.util.byte_budget import Room
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.partition.replica import Replica
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import Outgoing
@@ -41,6 +40,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
     from cluster.storage.group_log import GroupLog
     from cluster.storage.snapshots import Incoming, Snapshots
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.partition")
 

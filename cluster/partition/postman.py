@@ -16,10 +16,10 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.clock import Clock
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
     from cluster.state.store import ReadTransaction
+    from cluster.util.clock import Clock
 
 _AGAIN_S: Final = 0.1
 """The pause after a refusal, and between two removals of delivered rows."""

@@ -19,13 +19,13 @@ from cluster.state.errors import CorruptState, StoreFull
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.partition.replica import Replica
     from cluster.partition.stamps import Stamps
     from cluster.partition.transactions import Transactions
     from cluster.raft.group import RaftGroup
     from cluster.state.store import ReadTransaction
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.partition")
 

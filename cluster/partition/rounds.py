@@ -17,12 +17,12 @@ from cluster.partition.waiting_commands import Batch
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.partition.replica import Replica
     from cluster.partition.waiting_commands import WaitingCommands
     from cluster.raft.group import RaftGroup
     from cluster.state.commands import Command
     from cluster.state.store import ReadTransaction
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.partition")
 

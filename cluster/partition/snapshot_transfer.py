@@ -20,11 +20,11 @@ from cluster.storage.snapshots import SnapshotInfo
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.clock import Clock
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.group_log import GroupLog
     from cluster.storage.snapshots import Incoming, Snapshots, Source
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
 

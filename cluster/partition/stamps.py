@@ -7,7 +7,7 @@ and delays still end, and after twice the difference the time is right again.
 
 from typing import Final
 
-from cluster.clock import Clock
+from cluster.util.clock import Clock
 
 _CATCHING_UP_MS: Final = 500
 """Milliseconds per second while the time is ahead of the clock."""

@@ -8,7 +8,7 @@ collects as many changes as it can store in `STORE_S`.
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
+    from cluster.util.clock import Clock
 
 STORE_S: Final = 0.06
 """Time of a store at the limit; most take three quarters of it."""

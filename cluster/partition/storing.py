@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from cluster.clock import Clock
+    from cluster.util.clock import Clock
 
 STORE_EVERY_S = 3.0
 """Approximate time that changes stay in memory only. A longer time merges more changes into one

@@ -7,9 +7,9 @@ from cluster.raft.messages import PULSE
 from cluster.raft.pulses import PULSE_S, Pulses
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.partition.partition import Partition
     from cluster.partition.turn import Network, Turns
+    from cluster.util.clock import Clock
 
 _SLEEP_S: Final = 1.0
 """A sleeping partition is looked at after so long, as something in its state may have expired."""

@@ -23,17 +23,17 @@ from cluster.primitives.table import is_command
 from cluster.primitives.transaction.commands import WRITES
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX
 from cluster.primitives.transaction.outcomes import read_outcome
-from cluster.room import Room
 from cluster.state.overlay import Overlay
+from cluster.util.byte_budget import Room
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.clock import Clock
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.view import Result, View
     from cluster.state.commands import Item
+    from cluster.util.clock import Clock
 
 TXN_BEGIN = 0x110
 TXN_ROLLBACK = 0x112

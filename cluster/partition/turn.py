@@ -25,11 +25,11 @@ from cluster.peers.packing import pack_message
 from cluster.storage.wal_errors import WalFull
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.partition.partition import Partition
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.wal import Wal
     from cluster.storage.wal_buffer import SyncTicket
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.turn")
 

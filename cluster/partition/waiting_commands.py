@@ -12,13 +12,13 @@ from cluster.raft.types import NotLeaderError
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.partition.reads import Waiter
     from cluster.primitives.operation import Expansion
     from cluster.raft.types import Position
-    from cluster.room import Room
     from cluster.state.commands import Command
+    from cluster.util.byte_budget import Room
+    from cluster.util.clock import Clock
 
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from cluster.levels import ACCESS
 
 _TLS_LEVEL = ACCESS
-"""`bench/access.py` replaces it in its own nodes, to measure them without TLS."""
+"""`bench/scenarios/access.py` replaces it in its own nodes, to measure them without TLS."""
 
 
 def knows_tls(level: int) -> bool:

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from cluster.addresses import Address
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.peers.identity import Identity, Refused
 from cluster.peers.packing import Message
+from cluster.util.addresses import Address
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,14 +9,14 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from cluster.addresses import Address
 from cluster.peers.certificate import Certificate
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
 from cluster.peers.identity import Identity, Refused
 from cluster.peers.link import Link, LinkLimits
 from cluster.peers.packing import Message, pack_message
-from flo._reaching import create_connection
+from cluster.util.addresses import Address
+from flo._util.happy_eyeballs import create_connection
 
 GUEST: Final = 0
 VISIT_S: Final = 10.0

@@ -34,7 +34,7 @@ from cluster.peers.identity import (
     with_supplement,
 )
 from cluster.peers.tls import Tls, TlsError
-from flo._key_files import accepted_secrets, offered_secrets
+from flo._util.key_files import accepted_secrets, offered_secrets
 
 HANDSHAKE_VERSION = 1
 NONCE_BYTES = 32

@@ -9,9 +9,6 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
-from cluster.addresses import Address
-from cluster.addresses import is_loopback as is_loopback
-from cluster.listening import address_of, listen, stop_listening
 from cluster.peers.certificate import Certificate, knows_tls, no_tls
 from cluster.peers.config import PeerConfig, PeerHandler
 from cluster.peers.dialing import Dialers
@@ -24,7 +21,10 @@ from cluster.peers.link import Link, LinkLimits
 from cluster.peers.packing import pack_message
 from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.peers.troubles import TroubleLog, logger
-from flo._reaching import create_connection
+from cluster.util.addresses import Address
+from cluster.util.addresses import is_loopback as is_loopback
+from cluster.util.listening import address_of, listen, stop_listening
+from flo._util.happy_eyeballs import create_connection
 
 _ROOM_SHARE: Final = 8
 """Messages that can wait may use 1/8 of `unsent_bytes_max`."""

@@ -7,7 +7,7 @@ from hashlib import blake2b
 from pathlib import Path
 
 from cluster.errors import ConfigError
-from flo._key_files import (
+from flo._util.key_files import (
     FILE_BYTES_MAX,
     SECRET_LENGTH_MIN,
     are_keys,
@@ -17,7 +17,7 @@ from flo._key_files import (
     read_lines,
     secret_lines,
 )
-from flo._system import sync_file
+from flo._util.system import sync_file
 
 _CLUSTER_SECRET = "cluster secret"
 _OTHERS_MAY_READ = 0o044

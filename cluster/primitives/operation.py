@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result as Kept
     from cluster.state.fields import Layout
     from cluster.state.store import ReadTransaction
-    from flo.wire import messages as wire
+    from flo.wire.messages import core as wire
     from flo.wire.status import Refusal
 
 Answer: TypeAlias = "wire.Result | Refusal"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from flo.wire.outcomes import Retries
+    from flo.wire.messages.outcomes import Retries
 
 _DOUBLINGS_MAX = 32
 """A pause has 32 bits, so further doublings make no difference."""

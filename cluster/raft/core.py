@@ -7,8 +7,8 @@ from cluster.raft.library import CoreEvents, Library, Peer, use_clock
 from cluster.raft.types import GroupConfig, NodeId, Role
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.raft.journal import CoreJournal
+    from cluster.util.clock import Clock
 
 
 class Core:

@@ -36,9 +36,9 @@ from cluster.raft.types import (
 from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.storage.group_log import GroupLog
     from cluster.storage.records import Entry
+    from cluster.util.clock import Clock
 
 
 def _always(_which: int) -> bool:

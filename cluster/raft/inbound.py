@@ -13,7 +13,6 @@ from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.raft.core import Core
     from cluster.raft.election import Election
     from cluster.raft.journal import CoreJournal
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from cluster.raft.teaching import Teaching
     from cluster.raft.types import GroupConfig
     from cluster.storage.group_log import GroupLog
+    from cluster.util.clock import Clock
 
 
 _LEVEL_AGAIN_S: Final = 1.0

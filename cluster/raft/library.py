@@ -20,8 +20,8 @@ from pysyncobj.transport import Transport
 from cluster.raft.types import GroupConfig, InvariantBrokenError, NodeId, Role
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.raft.journal import CoreJournal
+    from cluster.util.clock import Clock
 
 # The library logs warnings for its own users ("truncating already-applied log entries"); here the
 # journal asserts the same.

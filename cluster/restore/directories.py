@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from cluster.assembly.data import INITIALIZED, snapshot_folder
 from cluster.control.data_directory import DataDirectory
 from cluster.control.document import founding_document
 from cluster.control.founding import FoundingParameters
 from cluster.control.key_file import store_keys
 from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
-from cluster.data import INITIALIZED, snapshot_folder
 from cluster.levels import ACCESS
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.states import States
@@ -26,7 +26,7 @@ from cluster.storage.snapshots import DiskSnapshots, FileCopy, SnapshotInfo
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from flo._backup.files import Advance, make_folder, quiet
-from flo._system import sync_file
+from flo._util.system import sync_file
 
 _TERM = 1
 """The new cluster shares no log with the former one, so its terms begin anew."""

@@ -23,9 +23,9 @@ from cluster.primitives.transfer.elements import scan_elements
 from cluster.primitives.transfer.export import Scope, export_rows
 from cluster.restore.moving import Move
 from cluster.state.store import ReadTransaction, Table
-from flo.functions._following import followed_by
-from flo.wire.engine_terms import ENGINE, REGISTRY, home_of, name_key
-from flo.wire.export_messages import SECTIONS, STREAMS, Kind, Place, Row
+from flo.functions._store.followers import followed_by
+from flo.wire.messages.engine_terms import ENGINE, REGISTRY, home_of, name_key
+from flo.wire.messages.export import SECTIONS, STREAMS, Kind, Place, Row
 from flo.wire.routing import partition_of
 
 _AFTER_OBJECTS = b"\x00\xff"

@@ -20,12 +20,12 @@ from cluster.primitives.runs.record import (
 from cluster.restore.moving import Move
 from cluster.restore.offline import Offline
 from cluster.state.store import ReadTransaction, Table
-from flo.wire.engine_terms import SCHEDULE
-from flo.wire.export import unpack_rows
-from flo.wire.export_messages import ExportRead, Kind, Place
-from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART
+from flo.wire.admin.export import unpack_rows
+from flo.wire.messages.engine_terms import SCHEDULE
+from flo.wire.messages.export import ExportRead, Kind, Place
+from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART
+from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import partition_of_slot, slot_of
-from flo.wire.run_ids import derived_id, slot_of_id
 
 _Row = tuple[Any, ...]
 _Name = tuple[bytes, bytes]

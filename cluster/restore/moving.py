@@ -9,14 +9,8 @@ from cluster.primitives.transfer.commands import restore
 from cluster.primitives.transfer.import_runs import restore_runs
 from cluster.restore.offline import Offline
 from flo._backup.files import BackupError
-from flo._export_documents import describe
-from flo.wire.export_messages import (
-    EXPIRED,
-    IMPORT_FINISH,
-    RUN_KINDS,
-    WRITTEN,
-    Numbered,
-)
+from flo._export.documents import describe
+from flo.wire.messages.export import EXPIRED, IMPORT_FINISH, RUN_KINDS, WRITTEN, Numbered
 from flo.wire.routing import partition_of, stream_home
 
 _SOURCE = 1

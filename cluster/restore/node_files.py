@@ -8,12 +8,12 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, cast
 
-from cluster.config import PARTITIONS_MAX
+from cluster.assembly.data import snapshot_folder
+from cluster.config.node import PARTITIONS_MAX
 from cluster.control import holdings
 from cluster.control.directory_files import read_founding, read_members
 from cluster.control.document import Document, founding_document
 from cluster.control.topology import CONTROL
-from cluster.data import snapshot_folder
 from cluster.levels import ACCESS, FIRST
 from cluster.storage.files import LOCK_NAME, Bytes, DiskFile, File
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed

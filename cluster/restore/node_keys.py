@@ -13,7 +13,7 @@ from cluster.restore.states import States, raise_level
 from cluster.state.commands import encode_entry
 from cluster.storage.records import COMMANDS_KIND, Entry
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed
-from flo.wire.run_ops import SYSTEM_COMMIT
+from flo.wire.runs.run_ops import SYSTEM_COMMIT
 
 
 def merged_keyrings(nodes: Sequence[Path], warn: Callable[[str], None]) -> list[str]:

@@ -17,7 +17,7 @@ from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.upkeep.damage import state_folder
 from flo._backup.files import BackupError, DamagedError, verified_blocks
-from flo._system import read_boot_id
+from flo._util.system import read_boot_id
 
 _UNFINISHED = "has not finished its copy"
 

@@ -20,15 +20,15 @@ from cluster.state.commands import Command, encode_entry
 from cluster.state.machine import StateMachine
 from cluster.storage.records import COMMANDS_KIND, Entry
 from flo._backup.files import BackupError
-from flo._caller import Caller
-from flo._export import export_objects
-from flo._export_fields import Document
+from flo._export.exporter import export_objects
+from flo._export.fields import Document
+from flo._rpc.caller import Caller
 from flo.exceptions import FloError
-from flo.functions._events import CURSOR
-from flo.functions._gateway import Gateway
-from flo.wire.export import pack_place, unpack_place
-from flo.wire.export_messages import RUN_KINDS, ExportPage, ExportRead
-from flo.wire.messages import Body
+from flo.functions._store.events import CURSOR
+from flo.functions._store.gateway import Gateway
+from flo.wire.admin.export import pack_place, unpack_place
+from flo.wire.messages.core import Body
+from flo.wire.messages.export import RUN_KINDS, ExportPage, ExportRead
 from flo.wire.status import Refusal
 
 _PAGE_BYTES, _PAGES_BYTES = 256 << 10, 16 << 20
@@ -154,7 +154,7 @@ class Offline:
         for number in self.partitions:
             for namespace in self._following(number):
                 # Its filters are slow to import.
-                from flo.engine.followers_events import EventFollower
+                from cluster.engine.followers_events import EventFollower
 
                 follower = EventFollower(Gateway(lambda: cast(Caller, self), namespace), number)
                 has_more = True

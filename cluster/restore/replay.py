@@ -11,7 +11,7 @@ from cluster.storage.records import Entry
 from flo._backup.files import Advance, BackupError, DamagedError, quiet, verify
 from flo._backup.manifests import Cut, Part, read_manifest
 from flo._backup.sets import entries_of
-from flo.wire.backup_messages import RECORD_HEAD
+from flo.wire.messages.backup import RECORD_HEAD
 
 BATCH_BYTES = 256 << 10
 KEEP_EVERY_BYTES = 32 << 20

@@ -7,7 +7,6 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.addresses import Address, Member
 from cluster.control.founding import FoundingParameters
 from cluster.control.placement import PlacementError, effective_replication
 from cluster.primitives.kv import keyspace
@@ -20,12 +19,13 @@ from cluster.restore.replay import replayed
 from cluster.restore.staging import Staging
 from cluster.restore.states import States, plain_errors
 from cluster.storage.files import NO_SPACE
+from cluster.util.addresses import Address, Member
 from flo._backup.files import Advance
 from flo._backup.manifests import read_manifest, time_of
 from flo._backup.sets import chain_to, choose, names_in
-from flo._display import moment
-from flo.wire.engine_terms import system_key
-from flo.wire.secret_messages import SECRETS
+from flo._util.display import moment
+from flo.wire.messages.engine_terms import system_key
+from flo.wire.messages.secret import SECRETS
 
 Stage = Callable[[str, int, str], AbstractContextManager[Advance]]
 """Shows progress; it gets a verb, the total or 0, and what is counted."""

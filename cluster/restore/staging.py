@@ -18,11 +18,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from cluster.data import RESTORING
+from cluster.assembly.data import RESTORING
 from cluster.restore.node_files import FOUNDING
 from cluster.storage.files import sync_path
 from flo._backup.files import BackupError, make_folder
-from flo._system import read_boot_id, sync_folder
+from flo._util.system import read_boot_id, sync_folder
 from flo._version import __version__
 
 _DONE = "restore.done"

@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Sequence
 
-from cluster.addresses import Address, Member
-from cluster.config import PEER_PORT_DISTANCE
-from cluster.http_config import IRONFLOW_PORT_DISTANCE
+from cluster.config.http import IRONFLOW_PORT_DISTANCE
+from cluster.config.node import PEER_PORT_DISTANCE
 from cluster.peers.network import is_loopback
+from cluster.util.addresses import Address, Member
 
 _USUAL_PORT, _LEAST_PORT = 9000, 1024
 

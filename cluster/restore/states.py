@@ -21,7 +21,7 @@ from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.records import LEVEL_KIND, NOOP_KIND, Entry
 from cluster.storage.sealed_files import DataDirectoryError
 from flo._backup.files import BackupError
-from flo._system import allow_files
+from flo._util.system import allow_files
 
 _MAP_BYTES_MAX, _MAPS_BYTES = 1 << 40, 1 << 44
 _CONTROL_MAP_BYTES = 1 << 35

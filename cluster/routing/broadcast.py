@@ -16,9 +16,9 @@ from cluster.state.packing import pack, unpack
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from cluster.clock import Clock
-    from cluster.devices import Devices
+    from cluster.control.devices import Devices
     from cluster.raft.types import NodeId
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.node")
 

@@ -14,7 +14,7 @@ from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from cluster.routing.leader_wait import NOT_NOW, Asked, WaitingWaiter
 from cluster.state.commands import BELOW_FLOOR, EMPTY, SESSION_UNKNOWN
-from flo.wire import messages as wire
+from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:

@@ -19,13 +19,13 @@ from cluster.state.commands import OPEN_SESSION, Command
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
-    from cluster.config import Limits
+    from cluster.config.node import Limits
     from cluster.control.topology import Topology
     from cluster.gate.admission import Admission
     from cluster.routing.forwarding import Forwarding
     from cluster.routing.partitions import LocalPartition
-    from flo.wire.messages import CallContext
+    from cluster.util.clock import Clock
+    from flo.wire.messages.core import CallContext
 
 _MARGIN_S: Final = 0.1
 _REDIRECTS_MAX: Final = 3

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.primitives.operation import Answer
-    from cluster.room import Room
     from cluster.routing.calls import Outcome
+    from cluster.util.byte_budget import Room
 
 
 class Gather:

@@ -12,8 +12,8 @@ import fcntl
 import os
 from typing import Protocol
 
-from cluster.forks import forget, keep_from_children
-from flo._system import allocate, sync_data, sync_file
+from cluster.util.forks import forget, keep_from_children
+from flo._util.system import allocate, sync_data, sync_file
 
 LOCK_NAME = "LOCK"
 

@@ -20,7 +20,7 @@ from shutil import copyfile
 from typing import TYPE_CHECKING
 
 from cluster.storage.files import SyncFailed, sync_path
-from flo._system import IS_LINUX
+from flo._util.system import IS_LINUX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator

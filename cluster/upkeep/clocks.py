@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from cluster.clock import Clock
     from cluster.partition.stamps import Stamps
     from cluster.raft.types import NodeId
+    from cluster.util.clock import Clock
 
 TOLERANCE_MS = 1000
 """Smaller differences between clocks are no finding."""

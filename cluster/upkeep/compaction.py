@@ -27,11 +27,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from concurrent.futures import Executor, Future
 
-    from cluster.clock import Clock
     from cluster.partition.partition import Partition
     from cluster.storage.group_log import GroupLog
     from cluster.storage.snapshots import Copy, Incoming, SnapshotInfo
     from cluster.storage.wal import Wal
+    from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
 

@@ -12,7 +12,7 @@ from cluster.storage.wal_errors import WalDamaged
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
 
 logger = logging.getLogger("flo.node")
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.clock import Clock
+    from cluster.util.clock import Clock
 
 SNAPSHOT_BYTES_PER_S: Final = 16 << 20
 """What snapshots may write without a longer log."""

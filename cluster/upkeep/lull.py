@@ -7,7 +7,7 @@ compacted, and one look a second finds what else may happen, such as damage that
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
+    from cluster.util.clock import Clock
 
 BEGINS_AFTER_S: Final = 5.0
 """Longer than changes wait to be stored."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from cluster.findings import release
-from cluster.knowledge import Vitals, vitals_of
+from cluster.findings.cluster_view import Vitals, vitals_of
 from cluster.levels import release_of
 from cluster.peers.packing import pack_message
 from cluster.raft.messages import MalformedMessageError
@@ -18,8 +18,8 @@ from cluster.raft.messages import MalformedMessageError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from cluster.clock import Clock
     from cluster.raft.types import NodeId
+    from cluster.util.clock import Clock
 
 REPORT = 64
 """The kind of the message. Nodes below `SINCE_LEVEL` do not know it."""

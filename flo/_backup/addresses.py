@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from flo._caller import Caller
-from flo._endpoints import Endpoint, parse_endpoint
+from flo._rpc.caller import Caller
+from flo._rpc.endpoints import Endpoint, parse_endpoint
 from flo.exceptions import FloError, NotFoundError, ServerError
-from flo.wire.backup_messages import RECORD_HEAD, BackupBody, LogRead, Mark, Reachable
+from flo.wire.messages.backup import RECORD_HEAD, BackupBody, LogRead, Mark, Reachable
 
 _PROOF_MS = 1000
 _PROOF_AGAIN_S = 60.0

@@ -9,8 +9,8 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import TypeVar
 
-from flo._system import O_BINARY, sync_file, sync_folder
-from flo.wire.backup_messages import DIGEST_BYTES
+from flo._util.system import O_BINARY, sync_file, sync_folder
+from flo.wire.messages.backup import DIGEST_BYTES
 
 UNFINISHED = ".part"
 BLOCK_BYTES = 1 << 20

@@ -13,7 +13,7 @@ from flo._backup.recorder import Base, OutrunError, Recorder
 from flo._backup.sets import chain_to
 from flo._backup.source import Source
 from flo._backup.target import Target
-from flo._display import span
+from flo._util.display import span
 from flo.exceptions import BadRequestError, FloError, UnauthorizedError
 
 LOG_BYTES_LEAST = 64 << 20

@@ -8,8 +8,8 @@ from flo._backup.files import Advance, NewFile
 from flo._backup.manifests import Part
 from flo._backup.source import Source
 from flo.exceptions import FloError, NotFoundError, UnavailableError
-from flo.wire.backup_messages import RECORD_HEAD, LogRead, Mark
 from flo.wire.crc import crc32
+from flo.wire.messages.backup import RECORD_HEAD, LogRead, Mark
 
 _BEHIND_S = 1.0
 """How long a replica may take to learn that the cut is committed."""

@@ -12,8 +12,8 @@ from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, time_of, write_
 from flo._backup.snapshots import copy_snapshots
 from flo._backup.source import Source
 from flo._backup.target import Target, check_founding, new_log
-from flo._display import now_ms
-from flo.wire.backup_messages import Mark
+from flo._util.display import now_ms
+from flo.wire.messages.backup import Mark
 
 _TRIES = 3
 SKEW_MS = 60_000

@@ -21,9 +21,9 @@ from flo._backup.manifests import (
     read_manifest,
     time_of,
 )
-from flo._display import moment
-from flo.wire.backup_messages import RECORD_HEAD
+from flo._util.display import moment
 from flo.wire.crc import crc32
+from flo.wire.messages.backup import RECORD_HEAD
 
 _ENTRY_BYTES_MAX = 1 << 30
 _STAMP_CHARS = 20

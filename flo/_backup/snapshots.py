@@ -8,7 +8,7 @@ from flo._backup.files import UNFINISHED, Advance, DamagedError, NewFile, in_thr
 from flo._backup.manifests import Snapshot
 from flo._backup.source import Source
 from flo.exceptions import FloError, UnauthorizedError, UnavailableError
-from flo.wire.backup_messages import NewestSnapshot, SnapshotRead, SnapshotTake
+from flo.wire.messages.backup import NewestSnapshot, SnapshotRead, SnapshotTake
 
 _SUFFIX = ".snapshot"
 _AT_ONCE_MAX, _PARTITIONS_EACH = 4, 32

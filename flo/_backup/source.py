@@ -8,8 +8,8 @@ from typing import Any, cast
 
 from flo._backup.addresses import Addresses
 from flo._backup.files import Advance
-from flo._caller import Caller
-from flo._endpoints import Endpoint
+from flo._rpc.caller import Caller
+from flo._rpc.endpoints import Endpoint
 from flo.exceptions import (
     ConnectionFailedError,
     FloError,
@@ -21,7 +21,7 @@ from flo.exceptions import (
     UnexpectedEofError,
 )
 from flo.retry import RetryPolicy
-from flo.wire import backup_messages as wire
+from flo.wire.messages import backup as wire
 
 _AVOID_S = 60.0
 """How long a node that has failed is asked last."""

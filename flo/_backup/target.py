@@ -15,8 +15,8 @@ from flo._backup.files import (
 )
 from flo._backup.manifests import NEXT_MANIFEST, SET_NAME, read_manifest, stamp_of, time_of
 from flo._backup.sets import chain_to, logs_without_cut, manifests_of, names_in, sets_in
-from flo._display import now_ms
-from flo._system import lock_folder, sync_folder
+from flo._util.display import now_ms
+from flo._util.system import lock_folder, sync_folder
 
 _NEXT_LOG = f"log{UNFINISHED}"
 

@@ -8,8 +8,7 @@ from collections.abc import Callable
 from inspect import isawaitable
 from typing import Any, NamedTuple
 
-FAILURES = (Exception, SystemExit, asyncio.CancelledError)
-"""What fails an attempt, unless `is_interruption`. For workers that outlive `sys.exit`."""
+from flo._util.cancellation import is_interruption
 
 
 class NotAsyncError(Exception):
@@ -23,14 +22,6 @@ class Ended(NamedTuple):
     error: Exception | None = None
     is_late: bool = False
     """Whether the error came after the handler was cancelled for its time limit."""
-
-
-def is_interruption(error: BaseException) -> bool:
-    """Whether the error cancels the present task, and not just something that it awaited."""
-    if not isinstance(error, asyncio.CancelledError):
-        return False
-    task = asyncio.current_task()
-    return task is None or task.cancelling() > 0
 
 
 async def run_handler(

@@ -2,12 +2,12 @@
 
 import click
 
-from flo._system import IS_POSIX
+from flo._util.system import IS_POSIX
 from flo._version import full_version
-from flo.cli.groups import TopGroup
-from flo.cli.output import need_server
-from flo.cli.settings import global_options
-from flo.cli.terminal import echo
+from flo.cli.common.groups import TopGroup
+from flo.cli.common.output import need_server
+from flo.cli.common.settings import global_options
+from flo.cli.common.terminal import echo
 
 __all__ = ["main"]
 
@@ -46,7 +46,7 @@ main = click.group(
 
 
 def _action() -> click.Command:
-    from flo.cli.action import action_group
+    from flo.cli.runs.action import action_group
 
     return action_group
 
@@ -76,7 +76,7 @@ def _chaos() -> click.Command:
 
 
 def _cluster() -> click.Command:
-    from flo.cli.cluster import cluster_group
+    from flo.cli.cluster.commands import cluster_group
 
     return cluster_group
 
@@ -88,25 +88,25 @@ def _completion() -> click.Command:
 
 
 def _doctor() -> click.Command:
-    from flo.cli.doctor import doctor_command
+    from flo.cli.cluster.doctor import doctor_command
 
     return doctor_command
 
 
 def _event() -> click.Command:
-    from flo.cli.event import event_group
+    from flo.cli.runs.event import event_group
 
     return event_group
 
 
 def _export() -> click.Command:
-    from flo.cli.export import export_command
+    from flo.cli.transfer.export import export_command
 
     return export_command
 
 
 def _import() -> click.Command:
-    from flo.cli.import_command import import_command
+    from flo.cli.transfer.import_command import import_command
 
     return import_command
 
@@ -118,7 +118,7 @@ def _key() -> click.Command:
 
 
 def _kv() -> click.Command:
-    from flo.cli.kv import kv_group
+    from flo.cli.kv.commands import kv_group
 
     return kv_group
 
@@ -136,7 +136,7 @@ def _node() -> click.Command:
 
 
 def _queue() -> click.Command:
-    from flo.cli.queue import queue_group
+    from flo.cli.queue.commands import queue_group
 
     return queue_group
 
@@ -148,31 +148,31 @@ def _restore() -> click.Command:
 
 
 def _projection() -> click.Command:
-    from flo.cli.projection import projection_group
+    from flo.cli.runs.projection import projection_group
 
     return projection_group
 
 
 def _run() -> click.Command:
-    from flo.cli.run import run_group
+    from flo.cli.runs.run import run_group
 
     return run_group
 
 
 def _schedule() -> click.Command:
-    from flo.cli.schedule import schedule_group
+    from flo.cli.runs.schedule import schedule_group
 
     return schedule_group
 
 
 def _secret() -> click.Command:
-    from flo.cli.secret import secret_group
+    from flo.cli.runs.secret import secret_group
 
     return secret_group
 
 
 def _stream() -> click.Command:
-    from flo.cli.stream import streams
+    from flo.cli.stream.commands import streams
 
     return streams
 
@@ -192,13 +192,13 @@ def _up() -> click.Command:
 
 
 def _worker() -> click.Command:
-    from flo.cli.worker import worker_group
+    from flo.cli.runs.worker import worker_group
 
     return worker_group
 
 
 def _workflow() -> click.Command:
-    from flo.cli.workflow import workflow_group
+    from flo.cli.runs.workflow import workflow_group
 
     return workflow_group
 

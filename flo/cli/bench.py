@@ -7,9 +7,9 @@ from pathlib import Path
 
 import click
 
-from flo.cli.groups import Group
-from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED, need_server
-from flo.cli.terminal import echo
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, need_server
+from flo.cli.common.terminal import echo
 
 
 def need_benches() -> None:
@@ -19,7 +19,7 @@ def need_benches() -> None:
     if spec is None:
         problem = "the package `bench` is missing: install Flo again"
     elif any(
-        Path(place, "local_cluster.py").exists() for place in spec.submodule_search_locations or ()
+        Path(place, "installation.py").exists() for place in spec.submodule_search_locations or ()
     ):
         return
     else:

@@ -6,11 +6,11 @@ from typing import Any
 
 import click
 
-from flo.cli import output
 from flo.cli.bench import need_benches
-from flo.cli.parameters import duration_option, number_option
-from flo.cli.settings import Settings, global_options, pass_settings
-from flo.cli.terminal import echo
+from flo.cli.common import output
+from flo.cli.common.parameters import duration_option, number_option
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
 
 _HOURS_MAX = 6
 """The histories stay in memory until they are judged."""

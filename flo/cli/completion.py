@@ -3,7 +3,7 @@
 import click
 from click.shell_completion import get_completion_class
 
-from flo.cli.terminal import echo_unescaped
+from flo.cli.common.terminal import echo_unescaped
 
 PROGRAM = "flo"
 VARIABLE = "_FLO_COMPLETE"

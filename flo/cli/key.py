@@ -4,18 +4,18 @@ from dataclasses import asdict
 
 import click
 
-from flo._display import moment, now_ms, relative
-from flo.cli import output
-from flo.cli.connecting import with_client
-from flo.cli.groups import Group
-from flo.cli.output import EXIT_OK
-from flo.cli.parameters import duration_option, limit_option
-from flo.cli.settings import Settings, global_options, pass_settings
-from flo.cli.terminal import echo
+from flo._util.display import moment, now_ms, relative
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_OK
+from flo.cli.common.parameters import duration_option, limit_option
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.key_types import AuditRecord, KeyInfo, KeyListResult, NewKey
-from flo.wire.access_messages import KEY_TTL_MS_MAX, PAGE_MAX, RIGHTS
+from flo.wire.messages.access import KEY_TTL_MS_MAX, PAGE_MAX, RIGHTS
 
 _KEY_HEADER = ("NAME", "ALLOW", "NAMESPACE", "CREATED", "BY", "EXPIRES", "USED")
 _AUDIT_HEADER = ("TIME", "WHO", "ACTION", "NAMESPACE", "NAME", "DETAIL", "FROM", "DOOR", "NODE")

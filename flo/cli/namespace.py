@@ -2,13 +2,13 @@
 
 import click
 
-from flo.cli import output
-from flo.cli.config_values import ValueProblemError, bytes_of
-from flo.cli.connecting import with_client
-from flo.cli.groups import Group
-from flo.cli.output import EXIT_OK
-from flo.cli.parameters import limit_option
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_OK
+from flo.cli.common.parameters import limit_option
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.config.values import ValueProblemError, bytes_of
 from flo.client import FloClient
 from flo.namespace_types import (
     NamespaceConfigureOptions,

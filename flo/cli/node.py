@@ -13,21 +13,21 @@ from typing import TYPE_CHECKING, TypeVar, cast
 
 import click
 
-from flo._stopping import StopSignals
-from flo.cli.config import DEFAULT, Configuration, load, settings_of, unknown_variables
-from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_print import to_toml
-from flo.cli.config_setting import Value
-from flo.cli.config_table import TABLES
-from flo.cli.config_values import pairs_of
-from flo.cli.output import EXIT_FAILED, need_server
+from flo._util.shutdown import StopSignals
+from flo.cli.common.output import EXIT_FAILED, need_server
+from flo.cli.common.settings import Settings, check_host, config_option, option_of
+from flo.cli.common.terminal import echo, echo_unescaped
+from flo.cli.config.display import to_toml
+from flo.cli.config.errors import ConfigurationError
+from flo.cli.config.load import DEFAULT, Configuration, load, settings_of, unknown_variables
+from flo.cli.config.setting import Value
+from flo.cli.config.table import TABLES
+from flo.cli.config.values import pairs_of
 from flo.cli.service_manager import ServiceManager
-from flo.cli.settings import Settings, check_host, config_option, option_of
-from flo.cli.terminal import echo, echo_unescaped
 
 if TYPE_CHECKING:
-    from cluster.access_config import TlsConfig
-    from cluster.config import ConfigError, NodeConfig
+    from cluster.config.access import TlsConfig
+    from cluster.config.node import ConfigError, NodeConfig
 
 STOP_TIMEOUT_S = 10.0
 NODE_TABLES = ("node", "tls", "limits", "wal", "redis", "http")
@@ -90,7 +90,7 @@ def node_command(
         echo_unescaped(to_toml(chosen, _effective(chosen, config)), nl=False)
         return
     chosen = load(NODE_TABLES, given)
-    from cluster.log_lines import log_to_stderr
+    from cluster.util.log_lines import log_to_stderr
 
     as_json = chosen["node.log_format"].value == "json"
     log_to_stderr(as_json=as_json)
@@ -126,8 +126,8 @@ def build_config(
     repair: bool = False,
 ) -> "NodeConfig":
     """Creates the node's configuration. Raises ConfigurationError if it is invalid."""
-    from cluster.config import ConfigError, Limits, NodeConfig
-    from cluster.http_config import HttpConfig
+    from cluster.config.http import HttpConfig
+    from cluster.config.node import ConfigError, Limits, NodeConfig
     from cluster.storage.wal_config import WalConfig
 
     # A test checks that the rows of each table match the class.
@@ -153,7 +153,7 @@ def build_config(
 
 
 def _tls(chosen: Configuration) -> "TlsConfig | None":
-    from cluster.access_config import tls_of
+    from cluster.config.access import tls_of
 
     return tls_of(**{name: str(path) for name, path in _parameters(chosen, "tls").items()})
 

@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast, overload
 
 from flo.argument_types import Duration
-from flo.functions._arguments import span_ms
-from flo.functions._event_records import new_event
-from flo.functions._gateway import result_codec
-from flo.functions._subscription import Subscription
+from flo.functions._sourcing.subscription import Subscription
+from flo.functions._store.arguments import span_ms
+from flo.functions._store.event_records import new_event
+from flo.functions._store.gateway import result_codec
 from flo.functions.app import App, Function, In, Out
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.run import Run

@@ -5,14 +5,14 @@ from collections.abc import Iterable, Mapping
 from types import NoneType, UnionType
 from typing import Annotated, Any, NotRequired, Required, TypeAlias, Union, get_args, get_origin
 
-from flo._checks import within, within_if_given
+from flo._validation.checks import within, within_if_given
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._arguments import backoff_ms, span_ms
-from flo.functions._event_records import event_name, path_of
-from flo.functions._shapes import fields_of
+from flo.functions._store.arguments import backoff_ms, span_ms
+from flo.functions._store.converters import fields_of
+from flo.functions._store.event_records import event_name, path_of
 from flo.wire.limits import U32_MAX
-from flo.wire.run_rules import CancelOn, Rules, Settings
+from flo.wire.messages.run_rules import CancelOn, Rules, Settings
 from flo.wire.run_terms import CANCEL_ON_MAX
 
 LEASE_MS_MIN = 5000

@@ -7,11 +7,10 @@ from functools import cached_property, partial, update_wrapper
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
-from flo._annotations import signature_of
-from flo._checks import within
+from flo._util.annotations import signature_of
+from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._arguments import name_of
 from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._options import (
     Cancellers,
@@ -21,12 +20,13 @@ from flo.functions._options import (
     rules_of,
     settings_of,
 )
-from flo.functions._schedules import Schedule, check_name, schedule_of
-from flo.functions._secrets import declared
-from flo.functions._values import Codec, annotated, annotation_of, codec_of
+from flo.functions._store.arguments import name_of
+from flo.functions._store.schedules import Schedule, check_name, schedule_of
+from flo.functions._store.secrets import declared
+from flo.functions._store.values import Codec, annotated, annotation_of, codec_of
 from flo.functions.projection import Projection, State
 from flo.wire.limits import U32_MAX
-from flo.wire.run_rules import Rules, Settings
+from flo.wire.messages.run_rules import Rules, Settings
 
 if TYPE_CHECKING:
     from flo.functions.blocking import Context as BlockingContext

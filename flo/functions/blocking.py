@@ -18,8 +18,8 @@ from typing import Any, ParamSpec, TypeVar, cast, overload
 
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._replay import Replay
-from flo.functions._steps import NO_DEFAULT
+from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.steps import NO_DEFAULT
 from flo.functions.app import Function, In, Out
 from flo.functions.context import Context as AsyncContext
 from flo.functions.outbox import Outbox

@@ -14,21 +14,20 @@ from math import ceil
 from random import Random
 from typing import Any, ParamSpec, TypeAlias, TypeVar, overload
 
-from flo._checks import within
+from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions import _saga as saga
-from flo.functions import _steps as steps
-from flo.functions._arguments import backoff_ms, id_of, name_of, span_ms
-from flo.functions._event_records import event_name, listen_of, new_event
-from flo.functions._gateway import name_of_target, result_codec
-from flo.functions._replay import Replay
-from flo.functions._values import annotated, codec_of
+from flo.functions._runtime import saga, steps
+from flo.functions._runtime.replay import Replay
+from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
+from flo.functions._store.event_records import event_name, listen_of, new_event
+from flo.functions._store.gateway import name_of_target, result_codec
+from flo.functions._store.values import annotated, codec_of
 from flo.functions.app import Function, In, Out
 from flo.functions.outbox import Letter, Outbox, letter_of
 from flo.functions.run import Run, message_of
 from flo.wire.limits import U32_MAX
-from flo.wire.run_ids import format_id
+from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import DEFAULT_PRIORITY, STEPS_MAX, WAITS_MAX, StepKind
 
 _P = ParamSpec("_P")

@@ -6,13 +6,13 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from flo.exceptions import FloError, ValidationError
-from flo.functions._endpoints import FLO, Endpoint, check_url, set_endpoint
+from flo.functions._store.endpoints import FLO, Endpoint, check_url, set_endpoint
 from flo.functions.app import App, Function
 from flo.functions.worker import check_app
 
 if TYPE_CHECKING:
     from flo.client import FloClient
-    from flo.functions._route import Route
+    from flo.functions._runtime.push_handler import Route
 
 Message: TypeAlias = MutableMapping[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
@@ -61,7 +61,7 @@ class FunctionEndpoint:
             idle.function(name="nothing")(lambda: None)
             await client.new_endpoint(idle, url="http://localhost:8000", unsigned=True).announce()
         """
-        from flo.functions._announcing import announce_all
+        from flo.functions._runtime.registration import announce_all
 
         await self._open()
         gateway, functions = self._client.runs._gateway, self._app.functions.values()
@@ -100,7 +100,7 @@ class FunctionEndpoint:
         elif scope["type"] == "http":
             if self._route is None:
                 # Imported late: most programs only start runs.
-                from flo.functions._route import Route
+                from flo.functions._runtime.push_handler import Route
 
                 gateway = self._client.runs._gateway
                 self._route = Route(gateway, self._app, self._signing_key, self._open)

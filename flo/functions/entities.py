@@ -4,15 +4,15 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import Any
 
-from flo._caller import Caller
-from flo._checks import within_if_given
-from flo.functions import _entities
-from flo.functions._arguments import name_of
-from flo.functions._entity_appends import append
-from flo.functions._entity_rows import VERSION_MAX, Entity
-from flo.functions._event_records import checked_metadata, decode_event, new_event
-from flo.functions._gateway import Gateway
-from flo.functions._log import public
+from flo._rpc.caller import Caller
+from flo._validation.checks import within_if_given
+from flo.functions._sourcing import entities as _entities
+from flo.functions._sourcing.entity_appends import append
+from flo.functions._sourcing.entity_rows import VERSION_MAX, Entity
+from flo.functions._sourcing.log import public
+from flo.functions._store.arguments import name_of
+from flo.functions._store.event_records import checked_metadata, decode_event, new_event
+from flo.functions._store.gateway import Gateway
 from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
 from flo.functions.event_types import Event
 

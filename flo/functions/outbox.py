@@ -3,28 +3,29 @@
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, cast
 
-from flo import _queue_items, _stream_forms
-from flo._checks import options_of
-from flo._kv_forms import delta_of, put_with
-from flo._names import encode_key, encode_namespace, encode_text
-from flo._payloads import payload_of
+from flo._validation import queue_items as _queue_items
+from flo._validation import stream_arguments as _stream_forms
+from flo._validation.checks import options_of
+from flo._validation.kv_arguments import delta_of, put_with
+from flo._validation.names import encode_key, encode_namespace, encode_text
+from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
-from flo.functions._event_records import Event
-from flo.functions._gateway import Gateway, Target, listening
-from flo.functions._values import text_of
+from flo.functions._store.event_records import Event
+from flo.functions._store.gateway import Gateway, Target, listening
+from flo.functions._store.values import text_of
 from flo.functions.app import Function, In
 from flo.queue_types import EnqueueOptions, QueueItem
 from flo.stream_types import StreamAppendOptions, StreamItem
 from flo.types import KVIncrOptions, PutOptions
 from flo.wire.errors import LocalProtocolError
-from flo.wire.messages import KvDelete, KvIncr
-from flo.wire.queue_messages import QueueEnqueue
-from flo.wire.run_ids import format_id
-from flo.wire.run_messages import Post, RunStart
-from flo.wire.run_ops import encode_post
+from flo.wire.messages.core import KvDelete, KvIncr
+from flo.wire.messages.queue import QueueEnqueue
+from flo.wire.messages.run import Post, RunStart
+from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.stream import StreamAppend
 from flo.wire.run_terms import DATA_BYTES_MAX, DEFAULT_PRIORITY, ITEMS_MAX, REPORT_BYTES_MAX
-from flo.wire.stream_messages import StreamAppend
+from flo.wire.runs.run_ops import encode_post
 
 ROOM_BYTES = REPORT_BYTES_MAX - (16 << 10)
 """What a report or commit holds beside its fixed fields."""

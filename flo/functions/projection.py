@@ -5,9 +5,9 @@ from collections.abc import Callable
 from functools import cached_property, update_wrapper
 from typing import Any, Generic, TypeVar
 
-from flo._annotations import signature_of
+from flo._util.annotations import signature_of
 from flo.exceptions import ValidationError
-from flo.functions._values import Codec, annotated
+from flo.functions._store.values import Codec, annotated
 
 ENTITY = "@entity"
 
@@ -36,8 +36,8 @@ class Projection(Generic[State]):
         version: int,
     ) -> None:
         # Imported late: they need the module of `App`, which needs this one.
-        from flo.functions._projection_rows import EXTERNAL, MANAGED, Definition
-        from flo.functions._projections import check
+        from flo.functions._sourcing.projection_rows import EXTERNAL, MANAGED, Definition
+        from flo.functions._sourcing.projections import check
 
         update_wrapper(self, code, updated=())
         self.name = name

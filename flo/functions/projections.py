@@ -6,17 +6,17 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 from typing import Any, overload
 
-from flo._caller import Caller
+from flo._rpc.caller import Caller
 from flo.argument_types import Duration
 from flo.exceptions import RequestTimeoutError, UnauthorizedError, ValidationError
-from flo.functions import _projection_rows as rows
-from flo.functions._arguments import span_ms
-from flo.functions._gateway import Gateway
-from flo.functions._log import sequence_of
-from flo.functions._projection_feed import Chase, key_of
-from flo.functions._projection_rows import GLOBAL, MANAGED, SQL, Stored
-from flo.functions._projections import Projections
-from flo.functions._values import UNKNOWN
+from flo.functions._sourcing import projection_rows as rows
+from flo.functions._sourcing.log import sequence_of
+from flo.functions._sourcing.projection_feed import Chase, key_of
+from flo.functions._sourcing.projection_rows import GLOBAL, MANAGED, SQL, Stored
+from flo.functions._sourcing.projections import Projections
+from flo.functions._store.arguments import span_ms
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.values import UNKNOWN
 from flo.functions.projection import Projection, State
 from flo.functions.projection_types import ProjectionInfo
 

@@ -8,25 +8,25 @@ from functools import partial
 from time import monotonic
 from typing import Generic, TypeVar
 
-from flo._checks import within, within_if_given
-from flo._names import encode_text
+from flo._validation.checks import within, within_if_given
+from flo._validation.names import encode_text
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError, ValidationError
-from flo.functions._arguments import name_of, span_ms
-from flo.functions._branches import current
-from flo.functions._event_records import is_of_event
-from flo.functions._forms import details_of, status_of
-from flo.functions._gateway import BLOCK_MS, Gateway
-from flo.functions._history import History
-from flo.functions._history_calls import edit, history_of, number_of
-from flo.functions._history_edits import head_of
-from flo.functions._history_entries import entry_of, marks_of
-from flo.functions._history_past import past_of
-from flo.functions._values import UNKNOWN, Codec, text_of
+from flo.functions._history.calls import edit, history_of, number_of
+from flo.functions._history.conversions import details_of, status_of
+from flo.functions._history.core import History
+from flo.functions._history.edits import head_of
+from flo.functions._history.entries import entry_of, marks_of
+from flo.functions._history.past import past_of
+from flo.functions._runtime.branches import current
+from flo.functions._store.arguments import name_of, span_ms
+from flo.functions._store.event_records import is_of_event
+from flo.functions._store.gateway import BLOCK_MS, Gateway
+from flo.functions._store.values import UNKNOWN, Codec, text_of
 from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
-from flo.wire import run_messages as wire
-from flo.wire.run_ids import format_id, slot_of_id, time_of_id
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
 from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, Order, RunState
 
 _YOUNG_MS = 60_000

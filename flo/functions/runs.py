@@ -5,17 +5,17 @@ import builtins
 from collections.abc import Callable, Iterable
 from typing import Any, overload
 
-from flo._caller import Caller
-from flo._checks import within
+from flo._rpc.caller import Caller
+from flo._validation.checks import within
 from flo.exceptions import ValidationError
-from flo.functions._arguments import id_of
-from flo.functions._forms import function_of, status_of
-from flo.functions._gateway import Gateway, name_of_target, result_codec
-from flo.functions._values import UNKNOWN
+from flo.functions._history.conversions import function_of, status_of
+from flo.functions._store.arguments import id_of
+from flo.functions._store.gateway import Gateway, name_of_target, result_codec
+from flo.functions._store.values import UNKNOWN
 from flo.functions.app import Function, Out
 from flo.functions.run import Run
 from flo.functions.run_types import STATES, FunctionInfo, RunInfo
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import ITEMS_MAX
 
 LIST_MAX = 100_000

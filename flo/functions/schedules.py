@@ -5,16 +5,16 @@ import builtins
 from collections.abc import Callable
 from typing import Any
 
-from flo._caller import Caller
+from flo._rpc.caller import Caller
 from flo.exceptions import NotFoundError
-from flo.functions._gateway import Gateway, name_of_target
-from flo.functions._schedules import Memo, Place, Stored, run_of_slot, slots_of
-from flo.functions._values import UNKNOWN, text_of
+from flo.functions._store.gateway import Gateway, name_of_target
+from flo.functions._store.schedules import Memo, Place, Stored, run_of_slot, slots_of
+from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import Function
 from flo.functions.run import Run
 from flo.functions.schedule_types import ScheduleInfo
-from flo.wire.engine_terms import SCHEDULE
-from flo.wire.run_ids import format_id
+from flo.wire.messages.engine_terms import SCHEDULE
+from flo.wire.messages.run_ids import format_id
 from flo.wire.status import Ran, Reason
 
 _READ_AT_ONCE = 32

@@ -3,9 +3,9 @@
 import builtins
 from collections.abc import Callable
 
-from flo._caller import Caller
-from flo.functions import _secrets
-from flo.functions._gateway import Gateway
+from flo._rpc.caller import Caller
+from flo.functions._store import secrets as _secrets
+from flo.functions._store.gateway import Gateway
 from flo.functions.secret_types import SecretInfo
 
 

@@ -5,12 +5,12 @@ import secrets
 import socket
 from collections.abc import Mapping
 
-from flo._base_worker import BaseWorker, Shift
-from flo._checks import within
+from flo._validation.checks import within
+from flo._worker.base import BaseWorker, Shift
 from flo.exceptions import ValidationError
-from flo.functions._arguments import labels_of, name_of
-from flo.functions._gateway import Gateway
-from flo.functions._projections import Projections
+from flo.functions._sourcing.projections import Projections
+from flo.functions._store.arguments import labels_of, name_of
+from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
 from flo.wire.run_terms import WORKER_LABELS_MAX
 
@@ -73,7 +73,7 @@ class FunctionWorker(BaseWorker):
         Example:
             await client.new_worker(app).announce()
         """
-        from flo.functions._announcing import announce_all
+        from flo.functions._runtime.registration import announce_all
 
         await announce_all(self._gateway, list(self._app.functions.values()))
         for projection in self._app.projections.values():
@@ -81,8 +81,8 @@ class FunctionWorker(BaseWorker):
 
     def _new_crew(self) -> Shift:
         # Imported late: most programs only start runs.
-        from flo.functions._crew import Crew
-        from flo.functions._host import Host
+        from flo.functions._runtime.host import Host
+        from flo.functions._runtime.loop import Crew
 
         host = Host(self._gateway, self._id, self._concurrency)
         return Crew(host, self._app, self._labels, self._metadata)

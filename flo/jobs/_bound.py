@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar, cast, overload
 
 from flo.argument_types import Duration
-from flo.functions._arguments import name_of
+from flo.functions._store.arguments import name_of
 from flo.jobs._calling import blocking, call, resolved
 from flo.jobs._cron import flowli_rule, next_run
 from flo.jobs._drivers import Driver, KeyDriver

@@ -4,7 +4,14 @@ import re
 from contextlib import suppress
 from datetime import date, timedelta
 
-from flo._cron_lines import ALIASES, FIELDS, Field, plain_rules, term_of, warn_of_long_steps
+from flo._validation.cron_lines import (
+    ALIASES,
+    FIELDS,
+    Field,
+    plain_rules,
+    term_of,
+    warn_of_long_steps,
+)
 from flo.exceptions import ValidationError
 from flo.jobs._errors import FlowliSchedulingError
 

@@ -7,12 +7,12 @@ from time import monotonic
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, runtime_checkable
 from uuid import uuid4
 
-from flo._checks import within
-from flo._persistence import EAGER_PAUSES
+from flo._rpc.retry_loop import EAGER_PAUSES
+from flo._validation.checks import within
 from flo.client import FloClient
 from flo.exceptions import FloError
-from flo.functions._arguments import name_of
-from flo.functions._gateway import Gateway
+from flo.functions._store.arguments import name_of
+from flo.functions._store.gateway import Gateway
 from flo.jobs import _transitions as transitions
 from flo.jobs._calling import blocking, pause
 from flo.jobs._errors import FlowliDriverError, refusing
@@ -28,7 +28,7 @@ from flo.jobs._transports import (
     run_on_flo,
     run_on_redis,
 )
-from flo.wire.redis_messages import DATABASES
+from flo.wire.messages.redis import DATABASES
 
 if TYPE_CHECKING:
     import redis

@@ -2,8 +2,8 @@
 
 from typing import TypeVar
 
-from flo._checks import within
-from flo.functions._arguments import name_of
+from flo._validation.checks import within
+from flo.functions._store.arguments import name_of
 from flo.jobs._calling import blocking
 from flo.jobs._drivers import Driver, KeyDriver
 from flo.jobs._errors import FlowliDriverError, FlowliStrategyError, refusing

@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Generic, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, overload
 
-from flo._annotations import signature_of
-from flo.functions._arguments import name_of
-from flo.functions._values import annotation_of
+from flo._util.annotations import signature_of
+from flo.functions._store.arguments import name_of
+from flo.functions._store.values import annotation_of
 from flo.jobs._errors import FlowliDefinitionError, refusing
 from flo.jobs._options import Defaults, check_kind
 from flo.jobs._schemas import schema_of

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Literal
 
-from flo._checks import ms_within, within_if_given
-from flo._durations import amount_of
+from flo._util.durations import amount_of
+from flo._validation.checks import ms_within, within_if_given
 from flo.argument_types import Duration
 from flo.jobs._errors import FlowliDefinitionError, FlowliStrategyError, refusing
 from flo.wire.limits import TTL_MS_MAX, U32_MAX

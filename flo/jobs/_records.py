@@ -10,7 +10,7 @@ from typing import Any, Literal, NamedTuple, Self, TypeAlias
 from uuid import uuid4
 
 from flo.exceptions import NonRetryableError
-from flo.functions._values import cut
+from flo.functions._store.values import cut
 from flo.jobs._json import stringify
 from flo.wire.limits import TTL_MS_MAX
 

@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
-from flo._annotations import signature_of
-from flo._checks import ms_within, within
-from flo._signals import listening, watching
-from flo._worker.handler import FAILURES, is_interruption, run_handler
+from flo._util.annotations import signature_of
+from flo._util.cancellation import FAILURES, is_interruption
+from flo._util.signals import listening, watching
+from flo._validation.checks import ms_within, within
+from flo._worker.handler import run_handler
 from flo.argument_types import Duration
 from flo.exceptions import FloError, NotConnectedError, UnauthorizedError, WrongLoopError
 from flo.functions.worker import CONCURRENCY_MAX

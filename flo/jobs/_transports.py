@@ -9,10 +9,10 @@ from functools import cache, partial
 from typing import Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar, cast
 
 from flo.exceptions import ConflictError
-from flo.functions._gateway import Gateway
+from flo.functions._store.gateway import Gateway
 from flo.jobs._calling import CALLING_LOOP, call, in_loop, resolved
 from flo.jobs._errors import FlowliDriverError
-from flo.wire.redis_messages import ATOMIC, TAG, TAGGED, RedisRead, RedisWrite, Watched
+from flo.wire.messages.redis import ATOMIC, TAG, TAGGED, RedisRead, RedisWrite, Watched
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.shapes import pack
 

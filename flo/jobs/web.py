@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from functools import wraps
 from typing import Any, TypeVar
 
-from flo._annotations import signature_of
+from flo._util.annotations import signature_of
 from flo.jobs._calling import CALLING_LOOP
 from flo.jobs._errors import FlowliDefinitionError
 from flo.jobs._runtime import Runtime, check_runtime

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from copy import copy
 from typing import TYPE_CHECKING, Any, overload
 
-from flo._health import ClientHealth
-from flo._observe import ClientObserver
-from flo._transport import Connector
+from flo._rpc.health import ClientHealth
+from flo._rpc.observer import ClientObserver
+from flo._rpc.transport import Connector
 from flo.argument_types import Duration
 from flo.client import IN_FLIGHT_MAX_DEFAULT
 from flo.client import FloClient as AsyncFloClient

@@ -15,8 +15,8 @@ from contextvars import copy_context
 from threading import Event, Lock, Thread
 from typing import Generic, TypeAlias, TypeVar
 
-from flo._signals import watching
-from flo._system import new_event_loop
+from flo._util.signals import watching
+from flo._util.system import new_event_loop
 from flo.exceptions import NotConnectedError, WrongLoopError
 
 CLOSE_GRACE_S = 1.0

@@ -2,7 +2,7 @@
 
 from types import TracebackType
 
-from flo.functions._subscription import Subscription as AsyncSubscription
+from flo.functions._sourcing.subscription import Subscription as AsyncSubscription
 from flo.functions.event_types import Event
 from flo.sync._runner import Runner
 

@@ -2,7 +2,7 @@
 
 import signal
 
-from flo._signals import watching
+from flo._util.signals import watching
 from flo.functions.worker import FunctionWorker as AsyncFunctionWorker
 from flo.sync._runner import Runner
 

@@ -2,14 +2,14 @@
 
 from dataclasses import asdict
 
-from flo._names import decode_key
+from flo._validation.names import decode_key
 from flo.key_types import KeyChange, NewKey
 from flo.web._answers import Document, cursor_of
 from flo.web._inputs import REQUIRED, Choice, Field, Flag, Name, Pattern, Record, Span
 from flo.web._route import ANY_KEY, PAGE, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, words
-from flo.wire.access_messages import ADMIN, KEY_NAME_BYTES_MAX, KEY_TTL_MS_MAX, RIGHT_NAMES, RIGHTS
 from flo.wire.limits import NAMESPACE_BYTES_MAX
+from flo.wire.messages.access import ADMIN, KEY_NAME_BYTES_MAX, KEY_TTL_MS_MAX, RIGHT_NAMES, RIGHTS
 
 _NAME = Field(
     "name",

@@ -34,7 +34,7 @@ from flo.web._route import NO_KEY, Request, Route
 from flo.web._routing import Router, path_of
 from flo.web._site import Site
 from flo.web._table import FILES, TABLE
-from flo.wire.redis_messages import DATABASES
+from flo.wire.messages.redis import DATABASES
 
 Message: TypeAlias = MutableMapping[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]

@@ -20,8 +20,8 @@ from flo.web._inputs import REQUIRED, Field, Integer
 from flo.web._route import ANY_KEY, NO_KEY, PAGE, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, NUMBER, TEXT, array, nullable, page, record, told, words
 from flo.web._site import Site
-from flo.wire.access_messages import ADMIN
 from flo.wire.limits import U64_MAX
+from flo.wire.messages.access import ADMIN
 
 routes = Routes("Cluster", Field("id", Integer(0, U64_MAX), "The connection.", REQUIRED))
 

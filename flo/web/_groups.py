@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, cast
 
 from flo._group_admin import group_name
-from flo._names import decode_key
+from flo._validation.names import decode_key
 from flo.stream_types import (
     FIRST_ID,
     StreamClaimResult,
@@ -20,8 +20,6 @@ from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
 from flo.web._streams import FROM, ID, MODE, RECORD, STREAM, record_fields
-from flo.wire.access_messages import ADMIN
-from flo.wire.export_messages import ENTRY_LEASED, ENTRY_PARKED, Kind
 from flo.wire.limits import (
     GROUP_IDS_MAX,
     GROUP_NAME_BYTES_MAX,
@@ -29,10 +27,12 @@ from flo.wire.limits import (
     READ_LIMIT_MAX,
     U64_MAX,
 )
+from flo.wire.messages.access import ADMIN
+from flo.wire.messages.export import ENTRY_LEASED, ENTRY_PARKED, Kind
 from flo.wire.routing import stream_home
 
 if TYPE_CHECKING:
-    from flo.wire.export_messages import Place
+    from flo.wire.messages.export import Place
 
 _CLAIMED_IDS_MAX = 100
 _PENDING_SHOWN = 100

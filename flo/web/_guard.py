@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-from flo._sites import checked_host, checked_origin
+from flo._util.origins import checked_host, checked_origin
 
 _SHOWN_MAX = 100
 _HOSTS_KEPT = 64

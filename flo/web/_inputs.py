@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple, TypeAlias
 from urllib.parse import unquote_to_bytes
 
-from flo._durations import UNITS_MS, rounded, sum_of
+from flo._util.durations import UNITS_MS, rounded, sum_of
 from flo.stream_types import StreamID
 from flo.web._answers import ProblemError, malformed, out_of_range, shown
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX, U64_MAX

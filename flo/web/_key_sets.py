@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any, cast
 
-from flo._kv_forms import put_with
-from flo._names import encode_key, encode_text
+from flo._validation.kv_arguments import put_with
+from flo._validation.names import encode_key, encode_text
 from flo.client import FloClient
 from flo.exceptions import BadRequestError
 from flo.types import (
@@ -32,11 +32,11 @@ from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record
 from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
 from flo.web._route import PAGE, PREFIX, STALE, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told, value
-from flo.wire.access_messages import READ
-from flo.wire.kv_messages import KvJsonGet
 from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_MAX
-from flo.wire.messages import KvDelete, KvIncr, KvPut, Value
-from flo.wire.run_messages import Commit
+from flo.wire.messages.access import READ
+from flo.wire.messages.core import KvDelete, KvIncr, KvPut, Value
+from flo.wire.messages.kv import KvJsonGet
+from flo.wire.messages.run import Commit
 
 OPERATIONS_MAX = 256
 VALUES_BYTES = 1 << 20

@@ -4,7 +4,7 @@ from asyncio import get_running_loop
 from typing import cast
 
 from flo._kv_watch import START
-from flo._names import encode_key
+from flo._validation.names import encode_key
 from flo.client import FloClient
 from flo.exceptions import NotFoundError
 from flo.types import (
@@ -37,8 +37,8 @@ from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, Span, 
 from flo.web._route import STALE, WAIT, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, nullable, record
 from flo.wire.counters import COUNTER_MARK, number_of
-from flo.wire.kv_watch_messages import KvChange, KvChanges, KvPlace, KvWatch
 from flo.wire.limits import I64_MAX, I64_MIN, TTL_MS_MAX, U64_MAX
+from flo.wire.messages.kv_watch import KvChange, KvChanges, KvPlace, KvWatch
 
 KEY = Field("key", Name(), "The key, slashes included.", REQUIRED)
 TTL = Field("ttl", Span(TTL_MS_MAX), "The time to live; 0 is for ever.", 0)

@@ -8,7 +8,7 @@ from flo.web._answers import JSON, PROBLEM, Document
 from flo.web._inputs import REQUIRED, Field, ListOf, Record, Schema
 from flo.web._route import ANY_KEY, NO_KEY, Raw, Route
 from flo.web._schemas import INTEGER, TEXT, record, told, words
-from flo.wire.access_messages import RIGHT_NAMES
+from flo.wire.messages.access import RIGHT_NAMES
 
 _PROBLEM = record(
     status=INTEGER,

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from flo._names import encode_key
+from flo._validation.names import encode_key
 from flo.client import FloClient
 from flo.queue_types import (
     DequeueOptions,
@@ -20,8 +20,6 @@ from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record
 from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, Raw, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
-from flo.wire.access_messages import ADMIN
-from flo.wire.export_messages import Kind
 from flo.wire.limits import (
     LEASE_MS_MAX,
     QUEUE_COUNT_MAX,
@@ -30,6 +28,8 @@ from flo.wire.limits import (
     U8_MAX,
     U64_MAX,
 )
+from flo.wire.messages.access import ADMIN
+from flo.wire.messages.export import Kind
 
 _DETAILS_AT_ONCE = 16
 _LEASE = Span(LEASE_MS_MAX, least_ms=1)

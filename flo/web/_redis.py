@@ -5,7 +5,7 @@ import math
 from collections.abc import Sequence
 from typing import Any, TypeAlias
 
-from flo._names import decode_key
+from flo._validation.names import decode_key
 from flo.web import _inputs
 from flo.web._answers import (
     BYTES_HEADERS,
@@ -46,7 +46,7 @@ from flo.web._schemas import (
     words,
 )
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX, U32_MAX
-from flo.wire.redis_messages import ATOMIC, DATABASES, TAG, TAGGED, RedisRead, RedisWrite
+from flo.wire.messages.redis import ATOMIC, DATABASES, TAG, TAGGED, RedisRead, RedisWrite
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.shapes import pack
 

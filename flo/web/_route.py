@@ -9,8 +9,8 @@ from flo.web._answers import BYTES, JSON, Answer, Document, Events
 from flo.web._inputs import REQUIRED, Cursor, Field, Flag, Integer, Name, Record, Schema, Span, Yes
 from flo.web._node import Visitor
 from flo.web._site import Site
-from flo.wire.access_messages import ADMIN, READ, WRITE
 from flo.wire.limits import LEASE_MS_MAX, NAMESPACE_BYTES_MAX, WAIT_MS_MAX
+from flo.wire.messages.access import ADMIN, READ, WRITE
 
 ANY_KEY = 0
 NO_KEY = -1

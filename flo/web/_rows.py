@@ -4,8 +4,8 @@ a queue, and since when a record is pending."""
 from typing import Any, cast
 
 from flo.client import FloClient
-from flo.wire.export import unpack_rows
-from flo.wire.export_messages import ExportPage, ExportRead, Place
+from flo.wire.admin.export import unpack_rows
+from flo.wire.messages.export import ExportPage, ExportRead, Place
 
 
 async def rows_after(

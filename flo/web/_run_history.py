@@ -1,7 +1,7 @@
 """Routes of a run's history."""
 
-from flo.functions._history_edits import REASON_BYTES_MAX
-from flo.functions._history_entries import behind, entry_of, marks_of
+from flo.functions._history.edits import REASON_BYTES_MAX
+from flo.functions._history.entries import behind, entry_of, marks_of
 from flo.functions.run_types import RunEntry
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields

@@ -11,10 +11,10 @@ from struct import Struct
 from typing import TypeAlias
 
 from flo.client import FloClient
-from flo.functions._gateway import Gateway
+from flo.functions._store.gateway import Gateway
 from flo.functions.run_types import STATES
 from flo.web._answers import malformed
-from flo.wire.run_messages import RunList, RunSummary
+from flo.wire.messages.run import RunList, RunSummary
 
 _MARK = Struct(">Q16s")
 _HINT = Struct(">8sQ")

@@ -4,10 +4,10 @@ from dataclasses import asdict
 from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
-from flo.functions._arguments import id_of, name_of
-from flo.functions._forms import function_of, status_of
-from flo.functions._reasons import read_reasons
-from flo.functions._values import UNKNOWN, text_of
+from flo.functions._history.conversions import function_of, status_of
+from flo.functions._history.reasons import read_reasons
+from flo.functions._store.arguments import id_of, name_of
+from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
 from flo.web import _json
@@ -16,10 +16,10 @@ from flo.web._inputs import REQUIRED, Choice, Field, Integer, Kind, ListOf, Name
 from flo.web._route import PAGE, PREFIX, WAIT, Raw, Request, Routes
 from flo.web._run_pages import page_of_runs
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
-from flo.wire.labels import json_object, offered_labels
 from flo.wire.limits import TTL_MS_MAX, U8_MAX
-from flo.wire.run_ids import slot_of_id
-from flo.wire.run_messages import FunctionInfo, RunAwait
+from flo.wire.messages.labels import json_object, offered_labels
+from flo.wire.messages.run import FunctionInfo, RunAwait
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import (
     DEFAULT_PRIORITY,
     NAME_BYTES_MAX,

@@ -33,9 +33,9 @@ from flo.web._events import event, following
 from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, RecordId
 from flo.web._route import FORCE, LIMIT, PAGE, PREFIX, WAIT, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
-from flo.wire import stream_messages as wire
-from flo.wire.access_messages import ADMIN
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, RETENTION_MAX, STREAM_PARTITIONS_MAX
+from flo.wire.messages import stream as wire
+from flo.wire.messages.access import ADMIN
 
 LINES = "application/x-ndjson"
 _HEADER = b"flo-header-"

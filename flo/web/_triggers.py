@@ -3,7 +3,7 @@
 from dataclasses import asdict
 from json import JSONEncoder
 
-from flo.functions._event_records import EVENT_BYTES_MAX, new_event
+from flo.functions._store.event_records import EVENT_BYTES_MAX, new_event
 from flo.web import _json
 from flo.web._answers import JSON, Document, ProblemError, malformed
 from flo.web._inputs import REQUIRED, Field, Name

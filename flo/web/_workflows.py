@@ -3,10 +3,9 @@
 import asyncio
 import zlib
 
-from flo._names import encode_text
-from flo.engine.workflows.program import program_key
-from flo.functions import _system
-from flo.functions._arguments import id_of
+from flo._validation.names import encode_text
+from flo.functions._store import system_keys as _system
+from flo.functions._store.arguments import id_of
 from flo.web import _json
 from flo.web._answers import (
     JSON,
@@ -24,19 +23,20 @@ from flo.web._inputs import REQUIRED, Choice, Field, Integer, Name
 from flo.web._route import PAGE, Raw, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value, words
 from flo.wire.limits import U32_MAX
-from flo.wire.run_ids import slot_of_id
-from flo.wire.run_messages import FunctionList, RunGet
-from flo.wire.run_terms import HISTORY_BYTES_MAX, NAME_BYTES_MAX
-from flo.wire.workflow import KEY_BYTES_MAX
-from flo.wire.workflow_messages import STATUSES
-from flo.wire.workflow_runs import newest_version, stored_version
-from flo.wire.workflow_terms import (
+from flo.wire.messages.run import FunctionList, RunGet
+from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.workflow import STATUSES
+from flo.wire.messages.workflow_terms import (
     WORKFLOW_NAME_BYTES_MAX,
     Version,
     function_name,
+    program_key,
     source_key,
     version_key,
 )
+from flo.wire.run_terms import HISTORY_BYTES_MAX, NAME_BYTES_MAX
+from flo.wire.runs.workflow import KEY_BYTES_MAX
+from flo.wire.runs.workflow_runs import newest_version, stored_version
 from flo.workflow_types import (
     WorkflowHistoryOptions,
     WorkflowListDefinitionsOptions,

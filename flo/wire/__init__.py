@@ -4,7 +4,8 @@ It decodes bytes to typed requests and answers, and encodes them. See DESIGN.md.
 """
 
 from flo.wire import _names  # noqa: F401
-from flo.wire.answers import encode_answer
+from flo.wire.codec.answers import encode_answer
+from flo.wire.codec.op import Op
 from flo.wire.connection import (
     Answer,
     ClientConnection,
@@ -14,41 +15,7 @@ from flo.wire.connection import (
     encode_request,
 )
 from flo.wire.errors import LocalProtocolError, ProtocolError
-from flo.wire.group_messages import (
-    Claimed,
-    ConsumerSummary,
-    GroupAck,
-    GroupClaim,
-    GroupConfigure,
-    GroupCreate,
-    GroupDelete,
-    GroupInfo,
-    GroupInfoResult,
-    GroupJoin,
-    GroupLeave,
-    GroupMode,
-    GroupNack,
-    GroupPending,
-    GroupRead,
-    GroupSettings,
-    GroupTouch,
-    PendingEntry,
-    PendingList,
-)
-from flo.wire.kv_messages import (
-    History,
-    HistoryEntry,
-    KvHistory,
-    KvJsonDelete,
-    KvJsonGet,
-    KvJsonSet,
-    TxnBegin,
-    TxnBegun,
-    TxnCommit,
-    TxnCommitted,
-    TxnRollback,
-)
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     CancelWait,
@@ -81,11 +48,41 @@ from flo.wire.messages import (
     ValueEntry,
     Values,
 )
-from flo.wire.op import Op
-from flo.wire.registry import OP_OF_REQUEST, OPS
-from flo.wire.routing import partition_of, routing_part, stream_home
-from flo.wire.status import STATUS_OF_REASON, Ran, Reason, Refusal, Status
-from flo.wire.stream_messages import (
+from flo.wire.messages.group import (
+    Claimed,
+    ConsumerSummary,
+    GroupAck,
+    GroupClaim,
+    GroupConfigure,
+    GroupCreate,
+    GroupDelete,
+    GroupInfo,
+    GroupInfoResult,
+    GroupJoin,
+    GroupLeave,
+    GroupMode,
+    GroupNack,
+    GroupPending,
+    GroupRead,
+    GroupSettings,
+    GroupTouch,
+    PendingEntry,
+    PendingList,
+)
+from flo.wire.messages.kv import (
+    History,
+    HistoryEntry,
+    KvHistory,
+    KvJsonDelete,
+    KvJsonGet,
+    KvJsonSet,
+    TxnBegin,
+    TxnBegun,
+    TxnCommit,
+    TxnCommitted,
+    TxnRollback,
+)
+from flo.wire.messages.stream import (
     Appended,
     Records,
     Retention,
@@ -105,6 +102,9 @@ from flo.wire.stream_messages import (
     StreamTrim,
     Trimmed,
 )
+from flo.wire.registry import OP_OF_REQUEST, OPS
+from flo.wire.routing import partition_of, routing_part, stream_home
+from flo.wire.status import STATUS_OF_REASON, Ran, Reason, Refusal, Status
 
 __all__ = [
     "OPS",

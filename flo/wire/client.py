@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from flo.wire.answers import Call, decode_answer, decode_refusal
+from flo.wire.codec.answers import Call, decode_answer, decode_refusal
+from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload, join_payload, join_table_payload
+from flo.wire.codec.tlv import has_own_tag
 from flo.wire.errors import LocalProtocolError, ProtocolError, unreadable
 from flo.wire.frames import (
     HEADER_BYTES,
@@ -16,14 +18,12 @@ from flo.wire.frames import (
     checksum,
     request_frame,
 )
-from flo.wire.payload import EMPTY_PAYLOAD, Payload, join_payload, join_table_payload
 from flo.wire.registry import OP_OF_REQUEST, V2_TABLE_CODES
 from flo.wire.status import Refusal, Status
-from flo.wire.tlv import has_own_tag
 
 if TYPE_CHECKING:
-    from flo.wire.messages import Body, CallContext, Result
-    from flo.wire.op import AnyCodec, Op
+    from flo.wire.codec.op import AnyCodec, Op
+    from flo.wire.messages.core import Body, CallContext, Result
 
 ANSWER_BYTES_MAX_DEFAULT = 64 << 20
 OUTSTANDING_MAX_DEFAULT = 65_536

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from flo.wire.action_ops import COMPLETE
-from flo.wire.action_tasks import cut_complete
-from flo.wire.answers import encode_answer, encode_refusal
 from flo.wire.client import Answer, ClientConnection, encode_request
+from flo.wire.codec.answers import encode_answer, encode_refusal
+from flo.wire.codec.oversized import DISCARDED_BYTES_MAX, Oversized
+from flo.wire.codec.payload import EMPTY_PAYLOAD, split_payload, split_table_payload
+from flo.wire.codec.tlv import has_own_tag, read_context
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.frames import (
     HEADER_BYTES,
@@ -22,17 +23,16 @@ from flo.wire.frames import (
     checksum_at,
 )
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT, check_namespace
-from flo.wire.oversized import DISCARDED_BYTES_MAX, Oversized
-from flo.wire.payload import EMPTY_PAYLOAD, split_payload, split_table_payload
 from flo.wire.registry import OPS, V2_TABLE_CODES
+from flo.wire.runs.action_ops import COMPLETE
+from flo.wire.runs.action_tasks import cut_complete
 from flo.wire.status import Ran, Reason, Refusal
-from flo.wire.tlv import has_own_tag, read_context
 from flo.wire.tuples import build
 from flo.wire.unserved import not_served
 
 if TYPE_CHECKING:
-    from flo.wire.messages import Body, CallContext
-    from flo.wire.op import Op
+    from flo.wire.codec.op import Op
+    from flo.wire.messages.core import Body, CallContext
 
 __all__ = [
     "Answer",

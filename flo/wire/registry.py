@@ -9,51 +9,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from flo.wire import (
-    access_ops,
-    action_ops,
-    backup_ops,
-    export,
-    kv_history,
-    kv_json,
-    kv_v1,
-    kv_v2,
-    kv_watch,
-    member_ops,
-    namespaces,
-    own_ops,
-    queue_ops,
-    redis_ops,
-    run_ops,
-    stream_ops,
-    txn,
-    workflow_ops,
-)
-from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
-from flo.wire.kv_messages import (
-    History,
-    KvHistory,
-    KvJsonDelete,
-    KvJsonGet,
-    KvJsonSet,
-    NamespaceList,
-    NamespacePage,
-    NamespaceSet,
-    TxnBegin,
-    TxnBegun,
-    TxnCommit,
-    TxnCommitted,
-    TxnRollback,
-)
-from flo.wire.kv_watch_messages import (
-    KvChanges,
-    KvDeletePrefix,
-    KvPrefixDeleted,
-    KvTtl,
-    KvTtlLeft,
-    KvWatch,
-)
-from flo.wire.messages import (
+from flo.wire.admin import access_ops, backup_ops, export, member_ops, own_ops
+from flo.wire.codec.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
+from flo.wire.kv import history as kv_history
+from flo.wire.kv import json as kv_json
+from flo.wire.kv import namespaces, txn
+from flo.wire.kv import v1 as kv_v1
+from flo.wire.kv import v2 as kv_v2
+from flo.wire.kv import watch as kv_watch
+from flo.wire.messages.core import (
     Body,
     CancelWait,
     ClusterStatus,
@@ -81,8 +45,34 @@ from flo.wire.messages import (
     Value,
     Values,
 )
-from flo.wire.node_messages import NodeList, NodeListRequest
-from flo.wire.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
+from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.kv import (
+    History,
+    KvHistory,
+    KvJsonDelete,
+    KvJsonGet,
+    KvJsonSet,
+    NamespaceList,
+    NamespacePage,
+    NamespaceSet,
+    TxnBegin,
+    TxnBegun,
+    TxnCommit,
+    TxnCommitted,
+    TxnRollback,
+)
+from flo.wire.messages.kv_watch import (
+    KvChanges,
+    KvDeletePrefix,
+    KvPrefixDeleted,
+    KvTtl,
+    KvTtlLeft,
+    KvWatch,
+)
+from flo.wire.messages.node import NodeList, NodeListRequest
+from flo.wire.queue import ops as queue_ops
+from flo.wire.runs import action_ops, redis_ops, run_ops, workflow_ops
+from flo.wire.stream import ops as stream_ops
 
 # Operations with two names and a body in v2. Only ping and auth keep the v1 payload there.
 V2_TABLE_CODES: Final = frozenset(

@@ -14,22 +14,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from flo.wire import kv_rules, queue_rules, stream_rules
+from flo.wire.codec.payload import DEFAULT_NAMESPACE
 from flo.wire.errors import ProtocolError
-from flo.wire.group_messages import (
-    GroupAck,
-    GroupClaim,
-    GroupJoin,
-    GroupLeave,
-    GroupNack,
-    GroupPending,
-    GroupRead,
-    GroupSettle,
-    GroupTouch,
-)
-from flo.wire.kv_messages import KvHistory, KvJsonDelete, KvJsonGet, KvJsonSet
+from flo.wire.kv import rules as kv_rules
 from flo.wire.limits import check_namespace
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     KvDelete,
     KvExists,
@@ -40,8 +29,19 @@ from flo.wire.messages import (
     KvPut,
     KvScan,
 )
-from flo.wire.payload import DEFAULT_NAMESPACE
-from flo.wire.queue_messages import (
+from flo.wire.messages.group import (
+    GroupAck,
+    GroupClaim,
+    GroupJoin,
+    GroupLeave,
+    GroupNack,
+    GroupPending,
+    GroupRead,
+    GroupSettle,
+    GroupTouch,
+)
+from flo.wire.messages.kv import KvHistory, KvJsonDelete, KvJsonGet, KvJsonSet
+from flo.wire.messages.queue import (
     QueueAck,
     QueueDequeue,
     QueueDlqList,
@@ -53,8 +53,10 @@ from flo.wire.queue_messages import (
     QueueSettle,
     QueueTouch,
 )
+from flo.wire.messages.stream import StreamAppend, StreamInfo, StreamRead
+from flo.wire.queue import rules as queue_rules
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.stream_messages import StreamAppend, StreamInfo, StreamRead
+from flo.wire.stream import rules as stream_rules
 
 if TYPE_CHECKING:
     from collections.abc import Callable

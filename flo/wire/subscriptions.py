@@ -11,20 +11,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
-from flo.wire import tlv
-from flo.wire.codec import Codec
+from flo.wire.codec import tlv
+from flo.wire.codec.base import Codec
+from flo.wire.codec.op import Op
+from flo.wire.codec.payload import EMPTY_PAYLOAD
 from flo.wire.errors import refused
 from flo.wire.fields import u64
-from flo.wire.messages import Done
-from flo.wire.op import Op
-from flo.wire.payload import EMPTY_PAYLOAD
+from flo.wire.messages.core import Done
+from flo.wire.messages.stream import StreamRead  # noqa: TC001  (mypyc needs the fields' types)
 from flo.wire.registry import OPS
 from flo.wire.status import Reason
-from flo.wire.stream import READ_V1
-from flo.wire.stream_messages import StreamRead  # noqa: TC001  (mypyc needs the fields' types)
+from flo.wire.stream.sdk import READ_V1
 
 if TYPE_CHECKING:
-    from flo.wire.payload import Payload
+    from flo.wire.codec.payload import Payload
 
 SUBSCRIBE: Final = 0x137
 UNSUBSCRIBE: Final = 0x138

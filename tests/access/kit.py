@@ -3,9 +3,9 @@
 from contextlib import asynccontextmanager
 
 from cluster.storage.wal_config import WalConfig
-from flo._keys import digest_of, new_key, root_key
-from flo.wire.access_messages import RIGHTS, KeyCreate, KeyRemove, KeysChanged
-from flo.wire.messages import CallContext
+from flo._util.api_keys import digest_of, new_key, root_key
+from flo.wire.messages.access import RIGHTS, KeyCreate, KeyRemove, KeysChanged
+from flo.wire.messages.core import CallContext
 from tests.support.nodes import EmbeddedNodes
 
 SECRET = b"0123456789abcdef" * 4

@@ -10,7 +10,7 @@ from h2.connection import H2Connection
 from h2.events import DataReceived
 from websockets.asyncio.client import connect
 
-from flo.engine.ironflow.connect import frame
+from cluster.engine.ironflow.http.connect import frame
 from tests.access.kit import PATIENCE_S
 
 STREAMING = {"content-type": "application/connect+json"}

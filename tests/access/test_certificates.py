@@ -6,8 +6,9 @@ import threading
 
 import pytest
 
-from cluster import Node, NodeConfig, StartError, TlsConfig, certificates
-from cluster.certificates import LOOK_S, SETTLE_S, Certificates
+from cluster import Node, NodeConfig, StartError, TlsConfig
+from cluster.config import certificates
+from cluster.config.certificates import LOOK_S, SETTLE_S, Certificates
 from tests.access.certificates import Authority, serial_of, write
 from tests.access.tls_kit import answer_to, resp, served
 from tests.integration.monitor.watched import SetClock

@@ -8,14 +8,15 @@ import pytest
 from click.testing import CliRunner
 
 from cluster.gate.refusals import not_served
-from flo._keys import new_key
-from flo.cli import credentials, main
-from flo.cli.config import load
+from flo._util.api_keys import new_key
+from flo.cli import main
+from flo.cli.common import credentials
+from flo.cli.common.settings import Settings
+from flo.cli.config.load import load
 from flo.cli.import_redis.command import _node_urls
 from flo.cli.import_redis.servers import ImportFailedError, Server
-from flo.cli.settings import Settings
-from flo.wire.access_messages import AuditPage, AuditRead, AuditRow, Auth, KeyRemove, KeysChanged
-from flo.wire.messages import Done
+from flo.wire.messages.access import AuditPage, AuditRead, AuditRow, Auth, KeyRemove, KeysChanged
+from flo.wire.messages.core import Done
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running
 from tests.support.waiting import until

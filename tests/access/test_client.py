@@ -9,12 +9,12 @@ import pytest
 import flo
 import flo.sync
 from cluster.gate import refusals
-from flo import ConnectionFailedError, FloClient, UnauthorizedError, ValidationError, _pool
-from flo import _connection as connection
-from flo import _pool_node as pool_node
+from flo import ConnectionFailedError, FloClient, UnauthorizedError, ValidationError
+from flo._rpc import connection, pool_node
+from flo._rpc import pool as _pool
 from flo.jobs import create_runner, define_jobs, flo_driver, job
-from flo.wire import messages as wire
-from flo.wire.access_messages import Auth, KeyCreate, KeyList, KeyPage, KeyRow
+from flo.wire.messages import core as wire
+from flo.wire.messages.access import Auth, KeyCreate, KeyList, KeyPage, KeyRow
 from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeCluster, Lose, Park

@@ -5,7 +5,7 @@ import ssl
 import pytest
 
 from flo import FloClient, FloError, RetryPolicy, ValidationError
-from flo._connection import TcpConnector
+from flo._rpc.connection import TcpConnector
 from tests.access.certificates import Authority
 from tests.access.kit import ROOT_KEY, running
 from tests.support.waiting import until

@@ -12,17 +12,17 @@ import httpx
 import pytest
 from websockets.asyncio.client import connect
 
-from bench.local_cluster import LocalCluster
-from cluster.engine.child import ChildEngine
-from cluster.engine.key_copy import KeyCopy, KeySender
-from cluster.engine.mail import Inbox, Outbox
-from cluster.engine.porter import GatePorter
+from bench.harness.local_cluster import LocalCluster
+from cluster.engine.host.auth import GatePorter
+from cluster.engine.host.child import ChildEngine
+from cluster.engine.host.ipc import Inbox, Outbox
+from cluster.engine.host.key_replica import KeyCopy, KeySender
 from cluster.gate.gate import Gate
 from cluster.gate.grants import ApiKey, KeyTable
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
-from flo._keys import digest_of
-from flo.wire.access_messages import KEYS_MAX, READ
+from flo._util.api_keys import digest_of
+from flo.wire.messages.access import KEYS_MAX, READ
 from tests.access.certificates import Authority, serial_of
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running
 from tests.integration.kit import eventually
@@ -120,7 +120,7 @@ async def follows_its_files(cluster, address, trust):
 
 
 async def test_an_engine_goes_on_when_keys_come_and_a_removal_waits_for_it(tmp_path, monkeypatch):
-    monkeypatch.setattr("cluster.engine.inline.InlineEngine", ChildEngine)
+    monkeypatch.setattr("cluster.engine.host.inline.InlineEngine", ChildEngine)
     with HeldPorts(1) as held:
         (port,) = held.numbers
         async with running(tmp_path, ironflow_port=port) as nodes:

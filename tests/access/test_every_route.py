@@ -14,13 +14,13 @@ import pytest
 import redis
 from click.testing import CliRunner
 
-from bench.local_cluster import LocalCluster
-from cluster.describe import build
+from bench.harness.local_cluster import LocalCluster
+from cluster.assembly.status import build
 from cluster.doors.resp.table import GROUPS
+from cluster.engine.ironflow.catalog import call_of
+from cluster.engine.ironflow.routes import ROUTES
 from cluster.testing import HOST
 from flo.cli import main
-from flo.engine.ironflow.catalog import call_of
-from flo.engine.ironflow.routes import ROUTES
 from flo.web._table import FILES, TABLE
 from tests.access import client_port_calls, ironflow_calls
 from tests.access.certificates import Authority

@@ -9,16 +9,16 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from cluster import certificates
-from cluster.access_config import trusted_networks_of
+from cluster.config import certificates
+from cluster.config.access import trusted_networks_of
 from cluster.control.topology import CONTROL
 from cluster.gate.callers import Origin
 from cluster.gate.refusals import KEYS_BEHIND
 from cluster.monitor.access import every_address
 from flo import FloClient, FloError
-from flo._keys import new_key
+from flo._util.api_keys import new_key
 from flo.cli import main
-from flo.wire.messages import KvGet
+from flo.wire.messages.core import KvGet
 from tests.access.certificates import Authority, write
 from tests.access.kit import ROOT_KEY, Nodes, running
 from tests.access.tls_kit import plain_address, served
@@ -32,7 +32,7 @@ OUTER = "192.0.2.1:9000"
 """Tests listen on loopback, and make a node believe that it listens here."""
 LISTENS = """
 import asyncio
-from cluster.listening import listen, outer_address
+from cluster.util.listening import listen, outer_address
 
 async def main():
     for host in ("0.0.0.0", "127.0.0.2"):
@@ -45,7 +45,7 @@ asyncio.run(main())
 @pytest.fixture(autouse=True)
 def often(monkeypatch):
     monkeypatch.setattr("cluster.monitor.monitor.LOOK_EVERY_S", 0.01)
-    monkeypatch.setattr("cluster.chronicle._LOOK_EVERY_S", 0.01)
+    monkeypatch.setattr("cluster.monitor.event_log._LOOK_EVERY_S", 0.01)
     monkeypatch.setattr(certificates, "LOOK_S", 0.01)
     monkeypatch.setattr(certificates, "SETTLE_S", 3600.0)
 
@@ -126,7 +126,7 @@ async def test_open_to_network(tmp_path):
 
 
 async def test_the_log_tells_it_without_waiting_for_the_other_nodes(tmp_path, caplog, monkeypatch):
-    monkeypatch.setattr("cluster.chronicle._LASTS_S", {"critical": 0.0, "warning": 3600.0})
+    monkeypatch.setattr("cluster.monitor.event_log._LASTS_S", {"critical": 0.0, "warning": 3600.0})
     nodes = Nodes(tmp_path, 3)
     try:
         await nodes.start(1)

@@ -7,15 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster import ConfigError, NodeConfig
-from cluster.access_config import trusted_networks_of
+from cluster.config.access import trusted_networks_of
 from cluster.gate import refusals
 from cluster.gate.callers import UNKNOWN, Origin, origin_of
 from cluster.gate.gate import WRONG_KEYS_MAX, Gate
 from cluster.gate.grants import ApiKey, KeyTable, table_of_json
-from flo._keys import digest_of, root_key
-from flo.wire.access_messages import ADMIN, READ, WRITE
-from flo.wire.messages import KvGet, KvPut, Ping
-from flo.wire.queue_messages import QueuePurge
+from flo._util.api_keys import digest_of, root_key
+from flo.wire.messages.access import ADMIN, READ, WRITE
+from flo.wire.messages.core import KvGet, KvPut, Ping
+from flo.wire.messages.queue import QueuePurge
 from tests.access.kit import SECRET
 from tests.unit.node.kit import ManualClock
 

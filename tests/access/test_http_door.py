@@ -11,17 +11,17 @@ import pytest_asyncio
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from cluster.config.http import HttpConfig
 from cluster.doors.http.visitor import Visitor
 from cluster.gate.callers import Origin
 from cluster.gate.gate import Gate
-from cluster.http_config import HttpConfig
 from flo import FloClient
 from flo.web import create_app
-from flo.wire.messages import KvPut
-from flo.wire.run_messages import FunctionDefine, NewStep, RunReport, RunTake, Served
+from flo.wire.messages.core import KvPut
+from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTake, Served
+from flo.wire.messages.stream import StreamRead
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from flo.wire.status import Status
-from flo.wire.stream_messages import StreamRead
 from flo.wire.subscriptions import Subscribe
 from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.access.web import bearer, http_client, rest_of, sent

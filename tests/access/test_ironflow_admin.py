@@ -9,13 +9,13 @@ import ironflow
 import pytest
 from ironflow.rpc import v1
 
-from cluster.engine.key_desk import Who, run_order
+from cluster.engine.auth import KeyOrder
+from cluster.engine.host.key_requests import Who, run_order
+from cluster.engine.ironflow.values import time_ms
 from cluster.testing import HOST, HeldPorts
-from flo._keys import digest_of, new_key
-from flo.engine.ironflow.values import time_ms
-from flo.engine.porter import KeyOrder
+from flo._util.api_keys import digest_of, new_key
 from flo.sync import FloClient
-from flo.wire import access_messages as wire
+from flo.wire.messages import access as wire
 from tests.access.kit import PATIENCE_S, ROOT_KEY, Nodes, running
 from tests.ironflow.conftest import no_discovery  # noqa: F401
 from tests.ironflow.keys_kit import HEALTH, closed, fresh, name_of  # noqa: F401

@@ -14,12 +14,13 @@ from ironflow.rpc import v1
 from ironflow.worker import Worker, WorkerAuthError, function
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from cluster.engine.ironflow import catalog
+from cluster.engine.ironflow import permissions as needs
+from cluster.engine.ironflow.http.routing import CONNECT_PREFIX
+from cluster.engine.ironflow.routes import ROUTES
 from cluster.testing import HOST
-from flo._keys import digest_of
-from flo.engine.ironflow import catalog, needs
-from flo.engine.ironflow.routes import ROUTES
-from flo.engine.ironflow.routing import CONNECT_PREFIX
-from flo.wire import access_messages as wire
+from flo._util.api_keys import digest_of
+from flo.wire.messages import access as wire
 from tests.access.kit import PATIENCE_S, ROOT_KEY
 from tests.ironflow.conftest import no_discovery
 from tests.ironflow.keys_kit import (

@@ -6,38 +6,34 @@ import json
 import pytest
 import pytest_asyncio
 
+from cluster.engine.followers_streams import StreamFollower
+from cluster.findings.cluster_view import Busy, Known, Node, Partition, Replica, Vitals
 from cluster.findings.table import find
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
-from cluster.knowledge import Busy, Known, Node, Partition, Replica, Vitals
-from cluster.routing.confinement import Confinement
+from cluster.services.authorization import Confinement
 from cluster.state.sessions import HIDDEN_ID
 from flo import FloClient, FloError
-from flo.engine.followers_streams import StreamFollower
-from flo.functions._following import Followed, set_entry
-from flo.functions._gateway import Gateway
-from flo.functions._triggers import StreamTrigger, _encode, cursor_key, trigger_key
-from flo.wire import messages as kv
-from flo.wire import run_messages as run
-from flo.wire.access_messages import Auth
-from flo.wire.engine_messages import (
-    SystemChange,
-    SystemCommit,
-    SystemRead,
-)
-from flo.wire.engine_terms import ENGINE, REGISTRY, system_key
-from flo.wire.export import unpack_rows
-from flo.wire.export_messages import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, Kind
-from flo.wire.kv_messages import NamespaceList, TxnBegin, TxnCommit, TxnRollback
-from flo.wire.kv_watch_messages import KvPlace, KvWatch
-from flo.wire.messages import CallContext
-from flo.wire.queue_messages import QueueDequeue, QueueEnqueue
-from flo.wire.run_ids import new_id
+from flo.functions._store.followers import Followed, set_entry
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.triggers import StreamTrigger, _encode, cursor_key, trigger_key
+from flo.wire.admin.export import unpack_rows
+from flo.wire.messages import core as kv
+from flo.wire.messages import run
+from flo.wire.messages.access import Auth
+from flo.wire.messages.core import CallContext
+from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine_terms import ENGINE, REGISTRY, system_key
+from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, Kind
+from flo.wire.messages.kv import NamespaceList, TxnBegin, TxnCommit, TxnRollback
+from flo.wire.messages.kv_watch import KvPlace, KvWatch
+from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
+from flo.wire.messages.run_ids import new_id
+from flo.wire.messages.secret import SECRETS, SecretOpen, SecretSeal
+from flo.wire.messages.stream import StreamAppend, StreamItem
+from flo.wire.messages.workflow_terms import permit_key
 from flo.wire.run_terms import Next, Order, StepKind, StepStatus
-from flo.wire.secret_messages import SECRETS, SecretOpen, SecretSeal
 from flo.wire.status import Reason, Refusal
-from flo.wire.stream_messages import StreamAppend, StreamItem
-from flo.wire.workflow_terms import permit_key
 from tests.access.kit import PATIENCE_S, running
 from tests.access.wires import is_denied, wire
 

@@ -11,12 +11,12 @@ from cluster.errors import ConfigError
 from cluster.gate.gate import Gate
 from cluster.peers.secret import has_legacy_key, load_secret, secret_fingerprint
 from flo import FloClient
-from flo._key_files import accepted_secrets, secret_lines
-from flo._keys import digest_of, new_key, root_key
+from flo._util.api_keys import digest_of, new_key, root_key
+from flo._util.key_files import accepted_secrets, secret_lines
 from flo.cli import main
-from flo.cli.config_errors import ConfigurationError
-from flo.cli.credentials import _key_in_file, key_of_secret_file
-from flo.functions._secrets import reveal
+from flo.cli.common.credentials import _key_in_file, key_of_secret_file
+from flo.cli.config.errors import ConfigurationError
+from flo.functions._store.secrets import reveal
 from tests.access.kit import PATIENCE_S, Nodes
 from tests.support.key_files import COMMENT, KEY, OTHER, saved_forms
 

@@ -6,19 +6,19 @@ import shutil
 import pytest
 
 from cluster import Node, NodeConfig
-from cluster.config import Limits
+from cluster.assembly.bootstrap import join
+from cluster.config.node import Limits
 from cluster.control.key_file import load_keys
 from cluster.control.topology import CONTROL
 from cluster.gate import refusals
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
-from cluster.joiner import join
-from cluster.routing import access_calls
+from cluster.services import access_calls
 from cluster.testing import HeldPorts
 from flo import FloClient, UnauthorizedError
-from flo._keys import digest_of, new_key
-from flo.wire import access_messages as wire
-from flo.wire.messages import CallContext
+from flo._util.api_keys import digest_of, new_key
+from flo.wire.messages import access as wire
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Reason
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, has_new_votes, running
 from tests.support.builds import interpreted_only

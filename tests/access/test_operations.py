@@ -5,17 +5,16 @@ import pytest_asyncio
 
 from cluster.gate.callers import Origin
 from cluster.state.packing import pack
-from flo.wire import engine_messages as engine
-from flo.wire import messages as kv
-from flo.wire import run_messages as run
-from flo.wire.access_messages import Auth
-from flo.wire.backup_messages import DIGEST_BYTES
-from flo.wire.group_messages import SettledRecord
-from flo.wire.member_messages import REBALANCE
-from flo.wire.outcomes import Retries
-from flo.wire.queue_messages import QueueEnqueue, QueueItem, SettledMessage
+from flo.wire.messages import core as kv
+from flo.wire.messages import engine, run
+from flo.wire.messages.access import Auth
+from flo.wire.messages.backup import DIGEST_BYTES
+from flo.wire.messages.group import SettledRecord
+from flo.wire.messages.member import REBALANCE
+from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.queue import QueueEnqueue, QueueItem, SettledMessage
+from flo.wire.messages.stream import StreamAppend, StreamId, StreamItem
 from flo.wire.registry import OPS
-from flo.wire.stream_messages import StreamAppend, StreamId, StreamItem
 from tests.access.kit import running
 from tests.access.wires import is_denied, wire
 

@@ -8,7 +8,6 @@ from functools import partial
 
 import pytest
 
-from cluster.addresses import Address
 from cluster.levels import ACCESS
 from cluster.peers import certificate
 from cluster.peers.certificate import Certificate
@@ -19,6 +18,7 @@ from cluster.peers.packing import pack_message
 from cluster.peers.timers import ManualTimers
 from cluster.peers.tls import Tls, TlsError
 from cluster.peers.troubles import UNPROVEN_LINES_MAX
+from cluster.util.addresses import Address
 from tests.support.waiting import until
 from tests.unit.peers.kit import (
     NOWHERE,

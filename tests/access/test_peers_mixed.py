@@ -11,7 +11,7 @@ import pytest
 
 from cluster.levels import ACCESS
 from flo import FloClient
-from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
 from tests.access.kit import PATIENCE_S, Nodes
 from tests.integration.kit import ask
 from tests.integration.monitor.watched import Scrape

@@ -6,12 +6,12 @@ import ssl
 
 import pytest
 
-from bench.apart import OFFICIAL_SDK, installed, run_apart
+from bench.harness.isolated_env import OFFICIAL_SDK, installed, run_apart
 from cluster import StartError
 from cluster.gate.grants import KeyTable
 from cluster.testing import HOST
 from flo import FloClient, FloError
-from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, Nodes, running
 from tests.access.tls_kit import answer_to, plain_address, resp, served

@@ -10,7 +10,7 @@ import redis.asyncio
 
 from cluster.doors.resp.door import KEYLESS_BYTES_MAX, KEYLESS_COMMANDS_MAX
 from cluster.doors.resp.table import GROUPS
-from flo.wire.access_messages import AuditRead
+from flo.wire.messages.access import AuditRead
 from tests.access.kit import PATIENCE_S, running
 from tests.access.wires import resp
 

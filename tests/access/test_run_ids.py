@@ -2,11 +2,11 @@
 
 import pytest
 
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import EngineTake, FunctionRule
-from flo.wire.engine_terms import ENGINE
-from flo.wire.run_ids import derived_id
-from flo.wire.run_rules import Rules, Settings
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import EngineTake, FunctionRule
+from flo.wire.messages.engine_terms import ENGINE
+from flo.wire.messages.run_ids import derived_id
+from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.run_terms import Next, Order, RunState
 from flo.wire.status import Reason
 from tests.unit.node.export_kit import exported, restore

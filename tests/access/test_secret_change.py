@@ -8,17 +8,17 @@ from itertools import permutations
 
 import pytest
 
-from cluster.addresses import parse_members
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory, read_founding
 from cluster.control.founding import FoundingParameters
 from cluster.control.keyring import Keyring, _derived
 from cluster.peers.identity import RefusalCode
 from cluster.peers.secret import load_secret
+from cluster.util.addresses import parse_members
 from flo import FloClient
-from flo._key_files import secret_lines
-from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
+from flo._util.key_files import secret_lines
+from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
 from tests.access.kit import PATIENCE_S, has_new_votes, running
 from tests.support.waiting import until
 

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from cluster import Address, ConfigError, NodeConfig, TlsConfig
 from flo.cli import main
-from flo.cli.config import Given, load
+from flo.cli.config.load import Given, load
 from flo.cli.node import NODE_TABLES, build_config
 
 TLS = ("--tls-certificate", "a.pem", "--tls-key", "a.key")

@@ -15,7 +15,7 @@ from cluster.doors.handshakes import HANDSHAKE_BYTES_MAX
 from cluster.testing import HOST
 from flo import DequeueOptions, FloClient, FloError
 from flo.wire.client import ClientConnection
-from flo.wire.queue_messages import QueueDequeue
+from flo.wire.messages.queue import QueueDequeue
 from tests.access.kit import PATIENCE_S, ROOT_KEY
 from tests.access.tls_kit import answer_to, connected, on_both_loops, resp, served
 from tests.support.waiting import until

@@ -4,9 +4,9 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 
 from cluster.primitives.redis.replies import bulks
-from flo.wire.access_messages import Auth
 from flo.wire.client import ClientConnection
-from flo.wire.messages import Done
+from flo.wire.messages.access import Auth
+from flo.wire.messages.core import Done
 from flo.wire.resp import decode_reply
 from flo.wire.status import Refusal, Status
 from tests.access.kit import PATIENCE_S

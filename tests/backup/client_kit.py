@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from click.testing import CliRunner
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.control.topology import CONTROL
 from cluster.primitives.kv.commands import kv_get
 from cluster.restore.replay import replayed
@@ -23,7 +23,7 @@ from flo._backup.recorder import Recorder
 from flo._backup.sets import chain_to, choose
 from flo._backup.source import Source
 from flo._backup.target import Target
-from flo._endpoints import parse_endpoints
+from flo._rpc.endpoints import parse_endpoints
 from flo.cli import main
 from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS
 from cluster.storage.wal_config import WalConfig
@@ -13,8 +13,8 @@ from cluster.testing import HOST, HeldPorts
 from flo import FloClient, NotFoundError, QueueItem
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose, entries_of
-from flo._caller import Caller
-from flo.wire.backup_messages import CutDigest, CutMake, LogRead, SnapshotRead, SnapshotTake
+from flo._rpc.caller import Caller
+from flo.wire.messages.backup import CutDigest, CutMake, LogRead, SnapshotRead, SnapshotTake
 from tests.access.certificates import Authority
 from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import checked, cluster_of, flo, has, once, some, tapped

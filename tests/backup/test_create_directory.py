@@ -12,9 +12,9 @@ from flo._backup import files, recorder
 from flo._backup.manifests import time_of
 from flo._backup.sets import choose, finished_sets
 from flo._backup.target import Target
-from flo._display import now_ms
+from flo._util.display import now_ms
 from flo.exceptions import InternalServerError
-from flo.wire.backup_messages import SnapshotRead
+from flo.wire.messages.backup import SnapshotRead
 from tests.backup.client_kit import DAY_MS, checked, cluster_of, has, published, some, tapped
 from tests.support.systems import linux_only
 

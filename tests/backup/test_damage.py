@@ -13,9 +13,9 @@ from flo._backup import checking
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose, finished_sets, manifests_of
 from flo._backup.target import Target
-from flo._display import moment, now_ms
-from flo.wire.backup_messages import RECORD_HEAD, CutMake
+from flo._util.display import moment, now_ms
 from flo.wire.crc import crc32
+from flo.wire.messages.backup import RECORD_HEAD, CutMake
 from tests.backup.client_kit import checked, cluster_of, flo, following, once, tapped
 from tests.support.waiting import until
 

@@ -14,7 +14,7 @@ import pytest
 from flo import FloClient, UnavailableError
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose
-from flo._import import _Import
+from flo._export.importer import _Import
 from tests.access.kit import running
 from tests.backup.every_object import flo, objects_in
 from tests.support.processes import child_environment
@@ -132,7 +132,8 @@ def test_sigterm_leaves_no_unpacked_backup(made, tmp_path):
 
 
 def test_the_commands_load_the_server_only_for_a_backup():
-    code = "import sys, flo.cli.export, flo.cli.import_command; sys.exit('cluster' in sys.modules)"
+    commands = "flo.cli.transfer.export, flo.cli.transfer.import_command"
+    code = f"import sys, {commands}; sys.exit('cluster' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 

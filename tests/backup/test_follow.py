@@ -16,11 +16,11 @@ from flo._backup.files import BackupError
 from flo._backup.logs import GapError
 from flo._backup.sets import choose, finished_sets
 from flo._backup.source import Source
-from flo._display import now_ms
+from flo._util.display import now_ms
 from flo.cli.backup import shared
-from flo.cli.progress import Progress
+from flo.cli.common.progress import Progress
 from flo.exceptions import InternalServerError, UnauthorizedError
-from flo.wire.backup_messages import BackupNote, SnapshotRead, SnapshotTake
+from flo.wire.messages.backup import BackupNote, SnapshotRead, SnapshotTake
 from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import (
     DAY_MS,

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster import config
+from cluster.config import node as config
 from cluster.control import topology
 from flo._backup import files, target
 from flo._backup.files import BackupError, DamagedError, NewFile
@@ -29,8 +29,8 @@ from flo._backup.manifests import (
 from flo._backup.recorder import SKEW_MS, time_of_cut
 from flo._backup.sets import chain_to, choose, entries_of, finished_sets
 from flo._backup.target import Target
-from flo.wire.backup_messages import RECORD_HEAD
 from flo.wire.crc import crc32
+from flo.wire.messages.backup import RECORD_HEAD
 
 NOW_MS = 1_800_000_000_000
 _ODD = [None, True, -1, 1 << 63, 1.5, "", "../x", f"/{'0' * 32}.log", [], {}, [[]], {"file": 1}]

@@ -10,13 +10,13 @@ import pytest
 
 from cluster.control import changes, holdings
 from cluster.control.data_directory import read_founding
-from cluster.routing.registry import Change, Changed
+from cluster.membership.registry import Change, Changed
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HOST, HeldPorts
 from flo._backup.files import BackupError
 from flo._backup.sets import finished_sets
 from flo._backup.target import check_founding
-from flo.wire.backup_messages import LogRead
+from flo.wire.messages.backup import LogRead
 from tests.backup.client_kit import SMALL, checked, cluster_of, following, has, once, some, tapped
 from tests.backup.restore_kit import client_of, flo_json, refusal, restored, sources_in
 from tests.support.builds import interpreted_only

@@ -3,11 +3,11 @@
 import asyncio
 
 from flo import App, Context, NonRetryableError
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import FunctionRule
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.run_rules import Rules
 from flo.wire.routing import slot_of
-from flo.wire.run_ids import format_id
-from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next
 from tests.access.kit import PATIENCE_S, running
 from tests.backup.restore_kit import back_up, client_of, restored

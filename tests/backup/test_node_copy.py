@@ -19,11 +19,11 @@ from cluster.storage.records import HardState
 from cluster.storage.sealed_files import LEVEL_FORMAT, read_sealed, write_sealed
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
-from flo.functions import _secrets
-from flo.wire.messages import KvIncr
+from flo.functions._store import secrets as _secrets
+from flo.wire.messages.core import KvIncr
+from flo.wire.messages.run import Commit
 from flo.wire.routing import partition_of
-from flo.wire.run_messages import Commit
-from flo.wire.run_ops import SYSTEM_COMMIT
+from flo.wire.runs.run_ops import SYSTEM_COMMIT
 from tests.access.kit import SECRET, running
 from tests.backup.restore_kit import (
     APART,

@@ -4,11 +4,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.testing import free_ports
 from flo import FloClient
-from flo.wire.messages import OpenSession
+from flo.wire.messages.core import OpenSession
 from tests.backup.restore_kit import files_of, flo_json
 from tests.releases.comparing import check_seen
 from tests.releases.kept import HERE, KEPT, HeldClock, Kept, running

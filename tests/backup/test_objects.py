@@ -19,7 +19,7 @@ from cluster.state.store import Table
 from flo import FloClient, ScanOptions
 from flo._backup.manifests import time_of
 from flo._backup.sets import chain_to, choose
-from flo.wire.run_ids import parse_id, slot_of_id
+from flo.wire.messages.run_ids import parse_id, slot_of_id
 from tests.access.kit import PATIENCE_S, Nodes
 from tests.backup import every_object as kit
 from tests.backup.every_object import PARTITIONS, SHOP, SPARE, TICKING, flo, objects_in, working

@@ -8,16 +8,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.addresses import parse_members
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.control.data_directory import read_founding
 from cluster.restore.starts import client_addresses
+from cluster.util.addresses import parse_members
 from flo import FloError
-from flo.functions import _secrets
-from flo.wire import run_messages as wire
-from flo.wire.messages import CallContext, KvIncr, OpenSession
+from flo.functions._store import secrets as _secrets
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import CallContext, KvIncr, OpenSession
+from flo.wire.messages.run_ids import new_id
 from flo.wire.routing import partition_of
-from flo.wire.run_ids import new_id
 from flo.wire.run_terms import Next
 from flo.wire.status import Reason, Refusal
 from tests.access.kit import running

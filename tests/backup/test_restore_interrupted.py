@@ -11,17 +11,17 @@ from itertools import count
 
 import pytest
 
-from cluster.config import NodeConfig
-from cluster.data import NodeData
+from cluster.assembly.data import NodeData
+from cluster.config.node import NodeConfig
 from cluster.errors import StartError
 from cluster.restore import node_copies, node_replica, replay, staging
 from flo import FloClient
 from flo._backup.recorder import Recorder
 from flo._backup.source import Source
 from flo._backup.target import Target
-from flo._endpoints import parse_endpoints
-from flo.wire.messages import KvIncr
-from flo.wire.run_messages import Commit
+from flo._rpc.endpoints import parse_endpoints
+from flo.wire.messages.core import KvIncr
+from flo.wire.messages.run import Commit
 from tests.access.kit import running
 from tests.backup.restore_kit import content_of, fill, flo, flo_json, refusal
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from flo._backup.files import NewFile
 from flo._backup.manifests import Cut, Part, Snapshot, stamp_of, write_manifest
-from flo._display import moment
+from flo._util.display import moment
 from flo.cli.backup.shared import parse_time
 from tests.backup.client_kit import checked, flo
 

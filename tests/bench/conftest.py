@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench import calibration
+from bench.harness import calibration
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -6,7 +6,7 @@ from pathlib import Path
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.endurance import NodeLook, Second
+from bench.scenarios.endurance import NodeLook, Second
 
 LITTLE_LOG = ("FLO_WAL_SEGMENT_BYTES=8MiB", "FLO_LIMITS_LOG_BYTES_MAX=16MiB")
 

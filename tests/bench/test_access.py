@@ -2,7 +2,7 @@
 
 import socket
 
-from bench.access import ClearCluster, check_costs
+from bench.scenarios.access import ClearCluster, check_costs
 
 HELLO_BYTES, FLAGS_AT = 48, 11
 

@@ -9,7 +9,7 @@ from bench.__main__ import main
 from bench.backup.commands import Span
 from bench.backup.sizes import growth
 from bench.backup.waits import Waits, spread
-from bench.paced import Record
+from bench.load.paced import Record
 
 
 def stalled(begun: float, ended: float) -> Waits:

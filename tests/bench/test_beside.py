@@ -9,14 +9,14 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.beside import BesidePlan, Case, run_beside
+from bench.harness.servers import StartError
+from bench.load.window import Sample, Window
 from bench.peers import PEERS, Load, Peer
-from bench.peers.servers import StartError
-from bench.results import load
-from bench.window import Sample, Window
+from bench.scenarios.peer_comparison import BesidePlan, Case, run_beside
+from bench.scenarios.results import load
 
 if TYPE_CHECKING:
-    from bench.rows import Row
+    from bench.load.rows import Row
 
 CASES = (Case("put", 1), Case("enqueue", 64))
 

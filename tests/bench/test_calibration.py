@@ -2,10 +2,10 @@
 
 import pytest
 
-from bench import calibration
-from bench.calibration import calibrate, calibrated
-from bench.rows import line, row
-from bench.window import Sample
+from bench.harness import calibration
+from bench.harness.calibration import calibrate, calibrated
+from bench.load.rows import line, row
+from bench.load.window import Sample
 
 
 def test_the_unit_is_some_processor_time() -> None:

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from bench.cluster_view import leaders_of, replicas_of, wait_until_settled
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.cluster_view import leaders_of, replicas_of, wait_until_settled
+from bench.harness.measured_cluster import MeasuredCluster
 
 
 async def test_settled_is_when_preferred_replicas_lead_also_those_of_other_nodes(

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from bench import runner
 from bench.__main__ import main as module_main
 from bench.commands.catalog import COMMANDS
 from bench.commands.measurement import measurement
 from bench.commands.options import Seconds
 from bench.installation import own_environment
-from bench.results import load
-from bench.workloads import WORKLOADS
+from bench.load.workloads import WORKLOADS
+from bench.scenarios import runner
+from bench.scenarios.results import load
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
 from flo.cli import main

@@ -1,9 +1,9 @@
 """Two runs, row by row."""
 
-from bench.compare import comparison, differences
-from bench.results import Header, header
-from bench.rows import Row, row
-from bench.window import Sample
+from bench.load.rows import Row, row
+from bench.load.window import Sample
+from bench.scenarios.compare import comparison, differences
+from bench.scenarios.results import Header, header
 
 FAST = Sample(1.0, 0.2, [0.001] * 1_000, client_cpu_s=0.1, other_cpu_s=0.5, by_second=[1_000])
 

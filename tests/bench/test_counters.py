@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from bench.counters import (
+from bench.scenarios.counters import (
     OUTSTANDING,
     WRITE_COMMAND,
     counters,
@@ -17,8 +17,8 @@ from bench.counters import (
     read_bounds,
     row_name,
 )
-from bench.counters_cluster import COUNTERS
-from bench.counters_workloads import PAYLOAD, WORKLOADS
+from bench.scenarios.counters_cluster import COUNTERS
+from bench.scenarios.counters_workloads import PAYLOAD, WORKLOADS
 from tests.support.processes import child_environment
 
 ROOT = Path(__file__).parents[2]
@@ -51,8 +51,9 @@ def test_what_single_puts_cost_is_what_they_must_cost() -> None:
 
 def test_counts_do_not_depend_on_the_order_of_hashes() -> None:
     program = (
-        "import json; from bench.counters import measure; from bench.counters_workloads import"
-        " WORKLOADS; print(json.dumps(measure(WORKLOADS['group'], 64)))"
+        "import json; from bench.scenarios.counters import measure;"
+        " from bench.scenarios.counters_workloads import WORKLOADS;"
+        " print(json.dumps(measure(WORKLOADS['group'], 64)))"
     )
     outputs = [
         subprocess.run(

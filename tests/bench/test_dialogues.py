@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from bench.cluster_view import leaders_of, wait_until_led
-from bench.dialogues import RanDryError, Stage, run_dialogues
-from bench.measured_cluster import MeasuredCluster
-from bench.operations import OPERATIONS
-from bench.window import Sample, Window
+from bench.harness.cluster_view import leaders_of, wait_until_led
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.multi_request import RanDryError, Stage, run_dialogues
+from bench.load.operations import OPERATIONS
+from bench.load.window import Sample, Window
 from flo import FloClient
 from flo.wire.routing import partition_of
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from bench import plot
-from bench.endurance import run_endurance
-from bench.measured_cluster import MeasuredCluster
-from bench.report import PageError, endurance_table, write_between_marks
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.scenarios import plot
+from bench.scenarios.endurance import run_endurance
+from bench.scenarios.report import PageError, endurance_table, write_between_marks
 from tests.bench.kit import LITTLE_LOG, RUN
 
 

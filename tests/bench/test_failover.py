@@ -3,8 +3,8 @@
 import os
 import time
 
-from bench.failover import longest_gap_s
-from bench.idle import cpu_ns
+from bench.scenarios.failover import longest_gap_s
+from bench.scenarios.idle import cpu_ns
 
 
 def test_an_answer_that_was_on_its_way_does_not_hide_the_gap() -> None:

@@ -1,8 +1,8 @@
 """The load generator for HTTP, against real nodes."""
 
-from bench.http_load import over_http
+from bench.load.window import Window
 from bench.peers.peer import Load
-from bench.window import Window
+from bench.scenarios.http_load import over_http
 from flo import FloClient
 
 

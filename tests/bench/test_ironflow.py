@@ -1,7 +1,7 @@
 """`python -m bench ironflow`, briefly."""
 
-from bench import ironflow_program
 from bench.commands.ironflow import SYSTEMS
+from bench.scenarios import ironflow_program
 from tests.bench.kit import rows_of
 
 

@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.audited import AuditedLoad
-from bench.measured_cluster import MeasuredCluster
-from bench.timeline import longest_gap_s
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.audited import AuditedLoad
+from bench.scenarios.timeline import longest_gap_s
 from flo import FloClient
 from tests.support.old_release import OldRelease
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from bench.dialogues import RanDryError
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample, Window
 from bench.peers import PEERS, Load
 from bench.peers.peer import Stock
-from bench.window import Sample, Window
 from tests.support.prerequisites import require
 
 KEYS = 300

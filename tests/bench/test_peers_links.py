@@ -7,7 +7,8 @@ from struct import pack
 
 import pytest
 
-from bench.dialogues import RanDryError
+from bench.load.multi_request import RanDryError
+from bench.load.window import Sample, Window
 from bench.peers import amqp, http2
 from bench.peers.amqp_links import ConfirmLink, ConsumeLink, Deliveries
 from bench.peers.call_link import CallLink, Method
@@ -16,7 +17,6 @@ from bench.peers.nats_links import GroupLink, RequestReplyLink
 from bench.peers.redis_links import CommandLink
 from bench.peers.redis_links import GroupLink as RedisGroupLink
 from bench.peers.resp import encode
-from bench.window import Sample, Window
 
 
 class Wire(asyncio.Transport):

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import free_ports
-from bench.peers.servers import Servers, StartError
+from bench.harness.local_cluster import free_ports
+from bench.harness.servers import Servers, StartError
 
 SERVER = """
 import socket, subprocess, sys, time

@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.results import header, save
-from bench.rows import row
-from bench.window import Sample
+from bench.load.rows import row
+from bench.load.window import Sample
+from bench.scenarios.results import header, save
 from tests.bench.kit import RUN
 
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from bench.dialogues import RanDryError
-from bench.measured_cluster import MeasuredCluster
-from bench.queue_length import QueueLengthPlan, Row, comparison, run_queue_length
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.load.multi_request import RanDryError
+from bench.scenarios.queue_length import QueueLengthPlan, Row, comparison, run_queue_length
 from flo import FloClient
 
 LENGTHS = (300, 1_500)

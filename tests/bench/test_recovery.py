@@ -8,10 +8,10 @@ from typing import cast
 
 import pytest
 
-from bench.links import Received
-from bench.measured_cluster import MeasuredCluster
-from bench.recovery import SCENARIOS, RecoveryPlan, run_recovery
-from bench.report import recovery_tables
+from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.tcp_stats import Received
+from bench.scenarios.recovery import SCENARIOS, RecoveryPlan, run_recovery
+from bench.scenarios.report import recovery_tables
 from tests.bench.kit import LITTLE_LOG
 
 PARTITIONS = 3

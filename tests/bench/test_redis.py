@@ -7,13 +7,13 @@ import redis
 from click.testing import CliRunner
 
 from bench.__main__ import main
-from bench.apart import NotInstalledError
+from bench.harness.isolated_env import NotInstalledError
+from bench.load.rows import row
+from bench.load.window import Sample, Window
 from bench.peers import PEERS, Load
 from bench.resp import load
 from bench.resp.cross_check import line
-from bench.results import load as load_results
-from bench.rows import row
-from bench.window import Sample, Window
+from bench.scenarios.results import load as load_results
 from tests.support.prerequisites import require_packages
 from tests.support.redis_server import redis_server
 

@@ -10,12 +10,12 @@ import pytest
 from click.testing import CliRunner, Result
 
 from bench.__main__ import main
-from bench.progress import Progress
-from bench.results import load
-from bench.workloads import ANYWHERE, WORKLOADS
+from bench.harness.progress import Progress
+from bench.load.workloads import ANYWHERE, WORKLOADS
+from bench.scenarios.results import load
 
 if TYPE_CHECKING:
-    from bench.rows import Row
+    from bench.load.rows import Row
 
 BRIEFLY = ("--count", "20", "--warmup", "0", "--repetitions", "1", "--keys", "1000")
 

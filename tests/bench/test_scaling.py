@@ -7,14 +7,14 @@ import pytest
 from click.testing import CliRunner, Result
 
 from bench.__main__ import main
-from bench.results import load
-from bench.rows import row
+from bench.load.rows import row
+from bench.load.window import Sample
 from bench.scaling.dimensions import DIMENSIONS
 from bench.scaling.limits import Limit, Use, limit_of, measure_sync_ms
 from bench.scaling.model import CannotFitError, Costs, Observation, fit
 from bench.scaling.page import MODEL, mark, model_text, table
 from bench.scaling.picture import draw_points
-from bench.window import Sample
+from bench.scenarios.results import load
 
 if TYPE_CHECKING:
     from bench.scaling.points import Point

@@ -2,16 +2,16 @@
 
 import pytest
 
-from bench.frames import NAMESPACE
-from bench.operations import OPERATIONS
-from bench.takes import Taker, Taking
-from bench.window import Sample
+from bench.load.frames import NAMESPACE
+from bench.load.operations import OPERATIONS
+from bench.load.takes import Taker, Taking
+from bench.load.window import Sample
 from flo.wire.connection import encode_request
-from flo.wire.group_messages import GroupAck, GroupRead
-from flo.wire.messages import Body, Result
-from flo.wire.queue_messages import QueueAck, QueueDequeue, QueueMessage, QueueMessages
+from flo.wire.messages.core import Body, Result
+from flo.wire.messages.group import GroupAck, GroupRead
+from flo.wire.messages.queue import QueueAck, QueueDequeue, QueueMessage, QueueMessages
+from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.stream_messages import Records, StreamId, StreamRecord
 
 NAME = b"name"
 IDS = (StreamId(1_700_000_000_000, 3), StreamId(1_700_000_000_001, 0), StreamId(2**62, 2**40))

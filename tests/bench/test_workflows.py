@@ -9,7 +9,7 @@ from bench.runs.figures import Look
 from bench.workflows.deploys import steps_of
 from bench.workflows.flo_program import function_name
 from bench.workflows.systems import SYSTEMS
-from flo.engine.workflows.definition import check
+from cluster.engine.workflows.definition import check
 from flo.wire.routing import partition_of
 from tests.bench.kit import rows_of
 

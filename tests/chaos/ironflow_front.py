@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 
-from cluster.listening import stop_listening
+from cluster.util.listening import stop_listening
 from tests.chaos.ironflow_ledger import Ledger
 from tests.histories.ironflow import Line
 

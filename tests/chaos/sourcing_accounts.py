@@ -26,8 +26,8 @@ from bench.chaos.rounds import (
     wait_until_level,
 )
 from flo import FloClient
-from flo.functions._log import START, Log, event_of
-from flo.wire.engine_terms import EVENTS
+from flo.functions._sourcing.log import START, Log, event_of
+from flo.wire.messages.engine_terms import EVENTS
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import PATIENCE_S, Calls, until
 from tests.chaos.ironflow_workers import Processes

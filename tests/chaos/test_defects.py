@@ -15,8 +15,8 @@ from bench.chaos.loads.queues import Queues
 from bench.chaos.result import Status
 from bench.chaos.rounds import Settings, schedule
 from cluster.storage.wal import Wal
-from flo.wire.messages import KvGet, KvIncr, KvPut, OpenSession
-from flo.wire.queue_messages import QueueAck, QueueDequeue
+from flo.wire.messages.core import KvGet, KvIncr, KvPut, OpenSession
+from flo.wire.messages.queue import QueueAck, QueueDequeue
 from tests.chaos.kit import run_of
 from tests.simulation.devices import SimStorage
 from tests.support.builds import interpreted_only

@@ -25,8 +25,8 @@ from bench.chaos.reach import Reach
 from bench.chaos.result import Check, Result, Status
 from bench.chaos.rounds import Settings, TooLittle
 from bench.chaos.run import Run
-from flo.functions._schedules import run_of_slot
-from flo.wire.run_ids import format_id
+from flo.functions._store.schedules import run_of_slot
+from flo.wire.messages.run_ids import format_id
 from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 1

@@ -18,8 +18,8 @@ from bench.chaos.hooks_file import HEALED_BY, Hooks
 from bench.chaos.reach import Reach
 from bench.chaos.rounds import TooLittle
 from bench.chaos.waiting import eventually
-from bench.cluster_view import wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
 from flo.cli import main
 from tests.access.certificates import Authority

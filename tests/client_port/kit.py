@@ -13,9 +13,9 @@ from websockets.exceptions import ConnectionClosed
 from cluster import Node, NodeConfig
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HeldPorts
+from flo.wire.codec.payload import join_payload
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
-from flo.wire.payload import join_payload
-from flo.wire.stream import READ_V1
+from flo.wire.stream.sdk import READ_V1
 from flo.wire.subscriptions import WEBSOCKET_OPS
 from tests.support.waiting import until
 

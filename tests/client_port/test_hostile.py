@@ -10,11 +10,11 @@ from random import Random
 import pytest
 from websockets.frames import Frame, Opcode
 
-from bench.cluster_view import wait_until_led
-from bench.measured_cluster import MeasuredCluster
+from bench.harness.cluster_view import wait_until_led
+from bench.harness.measured_cluster import MeasuredCluster
 from flo import FloClient
-from flo._system import allow_files
-from flo.wire.messages import KvGet
+from flo._util.system import allow_files
+from flo.wire.messages.core import KvGet
 from tests.client_port.kit import HANDSHAKE, PATIENCE_S, frame_of, raw, request
 from tests.support.systems import linux_only
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from cluster.testing import HOST
 
 PATIENCE_S = 30

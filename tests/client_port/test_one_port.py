@@ -8,9 +8,9 @@ from itertools import count
 
 import pytest
 
-from bench.apart import OFFICIAL_SDK, installed
-from bench.cluster_view import wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import wait_until_led
+from bench.harness.isolated_env import OFFICIAL_SDK, installed
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.routing import partition_of
 from tests.client_port.kit import CLIENT

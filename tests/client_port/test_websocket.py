@@ -8,9 +8,9 @@ from websockets.frames import Frame, Opcode
 
 from cluster.doors.websocket import door
 from flo import StreamAppendOptions, StreamCreateOptions, StreamItem
-from flo.wire.messages import KvGet, KvPut, Ping
-from flo.wire.queue_messages import QueueDequeue
-from flo.wire.stream_messages import StreamId, StreamRead
+from flo.wire.messages.core import KvGet, KvPut, Ping
+from flo.wire.messages.queue import QueueDequeue
+from flo.wire.messages.stream import StreamId, StreamRead
 from flo.wire.subscriptions import Subscribe, Unsubscribe
 from tests.client_port.kit import (
     HANDSHAKE,

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.apart import OFFICIAL_SDK, installed
-from bench.local_cluster import LocalCluster
+from bench.harness.isolated_env import OFFICIAL_SDK, installed
+from bench.harness.local_cluster import LocalCluster
 from tests.compat.kit import Runs
 from tests.support.led_cluster import led_cluster
 from tests.support.prerequisites import require_packages

@@ -8,11 +8,11 @@ import socket
 import time
 
 from flo.wire import OP_OF_REQUEST, OPS, Status, encode_request
+from flo.wire.codec.payload import Payload, join_payload
 from flo.wire.fields import b16, u32
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
-from flo.wire.payload import Payload, join_payload
-from flo.wire.worker_messages import WorkerHeartbeat
-from flo.wire.workflow_messages import WorkflowListRuns
+from flo.wire.messages.worker import WorkerHeartbeat
+from flo.wire.messages.workflow import WorkflowListRuns
 from tests.unit.wire.vector_files import VECTORS
 
 DEFINITIONS = {

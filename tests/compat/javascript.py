@@ -7,7 +7,7 @@ Node.js and npm the calling test is skipped; where CI is set, it fails.
 import subprocess
 from pathlib import Path
 
-from bench.apart import installed_from_npm
+from bench.harness.isolated_env import installed_from_npm
 from tests.support.prerequisites import require_packages, require_program
 from tests.support.processes import child_environment
 

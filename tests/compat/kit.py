@@ -9,8 +9,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Literal, TypeAlias, cast
 
-from bench.apart import run_apart
-from bench.local_cluster import LocalCluster
+from bench.harness.isolated_env import run_apart
+from bench.harness.local_cluster import LocalCluster
 
 Package: TypeAlias = Literal["official", "ours"]
 PACKAGES: tuple[Package, ...] = ("official", "ours")

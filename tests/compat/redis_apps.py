@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from itertools import pairwise
 from subprocess import PIPE
 
-from bench.apart import installed
+from bench.harness.isolated_env import installed
 from tests.compat.kit import PROGRAMS
 from tests.support.prerequisites import require_packages
 from tests.support.processes import child_environment

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import ActionListRunsOptions, FloClient, RetryPolicy, RunStatus
 from tests.compat.kit import start_program
 from tests.compat.programs.action_worker import ACTIONS, SETTINGS

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from bench.apart import OFFICIAL_SDK
-from bench.client_cost import run_client_cost
-from bench.local_cluster import LocalCluster
+from bench.harness.isolated_env import OFFICIAL_SDK
+from bench.harness.local_cluster import LocalCluster
+from bench.scenarios.client_cost import run_client_cost
 
 
 @pytest.mark.early

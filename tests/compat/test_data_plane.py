@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient, QueueConfigureOptions
 from tests.compat.kit import (
     PACKAGES,

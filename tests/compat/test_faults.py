@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.cluster_view import replicas_of
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import replicas_of
+from bench.harness.local_cluster import LocalCluster
 from flo.wire import Ran, Reason, Refusal, Rejected, ServerConnection, encode_answer
 from tests.compat.kit import PACKAGES, Package, finish, run_with_faults, start_driver
 from tests.integration.kit import eventually

@@ -16,7 +16,7 @@ from cluster.testing import EmbeddedCluster
 from flo import FloClient, RetryPolicy
 from flo.jobs import create_runner, define_jobs, flo_driver, job, redis_driver
 from flo.jobs._json import stringify
-from flo.wire.redis_messages import DATABASES, TAG
+from flo.wire.messages.redis import DATABASES, TAG
 from flo.wire.routing import partition_of
 from tests.compat.javascript import start_node
 from tests.integration.kit import eventually

@@ -10,8 +10,8 @@ from typing import cast
 
 import pytest
 
-from bench.apart import OFFICIAL_SDK
-from bench.local_cluster import LocalCluster
+from bench.harness.isolated_env import OFFICIAL_SDK
+from bench.harness.local_cluster import LocalCluster
 from tests.compat import test_actions as actions
 from tests.compat import test_data_plane as data_plane
 from tests.compat import test_faults as faults

@@ -9,7 +9,7 @@ import json
 import pytest
 
 from bench.chaos.proxy import Direction, Link
-from bench.cluster_view import leader_of_database
+from bench.harness.cluster_view import leader_of_database
 from tests.compat.redis_apps import APPS, running
 
 REDELIVERING = ("dramatiq", "taskiq-stream", "apscheduler")

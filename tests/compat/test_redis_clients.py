@@ -9,8 +9,8 @@ from contextlib import ExitStack, closing, suppress
 import pytest
 import redis
 
-from bench.apart import installed
-from bench.cluster_view import leader_of_database
+from bench.harness.cluster_view import leader_of_database
+from bench.harness.isolated_env import installed
 from bench.peers.resp import encode
 from tests.compat.javascript import start_node
 from tests.compat.kit import PROGRAMS, finish, start_program

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from bench.cluster_view import leader_of_database
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import leader_of_database
+from bench.harness.local_cluster import LocalCluster
 from tests.compat.javascript import run_node, start_node
 from tests.compat.kit import PROGRAMS
 

@@ -4,9 +4,9 @@ import asyncio
 import json
 from contextlib import ExitStack, contextmanager
 
-from bench.apart import installed
-from bench.cluster_view import leader_of_database
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import leader_of_database
+from bench.harness.isolated_env import installed
+from bench.harness.local_cluster import LocalCluster
 from tests.compat.javascript import start_node
 from tests.compat.kit import PROGRAMS, start_program
 from tests.support.prerequisites import require_packages

@@ -5,7 +5,7 @@ from itertools import cycle
 
 import pytest
 
-from flo.wire import workflow as codecs
+from flo.wire.runs import workflow as codecs
 from tests.compat import go_workflows
 from tests.compat.kit import run_with_faults, start_program
 

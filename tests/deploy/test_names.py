@@ -3,8 +3,8 @@
 import pytest
 
 from cluster import NodeConfig
-from cluster.addresses import AddressError, parse_members
 from cluster.errors import ConfigError
+from cluster.util.addresses import AddressError, parse_members
 
 PODS = "flo-0.flo:9500,flo-1.flo:9500,flo-10.flo:9500"
 

@@ -13,8 +13,8 @@ from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 
 from cluster import Node, NodeConfig
-from cluster.clock import SystemClock
 from cluster.testing import HeldPorts
+from cluster.util.clock import SystemClock
 from tests.docs.conftest import Site
 from tests.docs.console import TIMEOUT_S, Command, commands, run_command
 from tests.docs.execute import like

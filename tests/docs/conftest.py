@@ -12,11 +12,11 @@ from shlex import quote
 
 import pytest
 
-from bench.local_cluster import LocalCluster, free_ports
+from bench.harness.local_cluster import LocalCluster, free_ports
 from flo import FloClient, NotFoundError
-from flo.wire.engine_messages import FunctionRule
-from flo.wire.run_messages import RunList, RunOrder, Settings
-from flo.wire.run_rules import Rules
+from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.run import RunList, RunOrder, Settings
+from flo.wire.messages.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
 from tests.support.led_cluster import led_cluster

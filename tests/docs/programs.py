@@ -11,8 +11,8 @@ from pathlib import Path
 import cluster
 import flo
 import flo.sync
+from cluster.engine.workflows.definition import check
 from flo import pytest_plugin
-from flo.engine.workflows.definition import check
 from tests.docs.conftest import Site
 from tests.docs.docstrings import Example
 from tests.docs.execute import Code

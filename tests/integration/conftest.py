@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster
 from tests.support.led_cluster import led_cluster
 

@@ -4,7 +4,7 @@ import asyncio
 from random import Random
 from types import TracebackType
 
-from cluster.listening import stop_listening
+from cluster.util.listening import stop_listening
 
 _CHUNK_BYTES = 64 << 10
 _DEAF_MAX_S = 0.05

@@ -8,13 +8,13 @@ from typing import Protocol
 from bench.chaos.waiting import EXPECTED as EXPECTED
 from bench.chaos.waiting import PATIENCE_S as PATIENCE_S
 from bench.chaos.waiting import eventually as eventually
-from bench.cluster_view import ask
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import ask
+from bench.harness.local_cluster import LocalCluster
 from flo import (
     FloClient,
     FloError,
 )
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 
 _POLL_S = 0.02
 

@@ -7,8 +7,8 @@ import time
 from collections import deque
 from pathlib import Path
 
-from bench.cluster_view import Replica, replicas_of
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import Replica, replicas_of
+from bench.harness.local_cluster import LocalCluster
 from tests.integration.kit import eventually
 
 _STEP_S = 0.05

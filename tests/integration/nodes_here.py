@@ -8,11 +8,11 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from bench.cluster_view import ask
-from cluster.config import Limits
+from bench.harness.cluster_view import ask
+from cluster.config.node import Limits
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import eventually
 from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from struct import Struct
 from typing import TYPE_CHECKING, cast
 
-from flo.wire.answers import decode_refusal
+from flo.wire.codec.answers import decode_refusal
 from flo.wire.connection import encode_request
 from flo.wire.frames import HEADER_BYTES
-from flo.wire.messages import CallContext, KvGet, KvIncr, KvPut
+from flo.wire.messages.core import CallContext, KvGet, KvIncr, KvPut
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
 

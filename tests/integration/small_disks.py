@@ -12,10 +12,10 @@ import subprocess
 from pathlib import Path
 from typing import TypedDict, cast
 
-from bench.cluster_view import ask, wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import ask, wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient, FloError
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import eventually
 from tests.support.processes import child_environment
 

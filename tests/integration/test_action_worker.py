@@ -22,8 +22,8 @@ from flo import (
     RunStatus,
     ValidationError,
     ValueTooLargeError,
-    _action_crew,
 )
+from flo._worker import action_loop as _action_crew
 from tests.integration.kit import eventually
 
 

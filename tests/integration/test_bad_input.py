@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from bench.cluster_view import ask, wait_until_led
-from bench.local_cluster import LocalCluster, free_ports
-from flo.wire.messages import KvGet, KvPut, Ping, Pong, Stored, Value
+from bench.harness.cluster_view import ask, wait_until_led
+from bench.harness.local_cluster import LocalCluster, free_ports
+from flo.wire.messages.core import KvGet, KvPut, Ping, Pong, Stored, Value
 from tests.integration.kit import eventually
 from tests.support.systems import linux_only
 

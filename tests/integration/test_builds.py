@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from cluster.describe import build
+from cluster.assembly.status import build
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree
 from tests.support.old_release import ROOT, MixedCluster, OldRelease

@@ -10,15 +10,15 @@ from cluster import Node, NodeConfig
 from cluster.control import keys
 from cluster.control.document import KEY
 from cluster.errors import NodeRemovedError
-from cluster.routing.control_calls import control_relay
+from cluster.services.control_calls import control_relay
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
 from flo.cli import main
-from flo.wire import member_messages as wire
-from flo.wire.access_messages import AuditRead
-from flo.wire.engine_messages import SystemChange, SystemCommit
-from flo.wire.messages import CallContext
+from flo.wire.messages import member as wire
+from flo.wire.messages.access import AuditRead
+from flo.wire.messages.core import CallContext
+from flo.wire.messages.engine import SystemChange, SystemCommit
 from flo.wire.status import Reason, Refusal
 from tests.access.kit import PATIENCE_S, SECRET
 from tests.support.waiting import until

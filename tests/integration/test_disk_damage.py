@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.cluster_view import leaders_of, wait_until_led, wait_until_settled
+from bench.harness.cluster_view import leaders_of, wait_until_led, wait_until_settled
 from flo import FloClient
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import (

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import ConnectionFailedError, FloClient
 from tests.integration.disk_full_scenarios import CASES
 from tests.integration.kit import eventually

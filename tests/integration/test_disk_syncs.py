@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.cluster_view import leaders_of, wait_until_led
+from bench.harness.cluster_view import leaders_of, wait_until_led
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
 from tests.integration.small_disks import Ledger, SmallDiskCluster

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from cluster.testing import EmbeddedCluster
 from tests.docs.docstrings import prints
 from tests.support.processes import child_environment

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.embedded import Node
 from cluster.testing import EmbeddedCluster, free_ports
 from flo import FloClient, PutOptions, ValidationError

@@ -1,6 +1,6 @@
 """Sorted sets go through a file into another cluster, and past an earlier release."""
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from tests.integration.export_kit import connect, flo, objects_of
 from tests.support.old_release import PRESENT
 

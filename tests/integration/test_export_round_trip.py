@@ -17,23 +17,23 @@ import redis
 from click.testing import CliRunner
 
 from cluster import Node, NodeConfig
+from cluster.config.limits import Limits
 from cluster.held_ports import HeldPorts
-from cluster.limits import Limits
-from cluster.routing.import_calls import refuse_import
+from cluster.services.import_calls import refuse_import
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient, FloError
 from flo.cli import main
-from flo.wire import group_messages as groups
-from flo.wire import queue_messages as queues
-from flo.wire import run_messages as runs
-from flo.wire import stream_messages as streams
-from flo.wire.engine_terms import TOPICS
-from flo.wire.export_messages import ImportRows, Kind
 from flo.wire.limits import TTL_MS_MAX, U32_MAX, U64_MAX
-from flo.wire.messages import KvPut
-from flo.wire.outcomes import Retries
+from flo.wire.messages import group as groups
+from flo.wire.messages import queue as queues
+from flo.wire.messages import run as runs
+from flo.wire.messages import stream as streams
+from flo.wire.messages.core import KvPut
+from flo.wire.messages.engine_terms import TOPICS
+from flo.wire.messages.export import ImportRows, Kind
+from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.run_ids import derived_id
 from flo.wire.routing import slot_of
-from flo.wire.run_ids import derived_id
 from flo.wire.run_terms import Next, Order, StepKind
 
 SEED = 1

@@ -3,9 +3,9 @@
 import asyncio
 from contextlib import asynccontextmanager
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import App, Context, FloClient
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import Next, RunState
 from tests.integration.export_kit import flo, objects_of
 from tests.integration.kit import eventually

@@ -3,7 +3,7 @@ with other partitions, and past an earlier release."""
 
 from concurrent.futures import ThreadPoolExecutor
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from tests.integration.export_kit import connect, flo
 from tests.integration.redis_data import content, fill
 from tests.support.old_release import PRESENT

@@ -15,9 +15,9 @@ from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import NewDirectory
 from cluster.control.joining import REFUSED
 from cluster.errors import ConfigError, NodeRemovedError, StartError
+from cluster.membership.registry import Change, Changed
 from cluster.peers import Identity
 from cluster.peers.guests import Visit
-from cluster.routing.registry import Change, Changed
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.testing import EmbeddedCluster
 from tests.integration.nodes_here import (

@@ -11,12 +11,12 @@ from typing import cast
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from cluster import Node, NodeConfig
-from cluster.clock import SystemClock
 from cluster.testing import EmbeddedCluster
+from cluster.util.clock import SystemClock
 from flo import FloClient, Lock, LockLostError, PutOptions
-from flo._connection import TcpConnector
+from flo._rpc.connection import TcpConnector
 from tests.integration.kit import eventually
 from tests.support.old_release import ROOT
 

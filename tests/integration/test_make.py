@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.config import PEER_PORT_DISTANCE
+from cluster.config.node import PEER_PORT_DISTANCE
 from tests.support.ports import free_base_port
 
 ROOT = Path(__file__).parents[2]

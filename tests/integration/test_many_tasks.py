@@ -11,8 +11,8 @@ from random import Random
 
 import pytest
 
-from bench.cluster_view import leaders_of, wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import leaders_of, wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from cluster.testing import HeldPorts
 from flo import FloClient, PutOptions
 from tests.integration.cutting_proxy import CuttingProxy

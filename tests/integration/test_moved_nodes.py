@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.embedded import Node
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HeldPorts

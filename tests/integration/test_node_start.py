@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from cluster import Node, NodeConfig
-from cluster.config import PEER_PORT_DISTANCE
+from cluster.config.node import PEER_PORT_DISTANCE
 from flo import FloClient
 from tests.support.ports import free_base_port
 from tests.support.prerequisites import require

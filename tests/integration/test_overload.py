@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine
 import pytest
 import uvloop
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.status import Ran, Status
 from tests.integration.node_watch import NodeWatch, leaderships_of, wait_until_settled

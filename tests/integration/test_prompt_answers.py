@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import free_ports
-from cluster.config import NodeConfig
+from bench.harness.local_cluster import free_ports
+from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from flo import FloClient
 

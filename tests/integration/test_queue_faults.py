@@ -16,8 +16,8 @@ from bench.chaos.loads.queue_verdict import (
     judge_traffic,
     reading,
 )
-from bench.cluster_view import leaders_of
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import leaders_of
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.routing import partition_of, stream_home
 from tests.integration.kit import check_replicas_agree

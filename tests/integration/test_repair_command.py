@@ -5,10 +5,10 @@ import json
 import shutil
 from pathlib import Path
 
-from bench.cluster_view import ask, wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import ask, wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
-from flo.wire.messages import ClusterStatus, ClusterStatusRequest
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.support.processes import child_environment
 

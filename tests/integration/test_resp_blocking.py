@@ -10,8 +10,8 @@ from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 
-from bench.cluster_view import leader_of_database
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import leader_of_database
+from bench.harness.local_cluster import LocalCluster
 from cluster import Limits, Node, NodeConfig
 from flo.wire.resp import decode_reply
 from tests.access.wires import resp

@@ -3,14 +3,14 @@
 import asyncio
 from pathlib import Path
 
-from bench.cluster_view import ask
+from bench.harness.cluster_view import ask
 from flo import CallRetried, ClientEvent, FloClient
 from flo.types import DequeueOptions
-from flo.wire import messages as wire
 from flo.wire.connection import ClientConnection
-from flo.wire.kv_messages import TxnBegin, TxnCommit, TxnCommitted
-from flo.wire.member_messages import SET, MembersChange
-from flo.wire.queue_messages import QueueDequeue, QueueEnqueue
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import TxnBegin, TxnCommit, TxnCommitted
+from flo.wire.messages.member import SET, MembersChange
+from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
 from tests.integration.kit import eventually
 from tests.integration.nodes_here import PARTITIONS, NodesHere, nodes_here
 

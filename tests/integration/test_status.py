@@ -9,7 +9,7 @@ from typing import TypeAlias, cast
 import pytest
 from click.testing import CliRunner
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.testing import HeldPorts
 from flo.cli import main

@@ -6,13 +6,13 @@ import pytest
 from click.testing import CliRunner
 
 from cluster import Node, NodeConfig
+from cluster.assembly.bootstrap import founding_options, open_directory
 from cluster.control.founding import FoundingMismatch
-from cluster.joiner import founding_options, open_directory
 from cluster.testing import HOST, free_ports
 from cluster.upkeep.damage import RepairAdvice
 from flo import FloClient
 from flo.cli import main
-from flo.cli.config import Given, load
+from flo.cli.config.load import Given, load
 from flo.cli.node import NODE_TABLES, build_config
 
 MEMBERS = ",".join(f"{n}={HOST}:{n}" for n in range(1, 5))

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from bench.local_cluster import free_ports
-from cluster.config import NodeConfig
+from bench.harness.local_cluster import free_ports
+from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.storage.files import SyncFailed
 from cluster.storage.lmdb_store import LmdbStore

@@ -1,7 +1,7 @@
 """Nodes are killed under load: nothing acknowledged is lost, nothing is done twice."""
 
-from bench.cluster_view import leaders_of
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import leaders_of
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient, FloError
 from tests.integration.kit import Traffic, check_account, check_replicas_agree
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient, FloError
 from tests.integration.kit import eventually
 from tests.integration.small_disks import may_mount

@@ -9,7 +9,7 @@ from collections import Counter
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
 from tests.integration.kit import eventually
 from tests.support.old_release import ROOT

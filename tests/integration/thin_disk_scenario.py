@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from cluster.control.topology import CONTROL
 from cluster.state.store import Table
 from cluster.storage.files import SyncFailed
 from cluster.storage.lmdb_store import LmdbStore
 from flo import FloClient
-from flo._system import allow_files
+from flo._util.system import allow_files
 from tests.integration.kit import eventually
 
 _KEYS = 40

@@ -12,7 +12,7 @@ import ironflow
 import pytest
 import uvloop
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.embedded import Node
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HOST, HeldPorts

@@ -9,13 +9,14 @@ from types import SimpleNamespace
 import httpx
 from websockets.asyncio.client import connect
 
-from cluster.engine.porter import GatePorter
+from cluster.engine.host.auth import GatePorter
+from cluster.engine.ironflow import server
+from cluster.engine.ironflow.calls import Reply, Rest, Rpc, ServerStream, Watch, not_found
+from cluster.engine.ironflow.http import app, probes
 from cluster.gate.gate import Gate
 from cluster.gate.grants import ApiKey, KeyTable
 from flo import exceptions
-from flo._keys import digest_of
-from flo.engine.ironflow import app, probes, server
-from flo.engine.ironflow.calls import Reply, Rest, Rpc, ServerStream, Watch, not_found
+from flo._util.api_keys import digest_of
 
 PATIENCE_S = 60
 SYNC = "/ironflow.v1.IronflowService/TriggerSync"

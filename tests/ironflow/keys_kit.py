@@ -11,16 +11,16 @@ import httpx
 import pytest
 from websockets.sync.client import connect
 
-from cluster.engine.child import ChildEngine
+from cluster.engine.host.child import ChildEngine
+from cluster.engine.ironflow import catalog
+from cluster.engine.ironflow.calls import Duplex, ServerStream
+from cluster.engine.ironflow.http.connect import frame
+from cluster.engine.ironflow.http.routing import CONNECT_PREFIX
+from cluster.engine.ironflow.routes import ROUTES
 from cluster.testing import HOST
-from flo._keys import digest_of, new_key
-from flo.engine.ironflow import catalog
-from flo.engine.ironflow.calls import Duplex, ServerStream
-from flo.engine.ironflow.connect import frame
-from flo.engine.ironflow.routes import ROUTES
-from flo.engine.ironflow.routing import CONNECT_PREFIX
-from flo.wire import access_messages as wire
-from flo.wire.messages import CallContext
+from flo._util.api_keys import digest_of, new_key
+from flo.wire.messages import access as wire
+from flo.wire.messages.core import CallContext
 from tests.access.kit import PATIENCE_S, SECRET
 from tests.ironflow.conftest import running_node
 from tests.support.waiting import until_sync
@@ -114,7 +114,7 @@ def closed(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("keys")
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "process":
-            patch.setattr("cluster.engine.inline.InlineEngine", ChildEngine)
+            patch.setattr("cluster.engine.host.inline.InlineEngine", ChildEngine)
         with running_node(directory, partition_count=2, secret=SECRET, access="required") as node:
             found = Closed(node)
             assert found.status(HEALTH, None) == 401

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 from websockets.sync.client import connect
 
-from flo.wire.engine_messages import SystemRead
-from flo.wire.engine_terms import ANNOUNCE
+from flo.wire.messages.engine import SystemRead
+from flo.wire.messages.engine_terms import ANNOUNCE
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.stores_kit import with_flo
 

@@ -2,11 +2,11 @@
 
 from types import SimpleNamespace
 
+from cluster.engine.ironflow.pubsub import acks
 from flo import FloClient
-from flo.engine.ironflow.pubsub import acks
-from flo.functions import _system as system
-from flo.functions._topics import TOPICS
-from flo.wire.engine_messages import SystemChange
+from flo.functions._store import system_keys as system
+from flo.functions._store.topics import TOPICS
+from flo.wire.messages.engine import SystemChange
 
 
 async def test_more_notes_than_a_commit_holds_are_each_taken_and_removed(endpoint, env):

@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner
 from ironflow.rpc import v1
 
+from cluster.engine.ironflow.admin import contents, records
 from flo.cli import main
-from flo.engine.ironflow.admin import contents, records
 from flo.sync import FloClient
 from tests.ironflow.conftest import TIMEOUT_S, running_node
 from tests.ironflow.kit import call

@@ -7,12 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from ironflow import PreconditionFailedError
 
+from cluster.engine.ironflow.kv import sweep as kv_sweep
+from cluster.engine.ironflow.kv.store import VALUE_BYTES_MAX
+from cluster.engine.ironflow.shared_state import Sharing
 from flo import FloError, StreamID, StreamTrimOptions
-from flo.engine.ironflow import kv_sweep
-from flo.engine.ironflow.kv_store import VALUE_BYTES_MAX
-from flo.engine.ironflow.sharing import Sharing
-from flo.functions import _system
-from flo.functions._wildcards import Pattern
+from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._store import system_keys as _system
 from tests.ironflow.conftest import BoundClient
 from tests.ironflow.stores_kit import BUCKETS, exported, refused, value_of, with_flo
 from tests.support.waiting import until_sync

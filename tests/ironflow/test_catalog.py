@@ -9,11 +9,11 @@ import ironflow
 import pytest
 from ironflow.rpc import v1
 
-from flo.engine.ironflow import catalog
-from flo.engine.ironflow.calls import Duplex, Rpc, ServerStream
-from flo.engine.ironflow.routes import ROUTES
-from flo.engine.ironflow.routing import Router
-from flo.engine.ironflow.schema import METHODS
+from cluster.engine.ironflow import catalog
+from cluster.engine.ironflow.calls import Duplex, Rpc, ServerStream
+from cluster.engine.ironflow.http.routing import Router
+from cluster.engine.ironflow.routes import ROUTES
+from cluster.engine.ironflow.schema import METHODS
 from scripts.generate_ironflow_table import PAGE, page
 
 CALLS = [call for area in catalog.AREAS for call in area.calls]

@@ -2,7 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from flo.engine.ironflow import configs
+from cluster.engine.ironflow.kv import configs
 from tests.ironflow.conftest import BoundClient
 from tests.ironflow.stores_kit import refused
 

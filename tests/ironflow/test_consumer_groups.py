@@ -13,7 +13,7 @@ from ironflow._gen import pubsub_pb
 from ironflow._gen.pubsub_connect import PubSubServiceClient
 from ironflow.rpc import v1
 
-from flo.engine.ironflow.pubsub import acks, groups, members, streams
+from cluster.engine.ironflow.pubsub import acks, groups, members, streams
 from tests.access.kit import SECRET
 from tests.ironflow.cluster_kit import leader_of, three  # noqa: F401
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node

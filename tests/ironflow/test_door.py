@@ -10,11 +10,12 @@ import pytest
 from ironflow.rpc import v1
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from cluster.engine.ironflow import server
+from cluster.engine.ironflow.calls import ApiError
+from cluster.engine.ironflow.http import app, bodies, connections, probes
+from cluster.engine.ironflow.http.connect import frame
 from flo import exceptions
-from flo.engine.ironflow import app, bodies, connections, probes, server
-from flo.engine.ironflow.calls import ApiError
-from flo.engine.ironflow.connect import frame
-from flo.wire.access_messages import ADMIN, READ, WRITE
+from flo.wire.messages.access import ADMIN, READ, WRITE
 from flo.wire.status import Ran
 from tests.ironflow.door import PATIENCE_S, SHOP, SUBSCRIBE, SYNC, Door, keys, opened
 from tests.support.waiting import until

@@ -10,7 +10,7 @@ from ironflow.agent._memory import _RPCBackend
 from ironflow.rpc import v1
 from ironflow.worker import NonRetryableError, function
 
-from flo.engine.ironflow.entities import reads
+from cluster.engine.ironflow.entities import reads
 from tests.ironflow.entities_kit import appending, streams
 from tests.ironflow.kit import Poller, call, plain, request
 

@@ -8,11 +8,12 @@ import pytest
 import flo.sync
 from flo import App, ConflictError, FloClient, NotFoundError, ValidationError
 from flo.exceptions import UnavailableError, ValueTooLargeError
-from flo.functions import _entity_line, _system
-from flo.functions._entity_rows import Entity
-from flo.functions._events import Trigger
-from flo.functions._log import START, Log, event_of
-from flo.wire.engine_terms import EVENTS, system_key
+from flo.functions._sourcing import entity_contention as _entity_line
+from flo.functions._sourcing.entity_rows import Entity
+from flo.functions._sourcing.log import START, Log, event_of
+from flo.functions._store import system_keys as _system
+from flo.functions._store.events import Trigger
+from flo.wire.messages.engine_terms import EVENTS, system_key
 from tests.ironflow.conftest import running_node
 from tests.ironflow.entities_kit import streams
 

@@ -6,14 +6,14 @@ from bisect import bisect_right
 import pytest
 from ironflow import IronflowError
 
+from cluster.engine.ironflow.entities.event_lists import LOOKED_AT_MAX
 from flo import FloClient
-from flo.engine.ironflow.entities.event_lists import LOOKED_AT_MAX
-from flo.functions import _event_search
-from flo.functions._event_records import encode_event, new_event
-from flo.functions._event_search import backwards, find_event
-from flo.functions._log import START
-from flo.wire.engine_terms import EVENTS
-from flo.wire.stream_messages import StreamAppend, StreamId, StreamItem, StreamRecord
+from flo.functions._sourcing import event_search as _event_search
+from flo.functions._sourcing.event_search import backwards, find_event
+from flo.functions._sourcing.log import START
+from flo.functions._store.event_records import encode_event, new_event
+from flo.wire.messages.engine_terms import EVENTS
+from flo.wire.messages.stream import StreamAppend, StreamId, StreamItem, StreamRecord
 from tests.ironflow.entities_kit import streams
 from tests.ironflow.kit import call
 

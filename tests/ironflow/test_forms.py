@@ -12,9 +12,10 @@ from hypothesis import strategies as st
 from ironflow.rpc import v1
 from protobuf.wkt import Struct, Value
 
-from flo.engine.ironflow import binary_form, json_form
-from flo.engine.ironflow.calls import ApiError
-from flo.engine.ironflow.schema import ENUMS, INTEGERS, ITEMS_MAX, MESSAGES, METHODS, fields_of
+from cluster.engine.ironflow.calls import ApiError
+from cluster.engine.ironflow.http import json_codec as json_form
+from cluster.engine.ironflow.http import protobuf_codec as binary_form
+from cluster.engine.ironflow.schema import ENUMS, INTEGERS, ITEMS_MAX, MESSAGES, METHODS, fields_of
 
 FORMS = [json_form, binary_form]
 EMIT, LIST_RUNS = "TriggerRequest", METHODS["IronflowService/ListRuns"][0]

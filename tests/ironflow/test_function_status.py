@@ -6,7 +6,7 @@ import pytest
 from ironflow.rpc import v1
 
 import flo
-from flo.functions._event_records import decode_event
+from flo.functions._store.event_records import decode_event
 from flo.stream_types import StreamReadOptions
 from tests.integration.kit import eventually
 from tests.ironflow.kit import Poller, call, request

@@ -9,9 +9,9 @@ from ironflow.rpc import v1
 from ironflow.worker import NonRetryableError, RetryAfterError, function
 
 import flo
-from flo.engine.ironflow.definitions import LOSSES_MAX
-from flo.engine.ironflow.endings import pause_ms
-from flo.engine.ironflow.inputs import path_into
+from cluster.engine.ironflow.runs.definitions import LOSSES_MAX
+from cluster.engine.ironflow.runs.inputs import path_into
+from cluster.engine.ironflow.runs.outcomes import pause_ms
 from tests.integration.kit import eventually
 from tests.ironflow.kit import QUICK, Official, Poller, call
 

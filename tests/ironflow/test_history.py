@@ -11,9 +11,9 @@ import pytest
 from ironflow.rpc import v1
 from ironflow.worker import NonRetryableError, function
 
+from cluster.engine.ironflow.history import audit, deletions
+from cluster.engine.ironflow.values import time_text
 from flo import App, FloClient, NotFoundError
-from flo.engine.ironflow.history import audit, deletions
-from flo.engine.ironflow.values import time_text
 from tests.integration.kit import eventually
 from tests.ironflow.kit import QUICK, Poller, call, done, plain, request
 

@@ -14,12 +14,14 @@ from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from websockets.asyncio.client import connect
 
-from cluster.certificates import Certificates
-from cluster.clock import SystemClock
-from flo.engine.ironflow import bodies, connections, http_2, http_2_frames, probes, server
-from flo.engine.ironflow.calls import Duplex, Reply, Rest
-from flo.engine.ironflow.connect import frame
-from flo.wire.access_messages import ADMIN, READ
+from cluster.config.certificates import Certificates
+from cluster.engine.ironflow import server
+from cluster.engine.ironflow.calls import Duplex, Reply, Rest
+from cluster.engine.ironflow.http import bodies, connections, http_2, probes
+from cluster.engine.ironflow.http import frames as http_2_frames
+from cluster.engine.ironflow.http.connect import frame
+from cluster.util.clock import SystemClock
+from flo.wire.messages.access import ADMIN, READ
 from tests.access.certificates import Authority
 from tests.ironflow.door import PATIENCE_S, SUBSCRIBE, SYNC, Door, keys, opened
 from tests.support.waiting import until

@@ -9,9 +9,9 @@ import sys
 import httpx
 import pytest
 
-from bench.local_cluster import LocalCluster
-from cluster.config import ConfigError, NodeConfig
-from cluster.http_config import IRONFLOW_PORT_DISTANCE
+from bench.harness.local_cluster import LocalCluster
+from cluster.config.http import IRONFLOW_PORT_DISTANCE
+from cluster.config.node import ConfigError, NodeConfig
 from cluster.testing import HOST, PORTS, HeldPorts
 from flo.cli.up import ports
 from tests.ironflow.conftest import TIMEOUT_S, running_node
@@ -80,6 +80,6 @@ def test_the_first_call_starts_an_engine_and_calls_wait_for_the_next(tmp_path):
 
 
 def test_an_engine_without_clients_of_the_api_loads_none_of_it():
-    late = ["uvicorn", "google.protobuf", "flo.engine.ironflow"]
+    late = ["uvicorn", "google.protobuf", "cluster.engine.ironflow"]
     program = f"import sys, cluster.engine.main; print([m for m in {late} if m in sys.modules])"
     assert subprocess.check_output([sys.executable, "-c", program], timeout=TIMEOUT_S) == b"[]\n"

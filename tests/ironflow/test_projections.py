@@ -11,13 +11,13 @@ from ironflow.projection._runner import ProjectionRunner
 from ironflow.rpc import v1
 from protobuf.wkt import Duration
 
+from cluster.engine.ironflow.calls import ApiError
+from cluster.engine.ironflow.projections import running
 from flo import FloClient
-from flo.engine.ironflow.calls import ApiError
-from flo.engine.ironflow.projections import running
-from flo.functions import _log
-from flo.functions import _projection_leases as leases
-from flo.functions._event_records import encode_event, new_event
-from flo.wire.stream_messages import StreamAppend, StreamItem
+from flo.functions._sourcing import log as _log
+from flo.functions._sourcing import projection_leases as leases
+from flo.functions._store.event_records import encode_event, new_event
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from tests.integration.kit import eventually
 
 REST = "/api/v1/projections"

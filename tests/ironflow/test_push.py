@@ -15,7 +15,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Mount
 
 from flo import App, FloClient
-from flo.functions._endpoints import endpoint_of
+from flo.functions._store.endpoints import endpoint_of
 from tests.integration.functions.kit import PATIENCE_S, error_of, seen
 from tests.integration.push.kit import KEY, Port, answering
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S
@@ -211,7 +211,7 @@ async def test_bad_answers_are_failed_attempts(shop):
 
 
 async def test_a_call_without_a_timeout_has_that_of_the_dialect(shop, monkeypatch):
-    from flo.engine.push import ironflow
+    from cluster.engine.push import ironflow
 
     monkeypatch.setattr(ironflow, "TIMEOUT_MS", 50)
     async with shop.pushed([echo(retry=ONCE, timeout=None)], answering(lambda _: asyncio.Future())):

@@ -10,10 +10,10 @@ from ironflow import UpcasterRegistry
 from ironflow.rpc import v1
 from ironflow.worker import function
 
+from cluster.engine.ironflow.calls import ApiError
+from cluster.engine.ironflow.schemas import documents, registry, traffic
 from cluster.testing import HOST
 from flo import FloClient
-from flo.engine.ironflow.calls import ApiError
-from flo.engine.ironflow.schemas import documents, registry, traffic
 from tests.ironflow.conftest import ENVIRONMENT_HEADER
 from tests.ironflow.kit import request
 from tests.ironflow.webhooks_kit import refused

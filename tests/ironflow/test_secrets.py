@@ -4,8 +4,8 @@ import json
 import time
 
 import flo.sync
-from flo.functions._secrets import reveal
-from flo.functions._topics import TOPICS
+from flo.functions._store.secrets import reveal
+from flo.functions._store.topics import TOPICS
 
 SECRETS = "/api/v1/secrets"
 

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 from ironflow.rpc import v1
 
-from flo.engine.ironflow.sql import queries, store, stores
-from flo.engine.ironflow.sql.statements import SqlError, clause_of, statements_of
+from cluster.engine.ironflow.sql import queries, store, stores
+from cluster.engine.ironflow.sql.statements import SqlError, clause_of, statements_of
 from flo.functions.event_types import Event
 from tests.ironflow.kit import call, request
 from tests.ironflow.sql_kit import ADD, TABLE, add, ask, create, rows, status

@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing, contextmanager
 
 import httpx
 
-from flo.engine.ironflow.sql import follower
+from cluster.engine.ironflow.sql import follower
 from tests.ironflow.cluster_kit import three
 from tests.ironflow.conftest import TIMEOUT_S, running_node
 from tests.ironflow.sql_kit import ADD, TABLE, add, ask, create, rows, status
@@ -91,16 +91,16 @@ def test_files_go_when_their_projections_do(tmp_path, monkeypatch):
         assert files_in(tmp_path) == []
         create(http)
         with monkeypatch.context() as elsewhere:
-            elsewhere.setattr("flo.engine.ironflow.sql.stores.Stores.forget", _unheard)
+            elsewhere.setattr("cluster.engine.ironflow.sql.stores.Stores.forget", _unheard)
             ask(http, "UnregisterProjection", name="sums")
         until_sync(lambda: files_in(tmp_path) == [])
         create(http)
     shutil.copy(path, path.with_stem("copy"))
     path.with_stem("garbage").write_bytes(b"no database" * 1000)
     with started(tmp_path) as http:
-        monkeypatch.setattr("flo.engine.ironflow.sql.stores._SWEEP_S", 0.02)
+        monkeypatch.setattr("cluster.engine.ironflow.sql.stores._SWEEP_S", 0.02)
         with monkeypatch.context() as elsewhere:
-            elsewhere.setattr("flo.engine.ironflow.sql.stores.Stores.forget", _unheard)
+            elsewhere.setattr("cluster.engine.ironflow.sql.stores.Stores.forget", _unheard)
             ask(http, "UnregisterProjection", name="sums")
         create(http, TABLE.replace("sums", "kept"), ADD.replace("sums", "kept"), name="kept")
         until_sync(lambda: len({each.stem for each in files_in(tmp_path)}) == 1)
@@ -114,7 +114,7 @@ async def _unheard(*_):
 
 _SORT = """
 from cluster.engine import main
-from flo.engine.ironflow.sql.sandbox import CHANGE, Sandbox
+from cluster.engine.ironflow.sql.sandbox import CHANGE, Sandbox
 
 main.SQL_MEMORY_BYTES_MAX = 8 << 20
 main._limit()

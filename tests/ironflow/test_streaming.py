@@ -13,16 +13,18 @@ from ironflow.rpc import v1
 from ironflow.worker import StreamingWorker, function
 
 import flo
-from bench.local_cluster import LocalCluster
-from flo.engine.ironflow import presence, probes, reports
-from flo.engine.ironflow.bodies import Body, Budget
-from flo.engine.ironflow.calls import Duplex
-from flo.engine.ironflow.connect import frame
-from flo.engine.ironflow.exchange import Exchange
-from flo.engine.ironflow.routes import ROUTES
-from flo.engine.ironflow.streaming import seats, session
-from flo.functions._log import Log
-from flo.functions._topics import TOPICS
+from bench.harness.local_cluster import LocalCluster
+from cluster.engine.ironflow.calls import Duplex
+from cluster.engine.ironflow.http import probes
+from cluster.engine.ironflow.http.bodies import Body, Budget
+from cluster.engine.ironflow.http.connect import frame
+from cluster.engine.ironflow.http.exchange import Exchange
+from cluster.engine.ironflow.routes import ROUTES
+from cluster.engine.ironflow.runs import presence, reports
+from cluster.engine.ironflow.streaming import leases as seats
+from cluster.engine.ironflow.streaming import session
+from flo.functions._sourcing.log import Log
+from flo.functions._store.topics import TOPICS
 from tests.integration.kit import PATIENCE_S, eventually
 from tests.ironflow import kit, test_steps
 from tests.ironflow.kit import Official, Poller, call
@@ -305,7 +307,7 @@ async def test_a_wrong_message_or_silence_ends_the_stream(connect, monkeypatch):
             error = await stream.get("error")
             assert (error["code"], says in error["message"]) == ("invalid_argument", True), error
     monkeypatch.setattr(session, "SILENCE_MS_MIN", 1)
-    monkeypatch.setattr("flo.engine.ironflow.feeds.LEASE_MS_MAX", 1)
+    monkeypatch.setattr("cluster.engine.ironflow.runs.feeds.LEASE_MS_MAX", 1)
     async with connect() as stream:
         assert "no heartbeat" in (await stream.get("error"))["message"]
 

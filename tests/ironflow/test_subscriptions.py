@@ -9,12 +9,12 @@ from itertools import islice
 import pytest
 from websockets.sync.client import connect
 
+from cluster.engine.ironflow.pubsub import groups, sockets
 from flo import FloClient, ValidationError, sync
-from flo.engine.ironflow.pubsub import groups, sockets
-from flo.functions import _subscribing
-from flo.functions._gateway import Gateway
-from flo.functions._wildcards import Pattern
-from flo.wire.engine_messages import SystemRead
+from flo.functions._sourcing import subscribing as _subscribing
+from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.engine import SystemRead
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.entities_kit import appending
 from tests.ironflow.kit import Poller, call

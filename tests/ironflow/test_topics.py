@@ -8,10 +8,10 @@ import pytest
 from ironflow import IronflowRPC, IronflowRPCError
 from ironflow.rpc import v1
 
+from cluster.engine.ironflow import topic_counts
 from flo import StreamTrimOptions
-from flo.engine.ironflow import topic_counts
-from flo.functions._log import id_of, sequence_of
-from flo.wire.stream_messages import StreamId
+from flo.functions._sourcing.log import id_of, sequence_of
+from flo.wire.messages.stream import StreamId
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.stores_kit import exported, with_flo
 from tests.ironflow.topics_kit import counts, first, ids, publish, subscribe

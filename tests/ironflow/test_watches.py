@@ -6,8 +6,10 @@ from contextlib import aclosing
 import pytest
 from ironflow import IronflowError
 
+from cluster.engine.ironflow.kv import rows as kv_rows
+from cluster.engine.ironflow.kv import store as kv_store
+from cluster.engine.ironflow.kv import watch as kv_watch
 from flo import FloClient
-from flo.engine.ironflow import kv_rows, kv_store, kv_watch
 from tests.ironflow.conftest import BoundClient
 from tests.ironflow.stores_kit import take
 

@@ -14,11 +14,11 @@ from ironflow.rpc import v1
 from ironflow.serve import Webhook, WebhookEvent, serve
 from ironflow.worker import function
 
+from cluster.engine.ironflow.calls import ApiError
+from cluster.engine.ironflow.webhooks import deliveries, sources
+from cluster.engine.ironflow.webhooks.posts import Post
+from cluster.engine.ironflow.webhooks.signatures import Scheme
 from flo import FloClient
-from flo.engine.ironflow.calls import ApiError
-from flo.engine.ironflow.webhooks import deliveries, sources
-from flo.engine.ironflow.webhooks.posts import Post
-from flo.engine.ironflow.webhooks.signatures import Scheme
 from tests.integration.kit import eventually
 from tests.ironflow import webhooks_kit as kit
 from tests.ironflow.conftest import ENVIRONMENT_HEADER

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
+from cluster.engine.ironflow.webhooks import sources
 from flo import FloClient, UnauthorizedError
-from flo.engine.ironflow.webhooks import sources
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
 from tests.ironflow.stores_kit import exported, with_flo
 from tests.ironflow.webhooks_kit import PLAIN, SECRET, Hook, events_in

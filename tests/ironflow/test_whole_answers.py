@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from flo.engine.ironflow.connections import WholeAnswer
+from cluster.engine.ironflow.http.connections import WholeAnswer
 
 
 @pytest.mark.parametrize(

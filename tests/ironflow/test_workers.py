@@ -11,8 +11,8 @@ from ironflow import UpcasterRegistry
 from ironflow.worker import function
 
 import flo
-from flo.engine.ironflow import feeds, reports
-from flo.engine.ironflow.workers import REPORT_BYTES_MAX
+from cluster.engine.ironflow.runs import feeds, reports
+from cluster.engine.ironflow.runs.workers import REPORT_BYTES_MAX
 from tests.integration.kit import eventually
 from tests.ironflow.kit import Poller, call, done
 

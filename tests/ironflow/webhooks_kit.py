@@ -8,8 +8,8 @@ from contextlib import contextmanager
 import pytest
 from ironflow import IronflowRPCError
 
-from flo.functions._log import START, Log, event_of
-from flo.wire.engine_terms import EVENTS
+from flo.functions._sourcing.log import START, Log, event_of
+from flo.wire.messages.engine_terms import EVENTS
 from tests.ironflow.stores_kit import with_flo
 
 SECRET = "whsec_" + b64encode(b"a key for these tests only").decode()

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.cluster_view import wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from tests.promises.compare import broken
 from tests.promises.write import LISTS, listed
 from tests.support.led_cluster import led_cluster

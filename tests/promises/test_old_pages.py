@@ -9,7 +9,7 @@ from typing import cast
 import httpx
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from tests.docs.conftest import emptied
 from tests.docs.console import run_command
 from tests.docs.docstrings import all_examples, prints, sampled_examples

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 import flo
-from bench.cluster_view import wait_until_led
+from bench.harness.cluster_view import wait_until_led
 from tests.support.old_release import ROOT, MixedCluster, OldRelease
 
 

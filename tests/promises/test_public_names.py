@@ -7,7 +7,7 @@ from typing import cast
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from tests.promises.compare import Listing, broken
 from tests.promises.write import LISTS, listed
 from tests.support.old_release import ROOT

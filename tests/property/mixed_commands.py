@@ -6,8 +6,8 @@ from cluster.primitives.table import REQUESTS
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT
-from flo.wire.outcomes import Outcome
-from flo.wire.redis_messages import ATOMIC, SCRIPTED, TAGGED
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.redis import ATOMIC, SCRIPTED, TAGGED
 from flo.wire.registry import OP_OF_REQUEST
 from tests.property.run_requests import Requests
 from tests.unit.state import helpers as keys

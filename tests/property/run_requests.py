@@ -5,16 +5,16 @@ from random import Random
 from bench.chaos.loads.run_audit import keys_of
 from cluster.primitives.runs.record import read_run
 from cluster.state.store import Table
-from flo.wire import run_messages as wire
 from flo.wire import run_terms as terms
-from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
-from flo.wire.engine_terms import ANNOUNCE
 from flo.wire.limits import I64_MAX, TTL_MS_MAX, U32_MAX, U64_MAX
-from flo.wire.messages import KvDelete, KvExpire, KvIncr, KvPut
-from flo.wire.queue_messages import QueueEnqueue
-from flo.wire.run_rules import Rules
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
+from flo.wire.messages.engine_terms import ANNOUNCE
+from flo.wire.messages.queue import QueueEnqueue
+from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.run_terms import Next, RunState, StepKind
-from flo.wire.stream_messages import StreamAppend, StreamItem
 
 _NAMES = (b"f", b"f", b"f\x00", b"\xff" * terms.NAME_BYTES_MAX)
 _LABELS = (b"a=1", b"\xfe" * terms.NAME_BYTES_MAX)

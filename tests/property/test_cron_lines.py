@@ -8,12 +8,12 @@ from random import Random
 import pytest
 from cronsim import CronSim, CronSimError
 
+from cluster.engine.ironflow.runs import definitions
+from cluster.engine.workflows import definition
 from flo import ValidationError
-from flo._cron_lines import plain_rules
-from flo.cli.workflow import _read
-from flo.engine.ironflow import definitions
-from flo.engine.workflows import definition
-from flo.functions._schedules import schedule_of
+from flo._validation.cron_lines import plain_rules
+from flo.cli.runs.workflow import _read
+from flo.functions._store.schedules import schedule_of
 from flo.jobs import FlowliSchedulingError
 from flo.jobs._cron import _parse, flowli_rule
 

@@ -21,11 +21,11 @@ from cluster.primitives.stream.reads import stream_info
 from cluster.primitives.table import is_command
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.primitives.transfer import export
-from flo._export_documents import place_of, to_document, to_row
-from flo._export_fields import Malformed
-from flo.cli.export_lines import parse_line, to_line
-from flo.wire.export import pack_place, pack_rows, unpack_place, unpack_rows
-from flo.wire.export_messages import IMPORT_FINISH, SECTIONS, WRITTEN, Kind
+from flo._export.documents import place_of, to_document, to_row
+from flo._export.fields import Malformed
+from flo.cli.transfer.export_lines import parse_line, to_line
+from flo.wire.admin.export import pack_place, pack_rows, unpack_place, unpack_rows
+from flo.wire.messages.export import IMPORT_FINISH, SECTIONS, WRITTEN, Kind
 from tests.property.logs import Steps, logs
 from tests.unit.state.export_kit import (
     EVERY_LONG_ROW,
@@ -40,7 +40,7 @@ from tests.unit.state.helpers import NAMESPACE, START_MS, Bench
 from tests.unit.state.stream_kit import group_delete
 
 if TYPE_CHECKING:
-    from flo.wire.export_messages import Row
+    from flo.wire.messages.export import Row
 
 OF_KEYS = (PUT, DELETE, INCR, EXPIRE, JSON_SET, JSON_DELETE, TXN_COMMIT)
 

@@ -14,7 +14,7 @@ from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import find_slot, scan_members
 from cluster.primitives.group.rows import NO_SLOT
 from cluster.primitives.stream.rows import FIRST_ID
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Settings, StreamBench
 

@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.levels import NEWEST
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Delivered, Settings, StreamBench
 

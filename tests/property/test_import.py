@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.primitives.table import is_command
-from flo.wire.export_messages import IMPORT_DELIVERIES_MAX, IMPORT_NUMBER_MAX, Kind, Row
+from flo.wire.messages.export import IMPORT_DELIVERIES_MAX, IMPORT_NUMBER_MAX, Kind, Row
 from tests.unit.state import stream_kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of
 from tests.unit.state.helpers import START_MS, Bench

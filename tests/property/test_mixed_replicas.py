@@ -11,7 +11,7 @@ from cluster.primitives.table import COMMANDS, READS, is_command, new_machine
 from cluster.primitives.view import View
 from cluster.state.errors import StoreFull
 from cluster.state.packing import pack, unpack
-from flo.wire.redis_messages import REDIS_READ, TAGGED
+from flo.wire.messages.redis import REDIS_READ, TAGGED
 from tests.property.mixed_commands import MixedCommands
 from tests.property.run_requests import runs_of
 from tests.support.memory_store import MemoryStore

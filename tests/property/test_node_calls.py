@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from cluster.state.commands import SESSION_UNKNOWN
-from flo.wire.messages import CallContext
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Ran, Reason, Refusal
 from tests.support.cases import examples
 from tests.unit.node.kit import TIMEOUT_MS, Asked, Calls

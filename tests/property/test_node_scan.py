@@ -3,9 +3,9 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from flo.wire.limits import V1_CURSOR_BYTES_MAX, V2_CURSOR_BYTES_MAX
-from flo.wire.messages import KvMget, KvPut, KvScan, Page, PageEntry, Values
+from flo.wire.messages.core import KvMget, KvPut, KvScan, Page, PageEntry, Values
 from tests.support.cases import examples
 from tests.unit.node.small_cluster import SmallCluster
 

@@ -17,8 +17,8 @@ from cluster.state.commands import BELOW_FLOOR, EMPTY, OPEN_SESSION, SESSION_UNK
 from cluster.state.errors import StoreFull
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome, Retries
-from flo.wire.queue_messages import DELIVERY_CONSUME
+from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 from tests.support.cases import examples
 from tests.support.memory_store import MemoryStore

@@ -12,10 +12,10 @@ from cluster.primitives.transfer.export_runs import export_runs
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from cluster.primitives.view import View
 from cluster.storage.lmdb_store import LmdbStore
+from flo.wire.admin.export import unpack_rows
 from flo.wire.errors import ProtocolError
-from flo.wire.export import unpack_rows
-from flo.wire.export_messages import IMPORT_FINISH, REFUSED, Kind
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT
+from flo.wire.messages.export import IMPORT_FINISH, REFUSED, Kind
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import RunState

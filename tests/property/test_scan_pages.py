@@ -3,7 +3,7 @@
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from cluster.routing.scans import merge
+from cluster.services.scans import merge
 
 KEYS = st.binary(min_size=1, max_size=2)
 

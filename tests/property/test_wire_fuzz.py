@@ -24,7 +24,7 @@ from flo.wire import (
     TxnCommit,
 )
 from flo.wire.frames import CRC_AT, CRC_END, HEADER_BYTES, checksum
-from flo.wire.queue_messages import (
+from flo.wire.messages.queue import (
     QueueDequeue,
     QueueEnqueue,
     QueueEnqueueBatch,

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from flo.wire import ProtocolError
-from flo.wire.redis_messages import COMMANDS_MAX, RedisWrite
+from flo.wire.messages.redis import COMMANDS_MAX, RedisWrite
 from flo.wire.resp import DEPTH_MAX, ReplyError, decode_reply
 from flo.wire.rules import checked
 

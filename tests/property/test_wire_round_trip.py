@@ -54,12 +54,9 @@ from flo.wire import (
     ValueEntry,
     Values,
 )
-from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
-from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
-from flo.wire.worker_messages import (
-    WorkerHeartbeat,
-    WorkerRegister,
-)
+from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.worker import WorkerHeartbeat, WorkerRegister
 from tests.property import (
     wire_access,
     wire_backup,

@@ -26,14 +26,14 @@ from flo.wire import (
     StreamItem,
     StreamRead,
 )
-from flo.wire.engine_messages import Match, SystemChange
-from flo.wire.export_messages import ExportRead, ImportRows
-from flo.wire.group_messages import SettledRecord
-from flo.wire.kv_watch_messages import KvPlace, KvWatch
+from flo.wire.codec.payload import DEFAULT_NAMESPACE
 from flo.wire.limits import TTL_MS_MAX, check_namespace
-from flo.wire.outcomes import Outcome, Retries
-from flo.wire.payload import DEFAULT_NAMESPACE
-from flo.wire.queue_messages import (
+from flo.wire.messages.engine import Match, SystemChange
+from flo.wire.messages.export import ExportRead, ImportRows
+from flo.wire.messages.group import SettledRecord
+from flo.wire.messages.kv_watch import KvPlace, KvWatch
+from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.queue import (
     QueueDequeue,
     QueueEnqueue,
     QueueEnqueueBatch,
@@ -41,10 +41,10 @@ from flo.wire.queue_messages import (
     QueueSettle,
     SettledMessage,
 )
+from flo.wire.messages.run import Expected, Lease, Post, Served, Settings
+from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.worker import WorkerProcess
 from flo.wire.rules import checked
-from flo.wire.run_messages import Expected, Lease, Post, Served, Settings
-from flo.wire.run_rules import Rules
-from flo.wire.worker_messages import WorkerProcess
 from tests.property import (
     wire_backup,
     wire_core,

@@ -9,11 +9,18 @@ from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
 from flo.wire import OP_OF_REQUEST, ProtocolError
-from flo.wire.labels import offered_labels, wanted_labels
 from flo.wire.limits import cut_text
-from flo.wire.run_ids import derived_id, format_id, new_id, parse_id, slot_of_id, time_of_id
-from flo.wire.run_messages import FunctionInfo, RunDetails
-from flo.wire.run_rules import Rules
+from flo.wire.messages.labels import offered_labels, wanted_labels
+from flo.wire.messages.run import FunctionInfo, RunDetails
+from flo.wire.messages.run_ids import (
+    derived_id,
+    format_id,
+    new_id,
+    parse_id,
+    slot_of_id,
+    time_of_id,
+)
+from flo.wire.messages.run_rules import Rules
 from flo.wire.shapes import pack, unpack
 from tests.property import wire_runs
 from tests.property.round_trips import answered, sent

@@ -2,7 +2,7 @@
 
 from hypothesis import strategies as st
 
-from flo.wire import access_messages as access
+from flo.wire.messages import access
 
 _NAME = st.binary(min_size=1, max_size=access.KEY_NAME_BYTES_MAX)
 _TEXT = st.binary(max_size=64)

@@ -2,7 +2,7 @@
 
 from hypothesis import strategies as st
 
-from flo.wire import backup_messages as backup
+from flo.wire.messages import backup
 
 _U16 = st.integers(0, 2**16 - 1)
 _U63 = st.integers(0, 2**63 - 1)

@@ -1,4 +1,4 @@
-"""Strategies for the requests of `flo.wire.messages`."""
+"""Strategies for the requests of `flo.wire.messages.core`."""
 
 from hypothesis import strategies as st
 
@@ -25,9 +25,9 @@ from flo.wire import (
     TxnCommit,
     TxnRollback,
 )
-from flo.wire.export_messages import ExportRead, ImportRows, Place
-from flo.wire.node_messages import NodeListRequest
-from flo.wire.worker_messages import (
+from flo.wire.messages.export import ExportRead, ImportRows, Place
+from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerHeartbeat,
     WorkerProcess,

@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING
 
 from hypothesis import strategies as st
 
-from flo.wire.kv_messages import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
-from flo.wire.kv_watch_messages import (
+from flo.wire.limits import NAMESPACES_MAX, WAIT_MS_MAX
+from flo.wire.messages.core import Done
+from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
+from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
@@ -17,8 +19,6 @@ from flo.wire.kv_watch_messages import (
     KvTtlLeft,
     KvWatch,
 )
-from flo.wire.limits import NAMESPACES_MAX, WAIT_MS_MAX
-from flo.wire.messages import Done
 
 if TYPE_CHECKING:
     from flo.wire import Body, Result

@@ -2,7 +2,7 @@
 
 from hypothesis import strategies as st
 
-from flo.wire import member_messages as members
+from flo.wire.messages import member as members
 
 _ZONE = st.tuples(st.integers(1, members.NODE_ID_MAX), st.binary(max_size=64))
 _OWN = {

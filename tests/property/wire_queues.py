@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flo.wire import Body, Deleted, Done, Result
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import (
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
     Purged,

@@ -5,17 +5,14 @@ from typing import TypeVar
 from hypothesis import strategies as st
 
 from flo.wire import Body, KvDelete, KvExpire, KvIncr, KvPut, Result
-from flo.wire import action_messages as action
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as run
-from flo.wire import workflow_messages as workflow
 from flo.wire.limits import TTL_MS_MAX
-from flo.wire.queue_messages import QueueEnqueue
-from flo.wire.redis_messages import RedisAwait, RedisRead, RedisTake, RedisWrite
-from flo.wire.run_rules import CancelOn, Rules
-from flo.wire.secret_messages import SecretOpen, SecretSeal
-from flo.wire.stream_messages import StreamAppend, StreamItem
-from flo.wire.worker_messages import (
+from flo.wire.messages import action, engine, run, workflow
+from flo.wire.messages.queue import QueueEnqueue
+from flo.wire.messages.redis import RedisAwait, RedisRead, RedisTake, RedisWrite
+from flo.wire.messages.run_rules import CancelOn, Rules
+from flo.wire.messages.secret import SecretOpen, SecretSeal
+from flo.wire.messages.stream import StreamAppend, StreamItem
+from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
     WorkerEntry,

@@ -47,7 +47,7 @@ from flo.wire import (
     StreamTrim,
     Trimmed,
 )
-from flo.wire.group_messages import (
+from flo.wire.messages.group import (
     GroupDlqList,
     GroupDlqPurge,
     GroupDlqRequeue,
@@ -58,8 +58,8 @@ from flo.wire.group_messages import (
     GroupSummary,
     SettledRecord,
 )
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import Purged
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import Purged
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
 

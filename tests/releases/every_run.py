@@ -2,9 +2,9 @@
 
 from flo import FloClient
 from flo.wire import KvIncr
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import slot_of
-from flo.wire.run_ids import derived_id, slot_of_id
 from flo.wire.run_terms import Define, Next, Order, StepKind, StepStatus
 
 SPACE = "runs"

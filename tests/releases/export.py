@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 
 from flo import FloClient
-from flo.cli.export_lines import to_line
+from flo.cli.transfer.export_lines import to_line
 from tests.releases.kept import KEPT, HeldClock, Kept, running
 
 

@@ -10,8 +10,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from hashlib import blake2b
 from pathlib import Path
 
-from cluster.config import NodeConfig
-from cluster.data import NodeData
+from cluster.assembly.data import NodeData
+from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.partition.replica import Replica
 from cluster.state.store import Table

@@ -8,9 +8,9 @@ import tempfile
 from pathlib import Path
 
 from flo import FloClient, PutOptions, StreamGroupCreateOptions
-from flo.functions._gateway import Gateway
-from flo.wire.run_ids import new_id
-from flo.wire.run_messages import FunctionDefine, RunStart
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.run import FunctionDefine, RunStart
+from flo.wire.messages.run_ids import new_id
 from tests.backup.client_kit import cluster_of, following
 from tests.releases.export import export_of
 from tests.releases.kept import HERE

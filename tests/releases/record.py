@@ -14,10 +14,10 @@ import time
 from pathlib import Path
 
 import flo
-from bench.cluster_view import ask, leaders_of, wait_until_settled
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import ask, leaders_of, wait_until_settled
+from bench.harness.local_cluster import LocalCluster
 from flo import EnqueueOptions, FloClient, FloError
-from flo.wire.messages import ClusterStatusRequest
+from flo.wire.messages.core import ClusterStatusRequest
 from tests.releases.seen import seen
 
 PARTITIONS = 4

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from cluster.levels import NEWEST
 from flo import FloClient
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually

@@ -7,12 +7,12 @@ from ast import literal_eval
 from cluster.control.keyring import Keyring
 from cluster.peers.secret import checked_key
 from flo import FloClient
-from flo._access import KeyConnector
-from flo._connection import TcpConnector
-from flo._endpoints import Endpoint
-from flo._keys import root_key_of_file
-from flo.wire.messages import CallContext
-from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
+from flo._rpc.auth import KeyConnector
+from flo._rpc.connection import TcpConnector
+from flo._rpc.endpoints import Endpoint
+from flo._util.api_keys import root_key_of_file
+from flo.wire.messages.core import CallContext
+from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
 from tests.integration.kit import eventually
 from tests.releases.upgraded import Upgraded
 from tests.support.key_files import COMMENT, KEY, OTHER, saved_forms

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster.engine.ironflow.runs import definitions, functions
 from cluster.levels import HISTORY
 from flo import FloError
-from flo.engine.ironflow import definitions, functions
 from tests.integration.kit import eventually
 from tests.releases.kept import HERE, HeldClock, Kept, running
 

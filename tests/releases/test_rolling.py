@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from bench.cluster_view import ask
+from bench.harness.cluster_view import ask
 from cluster.levels import MEMBERS, NEWEST, PULSES
 from flo import FloClient
-from flo.wire.messages import ClusterStatusRequest
+from flo.wire.messages.core import ClusterStatusRequest
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
 from tests.releases.kept import HERE, Kept
 from tests.releases.upgraded import Upgraded

@@ -5,7 +5,7 @@ A failure means that the layout of a row, or the effect of a command, has change
 
 import shutil
 
-from cluster.data import NodeData
+from cluster.assembly.data import NodeData
 from tests.releases.kept import Kept, tables_of
 
 

@@ -6,8 +6,8 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from bench.cluster_view import wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from tests.resp.connection import Connection, words
 from tests.support.waiting import until_sync
 

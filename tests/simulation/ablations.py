@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
 import pytest
 
-from cluster import data
+from cluster.assembly import data
 from cluster.partition.partition import Partition
 from cluster.raft import messages
 from cluster.raft.core import Core

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, TypeVar
 
 from bench.chaos.histories.deliveries import NEVER_ANSWERED
 from bench.chaos.histories.operations import Outcome
-from flo.wire import group_messages, messages, queue_messages, stream_messages
+from flo.wire.messages import core as messages
+from flo.wire.messages import group as group_messages
+from flo.wire.messages import queue as queue_messages
+from flo.wire.messages import stream as stream_messages
 from flo.wire.routing import partition_of
 from tests.simulation.caller import NAMESPACE, Call, Client
 
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
 
     from bench.chaos.histories.deliveries import Added
     from cluster.primitives.operation import Answer
-    from flo.wire.messages import Body
+    from flo.wire.messages.core import Body
     from tests.simulation.caller import Session
     from tests.simulation.world import World
 

@@ -6,13 +6,13 @@ from itertools import count
 from cluster.control.topology import CONTROL
 from cluster.gate.ask import Ask, Asker
 from cluster.storage.records import Entry
-from flo._keys import digest_of
-from flo.wire import backup_messages as wire
-from flo.wire.access_messages import READ, KeyCreate
+from flo._util.api_keys import digest_of
 from flo.wire.crc import crc32
-from flo.wire.messages import CallContext, KvGet, KvIncr, KvPut, Value
+from flo.wire.messages import backup as wire
+from flo.wire.messages.access import READ, KeyCreate
+from flo.wire.messages.core import CallContext, KvGet, KvIncr, KvPut, Value
+from flo.wire.messages.run import Commit
 from flo.wire.routing import partition_of, slot_of
-from flo.wire.run_messages import Commit
 from flo.wire.status import Ran, Reason, Refusal
 from tests.simulation.backup_judge import Restored, Write
 from tests.simulation.caller import NAMESPACE

@@ -8,14 +8,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from cluster.gate.ask import Ask, Asker
-from flo.wire import messages as wire
-from flo.wire.engine_messages import EngineTake, SystemRead
-from flo.wire.group_messages import GroupRead
-from flo.wire.queue_messages import QueueDequeue
-from flo.wire.redis_messages import RedisTake
-from flo.wire.run_messages import RunAwait, RunTake
+from flo.wire.messages import core as wire
+from flo.wire.messages.engine import EngineTake, SystemRead
+from flo.wire.messages.group import GroupRead
+from flo.wire.messages.queue import QueueDequeue
+from flo.wire.messages.redis import RedisTake
+from flo.wire.messages.run import RunAwait, RunTake
+from flo.wire.messages.stream import StreamRead
 from flo.wire.status import Ran, Reason, Refusal
-from flo.wire.stream_messages import StreamRead
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer
     from cluster.raft.types import NodeId
-    from flo.wire.messages import Body, CallContext
+    from flo.wire.messages.core import Body, CallContext
     from tests.simulation.world import World
 
 NAMESPACE = b"sim"

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, cast
 
 from bench.chaos.histories.operations import NEVER, Answer, Kind, Operation, Outcome, counter_bytes
-from flo.wire import messages as wire
+from flo.wire.messages import core as wire
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
 from tests.simulation.caller import NAMESPACE, Call, Client, Session
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer as WireAnswer
     from cluster.raft.types import NodeId
-    from flo.wire.messages import Body
+    from flo.wire.messages.core import Body
     from tests.simulation.world import World
 
 _REGISTER = (Kind.PUT, Kind.CAS, Kind.PUT_IF_ABSENT, Kind.DELETE, Kind.GET, Kind.GET)

@@ -6,13 +6,13 @@ from typing import NamedTuple
 
 import pytest
 
+from cluster.engine import followers_events, schedules
 from cluster.primitives.runs import lanes, listens, steps
-from flo.engine import followers_events, schedules
-from flo.functions import _system
-from flo.functions._events import CURSOR, TRIGGERS
-from flo.functions._schedules import Memo
-from flo.wire.engine_terms import Listen
-from flo.wire.run_ids import new_id
+from flo.functions._store import system_keys as _system
+from flo.functions._store.events import CURSOR, TRIGGERS
+from flo.functions._store.schedules import Memo
+from flo.wire.messages.engine_terms import Listen
+from flo.wire.messages.run_ids import new_id
 from tests.simulation.ablations import SwitchOff
 from tests.simulation.plan import STEPS
 

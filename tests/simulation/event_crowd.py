@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from bench.chaos.loads.run_audit import audit, keys_of
+from cluster.engine import followers_events
+from cluster.engine.workflows import deploy
 from cluster.primitives.runs import reads, rows
 from cluster.primitives.runs.record import read_run
 from cluster.state.store import Table
-from flo.engine import followers_events
-from flo.engine.workflows import deploy
-from flo.functions import _schedules
-from flo.functions._event_records import decode_event
-from flo.functions._following import id_after, position_of
-from flo.wire import run_messages as wire
-from flo.wire.engine_terms import EVENTS
+from flo.functions._store import schedules as _schedules
+from flo.functions._store.event_records import decode_event
+from flo.functions._store.followers import id_after, position_of
 from flo.wire.limits import READ_LIMIT_MAX
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import EVENTS
+from flo.wire.messages.stream import StreamRead
 from flo.wire.run_terms import RunState
-from flo.wire.stream_messages import StreamRead
 from tests.simulation import event_ledger as names
 from tests.simulation import event_programs as mains
 from tests.simulation.caller import NAMESPACE

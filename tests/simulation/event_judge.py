@@ -4,10 +4,10 @@ import json
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from flo.functions._event_records import Event, decode_event
-from flo.wire.engine_terms import WORKFLOW
-from flo.wire.run_ids import format_id
-from flo.wire.run_messages import Note, RunSummary, Step
+from flo.functions._store.event_records import Event, decode_event
+from flo.wire.messages.engine_terms import WORKFLOW
+from flo.wire.messages.run import Note, RunSummary, Step
+from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState, StepStatus
 from tests.simulation import event_ledger as names
 from tests.simulation.event_ledger import NEVER, SLOT_MS, EventLedger, Span

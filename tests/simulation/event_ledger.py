@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo import App
 
 if TYPE_CHECKING:
-    from flo.functions._event_records import Event
-    from flo.functions._schedules import Memo
+    from flo.functions._store.event_records import Event
+    from flo.functions._store.schedules import Memo
     from flo.functions.run_types import Emitted
-    from flo.wire.run_messages import Step
+    from flo.wire.messages.run import Step
 
 NEVER = 1 << 62
 OPEN, WORK, PAID, STOP = "order.open", "order.work", "paid", "stop"

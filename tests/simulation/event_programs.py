@@ -5,33 +5,33 @@ from contextlib import suppress
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
-from flo.engine import followers, schedules
-from flo.engine.work import Work
-from flo.engine.workflows import deploy
-from flo.engine.workflows.definition import parse
-from flo.engine.workflows.interpreter import Interpreter
+from cluster.engine import followers, schedules
+from cluster.engine.work import Work
+from cluster.engine.workflows import deploy
+from cluster.engine.workflows.definition import parse
+from cluster.engine.workflows.interpreter import Interpreter
 from flo.exceptions import ConflictError, ServerError
-from flo.functions import _announcing
-from flo.functions._event_records import Event, listen_of
-from flo.functions._following import Followed, stream_slot
-from flo.functions._gateway import Gateway
-from flo.functions._journal import Ending, Journal
-from flo.functions._schedules import Memo, Schedule, set_schedule
-from flo.functions._triggers import StreamTrigger, set_stream_trigger
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import EngineTake, SystemRead
-from flo.wire.engine_terms import ENGINE, SCHEDULE, WORKFLOW, encode_listen
+from flo.functions._runtime import registration as _announcing
+from flo.functions._runtime.journal import Ending, Journal
+from flo.functions._store.event_records import Event, listen_of
+from flo.functions._store.followers import Followed, stream_slot
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.schedules import Memo, Schedule, set_schedule
+from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import EngineTake, SystemRead
+from flo.wire.messages.engine_terms import ENGINE, SCHEDULE, WORKFLOW, encode_listen
+from flo.wire.messages.run_ids import format_id, new_id, slot_of_id
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_ids import format_id, new_id, slot_of_id
 from flo.wire.run_terms import Next, StepKind, StepStatus
-from flo.wire.stream_messages import StreamAppend, StreamItem
 from tests.simulation import event_ledger as names
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.event_ledger import Emit, EventLedger, Serving, Span, Wait
 from tests.simulation.programs import LostError, Program
 
 if TYPE_CHECKING:
-    from flo.functions._host import Host
+    from flo.functions._runtime.host import Host
 
 _EVENTS = (*[names.OPEN, names.WORK] * 2, *[names.PAID] * 3, names.STOP)
 _PARSED = parse(names.DEFINITION)

@@ -17,7 +17,6 @@ _SHOWN = 30
 _SIMULATED = (
     "cluster",
     "flo/wire",
-    "flo/engine",
     "flo/functions",
     "tests/simulation",
     "bench/chaos/histories",

@@ -10,10 +10,10 @@ from cluster.gate import refusals
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
 from cluster.peers.packing import pack_message
-from cluster.routing.access import ACCESS
-from flo._keys import digest_of
-from flo.wire import access_messages as wire
-from flo.wire.messages import KvPut
+from cluster.services.access import ACCESS
+from flo._util.api_keys import digest_of
+from flo.wire.messages import access as wire
+from flo.wire.messages.core import KvPut
 from flo.wire.status import Reason, Refusal
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.node import WITH_RUNS

@@ -10,10 +10,10 @@ import pytest
 from cluster.control import steering
 from cluster.control.hosting import Hosting
 from cluster.control.upgrade import Upgrade
+from cluster.membership.reconciler import Steward
 from cluster.raft import steps
 from cluster.raft.membership import Membership
 from cluster.raft.standing import Standing
-from cluster.routing.steward import Steward
 from tests.simulation.node import SimData
 
 

@@ -5,7 +5,7 @@ from functools import partial
 
 from cluster.control import changes
 from cluster.control.document import DRAINING, LEAVING, Document, NodeRecord
-from cluster.routing.registry import Change
+from cluster.membership.registry import Change
 from tests.simulation.faults import FAULTS, Fault, lose_disk, victim
 from tests.simulation.member_world import MemberWorld
 from tests.simulation.node import peer_address_of

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 from cluster.control.document import Document, founding_document
 from cluster.errors import NodeRemovedError
 from cluster.levels import MEMBERS
+from cluster.membership.registry import Change, Changed
 from cluster.raft import messages
 from cluster.raft.configuration import FOUNDING, ReplicaId
 from cluster.raft.types import NodeId
-from cluster.routing.registry import Change, Changed
 from cluster.storage.sealed_files import DataDirectoryError
 from flo.wire.status import Reason, Refusal
 from tests.simulation.network import Link, unpacked

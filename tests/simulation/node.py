@@ -6,13 +6,13 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster.addresses import Address, Member
-from cluster.assembly import Assembly
-from cluster.config import Limits, NodeConfig
+from cluster.assembly.core import Assembly
+from cluster.config.node import Limits, NodeConfig
+from cluster.control.devices import Devices
 from cluster.control.topology import CONTROL, Topology
-from cluster.devices import Devices
 from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, MEMBERS
+from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig
@@ -20,12 +20,12 @@ from cluster.partition.turn import Turns
 from cluster.primitives.table import new_machine
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig, NodeId
-from cluster.routing.peer_handler import NodePeerHandler
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.compaction import INSTALLING, restore_point
+from cluster.util.addresses import Address, Member
 from tests.simulation.devices import Disk, NodeClock, SimDirectory, SimStorage, StepExecutor
 from tests.simulation.network import NodeNetwork, unpacked_all
 from tests.simulation.releases import PRESENT, Release
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from cluster.control.document import Document
     from cluster.gate.ask import Ask
     from cluster.primitives.operation import DoneCallback
-    from cluster.routing.relay import Blocked
+    from cluster.services.relay import Blocked
     from cluster.state.store import Store
     from cluster.storage.files import Storage
     from cluster.storage.group_log import GroupLog
@@ -117,7 +117,7 @@ def peer_address_of(node_id: NodeId) -> Address:
 
 
 class SimData:
-    """The data of a simulated node; see `cluster.data.NodeData`."""
+    """The data of a simulated node; see `cluster.assembly.data.NodeData`."""
 
     can_rebuild = False
 

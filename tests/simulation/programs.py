@@ -9,12 +9,12 @@ from __future__ import annotations
 from types import coroutine
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
 
-from flo import _call
-from flo._failures import refusal_error
-from flo.functions._gateway import BLOCK_MS, Gateway
-from flo.wire.engine_messages import EngineTake
-from flo.wire.messages import OpenSession
-from flo.wire.run_messages import RunTake
+from flo._rpc import call as _call
+from flo._rpc.errors import refusal_error
+from flo.functions._store.gateway import BLOCK_MS, Gateway
+from flo.wire.messages.core import OpenSession
+from flo.wire.messages.engine import EngineTake
+from flo.wire.messages.run import RunTake
 from flo.wire.status import Reason, Refusal
 from tests.simulation.caller import NAMESPACE, Call, Client, Session
 
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer
     from cluster.raft.types import NodeId
-    from flo._caller import Caller
-    from flo.wire.messages import Body
+    from flo._rpc.caller import Caller
+    from flo.wire.messages.core import Body
     from tests.simulation.world import World
 
 Main: TypeAlias = "Callable[[Program], Coroutine[Any, Any, None]]"

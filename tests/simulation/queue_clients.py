@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome
 from tests.simulation.accounts import Account, AccountCall, AccountClient
 from tests.simulation.caller import NAMESPACE
 

@@ -16,9 +16,9 @@ from bench.chaos.histories.deliveries import (
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import Outcome
 from cluster.primitives.queue.dedup import DEDUP_MS
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome as Report
-from flo.wire.outcomes import Settled
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome as Report
+from flo.wire.messages.outcomes import Settled
 from tests.simulation.queue_clients import EXTEND_MS
 
 if TYPE_CHECKING:

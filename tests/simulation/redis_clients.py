@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from io import BytesIO
 from typing import TYPE_CHECKING
 
-from flo.wire import redis_messages as wire
+from flo.wire.messages import redis as wire
 from flo.wire.routing import partition_of
 from flo.wire.shapes import pack
 from flo.wire.status import Reason, Refusal
@@ -19,7 +19,7 @@ from tests.resp.connection import Reply, read_reply, words
 from tests.simulation.accounts import Account, AccountCall, AccountClient
 
 if TYPE_CHECKING:
-    from flo.wire.messages import CallContext
+    from flo.wire.messages.core import CallContext
     from tests.simulation.world import World
 
 TTL_MS = 300

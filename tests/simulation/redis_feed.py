@@ -11,7 +11,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING
 
 from bench.chaos.histories.operations import Outcome
-from flo.wire import redis_messages as wire
+from flo.wire.messages import redis as wire
 from tests.simulation.redis_clients import RedisCall, RedisClient, text_of
 
 if TYPE_CHECKING:

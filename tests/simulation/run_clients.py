@@ -6,11 +6,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from flo.wire import run_messages as wire
-from flo.wire.kv_messages import TxnBegin, TxnBegun
 from flo.wire.limits import WAIT_MS_MAX
-from flo.wire.messages import KvPut
-from flo.wire.run_ids import slot_of_id
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import KvPut
+from flo.wire.messages.kv import TxnBegin, TxnBegun
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import Define, Next, RunState, StepKind, StepStatus, Suspects
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.run_ledger import BRIEF, FUNCTIONS, JOB, LABEL, MESSAGES, LedgerClient

@@ -11,12 +11,12 @@ from bench.chaos.histories.operations import counter_value
 from bench.chaos.loads.run_audit import audit
 from cluster.gate.ask import Ask, Asker
 from cluster.state.store import Table
-from flo.wire import run_messages as wire
-from flo.wire.messages import CallContext, KvGet, Value
-from flo.wire.run_ids import slot_of_id
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import CallContext, KvGet, Value
+from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.stream import Records, StreamRead
 from flo.wire.run_terms import ITEMS_MAX, Order, RunState, StepStatus
 from flo.wire.status import Reason, Refusal
-from flo.wire.stream_messages import Records, StreamRead
 from tests.simulation import run_clients as clients
 from tests.simulation.caller import NAMESPACE, Session
 from tests.simulation.run_facts import Found
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer
     from cluster.state.store import ReadTransaction
-    from flo.wire.messages import Body
+    from flo.wire.messages.core import Body
     from tests.simulation.caller import Actor
     from tests.simulation.world import World
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from bench.chaos.histories.explain import Violation
-from flo.wire import run_messages as wire
-from flo.wire.messages import KvIncr
-from flo.wire.stream_messages import StreamAppend
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import KvIncr
+from flo.wire.messages.stream import StreamAppend
 from tests.simulation.run_ledger import NEVER, RunCall
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from collections import Counter
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from flo.wire import run_messages as wire
-from flo.wire.run_ids import slot_of_id
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import Next, Order, RunState, StepKind, StepStatus
 from tests.simulation.run_facts import Posted, judge_posts, require, stories_of
 from tests.simulation.run_leases import LogTimes, judge_leases

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.table import RULES
 from cluster.state.commands import decode_entry
 from cluster.storage.records import COMMANDS_KIND
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import Next, Order, RunState
 from flo.wire.status import Reason
 from tests.simulation.run_facts import require

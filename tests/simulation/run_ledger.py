@@ -6,10 +6,8 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from flo.wire.messages import KvIncr, OpenSession
-from flo.wire.routing import partition_of
-from flo.wire.run_ids import derived_id, new_id, slot_of_id
-from flo.wire.run_messages import (
+from flo.wire.messages.core import KvIncr, OpenSession
+from flo.wire.messages.run import (
     FunctionDefine,
     RunAwait,
     RunOrder,
@@ -18,9 +16,11 @@ from flo.wire.run_messages import (
     RunTake,
     Settings,
 )
+from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
+from flo.wire.messages.stream import StreamAppend, StreamItem
+from flo.wire.routing import partition_of
 from flo.wire.run_terms import Order
 from flo.wire.status import Reason, Refusal
-from flo.wire.stream_messages import StreamAppend, StreamItem
 from tests.simulation.caller import NAMESPACE, Call, Client
 
 if TYPE_CHECKING:
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from random import Random
 
     from cluster.primitives.operation import Answer
-    from flo.wire.messages import Body
-    from flo.wire.run_messages import Post
+    from flo.wire.messages.core import Body
+    from flo.wire.messages.run import Post
     from tests.simulation.caller import Session
     from tests.simulation.world import World
 

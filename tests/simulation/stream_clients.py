@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flo.wire import group_messages as groups
-from flo.wire import stream_messages as wire
+from flo.wire.messages import group as groups
+from flo.wire.messages import stream as wire
 from tests.simulation.accounts import Account, AccountCall, AccountClient
 from tests.simulation.caller import NAMESPACE
 

@@ -16,8 +16,8 @@ from bench.chaos.histories.deliveries import (
 )
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import Outcome
-from flo.wire import group_messages as groups
-from flo.wire import stream_messages as wire
+from flo.wire.messages import group as groups
+from flo.wire.messages import stream as wire
 from tests.simulation.stream_clients import LEASE_MS
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ import pytest
 from bench.chaos.histories.explain import Violation
 from cluster.control.topology import CONTROL
 from cluster.gate.ask import Ask, Asker
-from flo._keys import digest_of
-from flo.wire.access_messages import READ, KeyCreate, KeysChanged
-from flo.wire.backup_messages import CutMade, CutMake
-from flo.wire.messages import CallContext
+from flo._util.api_keys import digest_of
+from flo.wire.messages.access import READ, KeyCreate, KeysChanged
+from flo.wire.messages.backup import CutMade, CutMake
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Reason
 from tests.simulation import backup_ablations as ablations
 from tests.simulation.backup_aims import AIMS, late_order, lost_entry, there_and_back

@@ -8,10 +8,10 @@ import pytest
 from cluster.control.topology import CONTROL
 from cluster.gate.ask import Ask, Asker
 from cluster.gate.callers import Origin
-from cluster.routing.access import Access
-from flo._keys import digest_of
-from flo.wire.access_messages import WRITE, KeyCreate, KeyRemove, KeysChanged
-from flo.wire.messages import CallContext, KvPut
+from cluster.services.access import Access
+from flo._util.api_keys import digest_of
+from flo.wire.messages.access import WRITE, KeyCreate, KeyRemove, KeysChanged
+from flo.wire.messages.core import CallContext, KvPut
 from tests.simulation.key_run import KeyRun
 from tests.simulation.node import SimData
 from tests.simulation.plan import SIZES, plan_of

@@ -9,16 +9,16 @@ from itertools import count
 from bench.chaos.loads.run_audit import audit
 from cluster.primitives.runs.announcing import status_of
 from cluster.primitives.stream.rows import next_id
-from flo.functions._event_records import decode_event
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
-from flo.wire.engine_terms import ANNOUNCE, TOPICS
-from flo.wire.run_edits import encode_edit
-from flo.wire.run_ids import format_id, new_id
-from flo.wire.run_rules import Rules
+from flo.functions._store.event_records import decode_event
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
+from flo.wire.messages.engine_terms import ANNOUNCE, TOPICS
+from flo.wire.messages.run_edits import encode_edit
+from flo.wire.messages.run_ids import format_id, new_id
+from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.stream import Records, StreamId, StreamRead
 from flo.wire.run_terms import Next, Order
 from flo.wire.status import Reason
-from flo.wire.stream_messages import Records, StreamId, StreamRead
 from tests.simulation.caller import Call, Client
 from tests.simulation.plan import plan_of
 from tests.simulation.run_crowd import RunCrowd

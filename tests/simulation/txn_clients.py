@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from bench.chaos.histories.operations import Answer, Kind, Operation, Outcome
 from cluster.primitives.transaction.outcomes import OUTCOME_MS
-from flo.wire import messages as wire
-from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
 from tests.simulation.caller import NAMESPACE, Call, Client
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer as WireAnswer
     from cluster.raft.types import NodeId
-    from flo.wire.messages import Body
+    from flo.wire.messages.core import Body
     from tests.simulation.caller import Session
     from tests.simulation.clients import History
     from tests.simulation.world import World

@@ -5,7 +5,7 @@ Compiled code calls the methods of its own classes directly, so no test can repl
 
 import pytest
 
-from cluster.describe import build
+from cluster.assembly.status import build
 
 IS_COMPILED = build() == "compiled"
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from tests.support.prerequisites import require
 from tests.support.processes import child_environment
 

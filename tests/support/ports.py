@@ -5,9 +5,9 @@ from contextlib import ExitStack
 from random import SystemRandom
 from socket import SO_REUSEADDR, SOL_SOCKET, socket
 
-from cluster.config import PEER_PORT_DISTANCE
+from cluster.config.node import PEER_PORT_DISTANCE
 from cluster.testing import PORTS
-from flo._system import SHARES_BOUND_PORTS
+from flo._util.system import SHARES_BOUND_PORTS
 
 
 def free_base_port(nodes: int = 3) -> int:

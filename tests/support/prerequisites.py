@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from bench.apart import NotInstalledError
+from bench.harness.isolated_env import NotInstalledError
 
 
 def require(is_present, what):
@@ -28,7 +28,7 @@ def require_program(*names):
 
 @contextmanager
 def require_packages():
-    """Around the installers of `bench.apart`."""
+    """Around the installers of `bench.harness.isolated_env`."""
     try:
         yield
     except NotInstalledError as error:

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-from cluster.addresses import Address, parse_members
-from cluster.config import NodeConfig
-from cluster.data import NodeData
+from cluster.assembly.data import NodeData
+from cluster.config.node import NodeConfig
 from cluster.storage.records import COMMANDS_KIND
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.storage.wal_config import WalConfig
+from cluster.util.addresses import Address, parse_members
 from tests.unit.state.helpers import START_MS, commands_entry, put
 
 BOOT, NEXT_BOOT = "boot-1", "boot-2"

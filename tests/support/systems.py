@@ -21,7 +21,7 @@ def remove(module, names):
 
 def load_as(platform):
     real, sys.platform = sys.platform, platform
-    import flo._system
+    import flo._util.system
     sys.platform = real
 
 remove(os, "fdatasync posix_fallocate posix_fadvise sched_getaffinity pidfd_open pipe2 O_DIRECT")

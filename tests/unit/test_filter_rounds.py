@@ -1,7 +1,7 @@
 """A follower evaluates filters without an await, so one round takes only a limited number."""
 
-from flo.engine.followers_events import _FILTERS_MAX, EventFollower, _Record
-from flo.functions._event_records import Event, Start
+from cluster.engine.followers_events import _FILTERS_MAX, EventFollower, _Record
+from flo.functions._store.event_records import Event, Start
 
 
 def test_a_round_ends_when_it_has_its_filters():

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.addresses import AddressError, Member, parse_address, parse_members
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
 from cluster.control.founding import FoundingMismatch, FoundingParameters, found_cluster
 from cluster.control.placement import PlacementError
 from cluster.storage.sealed_files import DataDirectoryError
+from cluster.util.addresses import AddressError, Member, parse_address, parse_members
 from tests.support.systems import linux_only
 
 THREE = parse_members("1=a:1@east,2=b:1@west,10=c:1")

@@ -5,7 +5,6 @@ import json
 import pytest
 
 from cluster import levels
-from cluster.addresses import parse_members
 from cluster.control.data_directory import DataDirectory, read_founding
 from cluster.control.founding import FoundingParameters
 from cluster.control.topology import CONTROL
@@ -18,7 +17,8 @@ from cluster.raft.types import LogFullError, Position
 from cluster.state.errors import UnknownCommand
 from cluster.storage.records import LEVEL_KIND
 from cluster.storage.sealed_files import FIRST_FORMAT, LEVEL_FORMAT, DataDirectoryError
-from flo.wire.messages import KvPut, Stored
+from cluster.util.addresses import parse_members
+from flo.wire.messages.core import KvPut, Stored
 from flo.wire.status import Reason
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.kit import FakeGroup, FakePartition, ManualClock

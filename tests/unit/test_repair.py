@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from cluster.addresses import parse_members
 from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
 from cluster.control.directory_files import NewDirectory, Owner, is_founded, write_founding
@@ -19,6 +18,7 @@ from cluster.gate.grants import KeyTable
 from cluster.levels import ACCESS, MEMBERS
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError, write_sealed
+from cluster.util.addresses import parse_members
 
 THREE = FoundingParameters(parse_members("1=a:1,2=b:1,3=c:1"), partition_count=4)
 

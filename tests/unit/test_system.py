@@ -1,4 +1,4 @@
-"""The branches of `flo._system` that Linux does not take by itself."""
+"""The branches of `flo._util.system` that Linux does not take by itself."""
 
 import ctypes
 import errno
@@ -11,7 +11,7 @@ import click
 import pytest
 
 from cluster.control.directory_files import check_empty
-from flo import _system
+from flo._util import system as _system
 from flo.cli import main
 
 

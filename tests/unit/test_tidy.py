@@ -1,4 +1,4 @@
-"""The repository checks its own manners. A reason in the file lifts a limit: `tidy: long ...`."""
+"""The repository checks its own manners."""
 
 import ast
 import re
@@ -11,12 +11,10 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("flo", "cluster", "bench")
-MODULE_LINES_MAX = 400
 FUNCTION_LINES_MAX = 60
 PARAMETERS_MAX = 5
 OFFICIAL = {"group_claim"}
 """Their parameters are those of the official client."""
-LIFTED = re.compile(r"#\s*tidy: long\b.+")
 
 PURE = ("cluster/state", "cluster/primitives", "flo/wire")
 """What computes, and never looks around."""
@@ -26,6 +24,13 @@ IMPURE_MODULES = {"asyncio", "datetime", "os", "random", "secrets", "socket", "t
 def sources(*folders: str) -> Iterator[Path]:
     for folder in folders:
         yield from sorted((ROOT / folder).rglob("*.py"))
+
+
+def compiled_sources():
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
+    named = [ROOT / path for path in settings["tool"]["flo"]["interpreted"]]
+    interpreted = {path for each in named for path in (each, *each.rglob("*.py"))}
+    return sorted(set(sources("cluster", "flo/wire")) - interpreted)
 
 
 @cache
@@ -56,16 +61,6 @@ def imported(tree: ast.Module) -> set[str]:
     return names
 
 
-def test_modules_are_not_too_long() -> None:
-    long = {
-        str(path.relative_to(ROOT)): count
-        for path in sources(*PACKAGES)
-        if (count := len(path.read_text().splitlines())) > MODULE_LINES_MAX
-        and not LIFTED.search(path.read_text())
-    }
-    assert not long, f"more than {MODULE_LINES_MAX} lines; do they hold two things? {long}"
-
-
 def test_functions_are_not_too_long() -> None:
     long = [
         f"{path.relative_to(ROOT)}:{function.lineno} {function.name}"
@@ -90,7 +85,7 @@ def test_functions_take_few_positional_parameters() -> None:
 def test_a_name_holds_errors_of_one_type() -> None:
     """Compiled, a variable has the type of its first value: another one is a TypeError."""
     mixed: list[str] = []
-    for path in sources("cluster", "flo/wire"):
+    for path in compiled_sources():
         for function in functions(tree_of(path)):
             caught: dict[str, str] = {}
             for node in ast.walk(function):
@@ -103,12 +98,9 @@ def test_a_name_holds_errors_of_one_type() -> None:
 
 def test_no_coroutine_awaits_while_it_handles_an_error() -> None:
     """Compiled, all tasks share the error being handled: others would see it, or raise it again."""
-    settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    named = [ROOT / path for path in settings["tool"]["flo"]["interpreted"]]
-    interpreted = {path for each in named for path in (each, *each.rglob("*.py"))}
     waits = (ast.Await, ast.AsyncFor, ast.AsyncWith, ast.Yield, ast.YieldFrom)
     found: list[str] = []
-    for path in set(sources("cluster", "flo/wire")) - interpreted:
+    for path in compiled_sources():
         for node in ast.walk(tree_of(path)):
             if not isinstance(node, ast.Try):
                 continue

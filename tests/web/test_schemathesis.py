@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from bench.cluster_view import wait_until_led
-from bench.local_cluster import LocalCluster
+from bench.harness.cluster_view import wait_until_led
+from bench.harness.local_cluster import LocalCluster
 from tests.support.processes import child_environment
 
 LEFT_OUT = (

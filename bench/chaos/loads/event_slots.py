@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from typing import NoReturn
 
-from flo.functions._gateway import Gateway
-from flo.functions._schedules import run_of_slot
-from flo.wire.run_ids import parse_id
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.schedules import run_of_slot
+from flo.wire.messages.run_ids import parse_id
 
 
 class Slots(Gateway):

@@ -25,7 +25,7 @@ from cluster.primitives.runs.record import (
     read_run,
 )
 from cluster.state.store import ReadTransaction, Table
-from flo.wire.run_edits import EDITED, bytes_of_edited
+from flo.wire.messages.run_edits import EDITED, bytes_of_edited
 from flo.wire.run_terms import HISTORY_MAX, TIMELINE_MAX
 
 

@@ -11,8 +11,8 @@ from rich.text import Text
 
 from bench.chaos.report import words
 from bench.chaos.result import Check, Result, Status
-from flo._display import escaped
-from flo.cli.output import is_terminal
+from flo._util.display import escaped
+from flo.cli.common.output import is_terminal
 
 _COLOURS = {Status.GOOD: "green", Status.FAILED: "red", Status.INCONCLUSIVE: "yellow"}
 _DETAIL_MAX = 6000

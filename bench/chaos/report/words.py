@@ -4,7 +4,7 @@ import html
 from collections import Counter
 
 from bench.chaos.result import Check, Result, Round, Status
-from flo._display import escaped
+from flo._util.display import escaped
 
 NONE = "\N{EN DASH}"
 _NOT_IN_XML = {0xFFFE: "\\ufffe", 0xFFFF: "\\uffff"}

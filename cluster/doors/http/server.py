@@ -13,11 +13,11 @@ from cluster.doors.http.heads import problem
 from cluster.doors.http.visitor import AsVisitor
 from cluster.doors.local_channel import LocalConnector
 from cluster.gate.refusals import STOPPING
-from flo._endpoints import Endpoint
+from flo._rpc.endpoints import Endpoint
 from flo.client import FloClient
 
 if TYPE_CHECKING:
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
     from cluster.doors.connection import Connection
     from cluster.doors.gateway import Gateway
     from cluster.doors.http.reader import Request

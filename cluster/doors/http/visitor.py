@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from cluster.doors.http.heads import problem
 from cluster.gate import refusals
 from cluster.gate.grants import NOBODY
-from flo.wire.group_messages import GroupSettle
-from flo.wire.messages import OpenSession
-from flo.wire.queue_messages import QueueSettle
+from flo.wire.messages.core import OpenSession
+from flo.wire.messages.group import GroupSettle
+from flo.wire.messages.queue import QueueSettle
 
 if TYPE_CHECKING:
     from cluster.doors.runner import RequestRunner
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cluster.gate.ask import Ask
     from cluster.gate.callers import Caller
     from cluster.primitives.operation import DoneCallback
-    from cluster.routing.relay import Blocked
+    from cluster.services.relay import Blocked
     from flo.wire.status import Refusal
 
 Denial: TypeAlias = tuple[int, str, str]

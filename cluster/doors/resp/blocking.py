@@ -14,7 +14,7 @@ from cluster.primitives.redis.replies import null_array
 from cluster.primitives.redis.waits import blocking_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
-from flo.wire.redis_messages import RedisAwait, RedisReplies, RedisTake
+from flo.wire.messages.redis import RedisAwait, RedisReplies, RedisTake
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.status import Refusal
 from flo.wire.tuples import build

@@ -8,8 +8,8 @@ from cluster.doors.resp.errors import refused, will_pass
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
-    from cluster.clock import Clock
     from cluster.primitives.redis.command import Words
+    from cluster.util.clock import Clock
 
 _STANDS_S: Final = 1.0
 _ONE_PIECE_BYTES: Final = 4096

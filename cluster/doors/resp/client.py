@@ -10,19 +10,19 @@ from cluster.doors.resp.subscriptions import Subscriptions
 from cluster.primitives.redis.replies import CommandError, shown
 from cluster.primitives.redis.running import homes
 from cluster.routing.broadcast import Broadcast
-from flo.wire.redis_messages import DATABASES, RESP3, TAGGED
+from flo.wire.messages.redis import DATABASES, RESP3, TAGGED
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from cluster.clock import Clock
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
     from cluster.doors.door import Link
     from cluster.doors.runner import RequestRunner
     from cluster.gate.counts import Tally
     from cluster.primitives.redis.command import Command, Words
+    from cluster.util.clock import Clock
 
 SPREAD: Final = -1
 

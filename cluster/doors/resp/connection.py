@@ -25,8 +25,8 @@ from cluster.primitives.redis.replies import (
     verbatim,
     wrong_arity,
 )
-from flo.wire.access_messages import ADMIN
 from flo.wire.limits import NAMESPACE_BYTES_MAX
+from flo.wire.messages.access import ADMIN
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client

@@ -10,7 +10,7 @@ from cluster.primitives.redis.replies import CommandError
 if TYPE_CHECKING:
     from random import Random
 
-    from cluster.clock import Clock
+    from cluster.util.clock import Clock
 
 KEPT_S: Final = 600.0
 KEPT_MAX: Final = 10_000

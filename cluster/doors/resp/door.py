@@ -22,8 +22,8 @@ from cluster.gate.counts import NOT_TIMED, RESP
 from cluster.gate.refusals import UNREAD_FULL, malformed
 from cluster.primitives.redis.replies import CommandError, error
 from cluster.state.packing import pack
-from flo.wire.access_messages import WRITE
-from flo.wire.redis_messages import SCRIPTED, RedisRead, RedisReplies, RedisTake, RedisWrite
+from flo.wire.messages.access import WRITE
+from flo.wire.messages.redis import SCRIPTED, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:

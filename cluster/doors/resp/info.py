@@ -20,10 +20,10 @@ from cluster.primitives.redis.replies import (
     mapping,
     verbatim,
 )
-from flo._system import resident_bytes
+from flo._util.system import resident_bytes
 from flo._version import __version__
-from flo.wire.access_messages import READ
-from flo.wire.messages import CallContext
+from flo.wire.messages.access import READ
+from flo.wire.messages.core import CallContext
 from flo.wire.resp import decode_reply
 from flo.wire.status import Refusal
 

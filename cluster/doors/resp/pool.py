@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.gate.ask import Ask
 from cluster.peers.packing import array_header
-from flo.wire.redis_messages import ATOMIC, RedisRead, RedisReplies, RedisWrite
+from flo.wire.messages.redis import ATOMIC, RedisRead, RedisReplies, RedisWrite
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.doors.runner import RequestRunner
     from cluster.gate.admission import Admission
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.routing.relay import Blocked
+    from cluster.services.relay import Blocked
 
 JOINED_MAX: Final = 128
 JOINED_BYTES_MAX: Final = 2048

@@ -32,7 +32,7 @@ from cluster.primitives.redis.replies import (
     null,
     shown,
 )
-from flo.wire.access_messages import READ
+from flo.wire.messages.access import READ
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from flo.wire.access_messages import ADMIN, READ, WRITE
+from flo.wire.messages.access import ADMIN, READ, WRITE
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client

@@ -8,7 +8,7 @@ from cluster.doors.resp.steps import ASKER, request, values_of
 from cluster.gate.ask import Ask
 from cluster.primitives.redis.replies import OK, array, bulk, integer
 from cluster.state.packing import pack
-from flo.wire.redis_messages import SCRIPTED, RedisWrite
+from flo.wire.messages.redis import SCRIPTED, RedisWrite
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client

@@ -10,7 +10,7 @@ from cluster.gate.refusals import answer_lost
 from cluster.primitives.redis.command import NO_KEYS, Command
 from cluster.primitives.redis.replies import CommandError
 from cluster.state.packing import pack
-from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.status import Ran, Refusal
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import CommandError, bulk
-from flo.wire.access_messages import READ
+from flo.wire.messages.access import READ
 
 if TYPE_CHECKING:
     from cluster.doors.resp.client import Client

@@ -13,7 +13,7 @@ from cluster.doors.resp.steps import ASKER, NodeCommand, RefusedError, request, 
 from cluster.gate.ask import Ask
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
 from cluster.state.packing import pack
-from flo.wire.redis_messages import ATOMIC, COMMANDS_MAX, SCRIPTED, RedisRead, RedisWrite
+from flo.wire.messages.redis import ATOMIC, COMMANDS_MAX, SCRIPTED, RedisRead, RedisWrite
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
-    from cluster.config import NodeConfig
+    from cluster.config.node import NodeConfig
     from cluster.doors.door import Link
     from cluster.primitives.operation import Answer
     from flo.wire.status import Refusal

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.doors.door import Received, Replied
 from cluster.gate.refusals import out_of_range
 from cluster.primitives.stream.rows import next_id
-from flo.wire.answers import encode_answer
-from flo.wire.messages import CancelWait, Done
+from flo.wire.codec.answers import encode_answer
+from flo.wire.messages.core import CancelWait, Done
+from flo.wire.messages.stream import Records, StreamId, StreamInfo, StreamInfoResult, StreamRead
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal, Status
-from flo.wire.stream_messages import Records, StreamId, StreamInfo, StreamInfoResult, StreamRead
 
 if TYPE_CHECKING:
     import asyncio

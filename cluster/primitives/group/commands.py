@@ -44,7 +44,7 @@ from cluster.primitives.stream.rows import (
 )
 from cluster.state.commands import EMPTY, GROUP_LOCKED
 from cluster.state.timers import NEVER_MS
-from flo.wire.group_messages import GroupMode
+from flo.wire.messages.group import GroupMode
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

@@ -33,12 +33,12 @@ from cluster.state.fields import (
     ListOf,
     Number,
 )
-from flo.wire import group_messages as wire
-from flo.wire.group_messages import GroupMode
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, READ_LIMIT_MAX
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import Purged
-from flo.wire.stream_messages import Records, StreamId
+from flo.wire.messages import group as wire
+from flo.wire.messages.group import GroupMode
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import Purged
+from flo.wire.messages.stream import Records, StreamId
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments, Operation, Topics
     from cluster.primitives.view import Result
     from cluster.state.fields import Layout
-    from flo.wire.messages import Result as WireResult
+    from flo.wire.messages.core import Result as WireResult
     from flo.wire.status import Refusal
 
 _IdsBody: TypeAlias = wire.GroupAck | wire.GroupNack | wire.GroupTouch

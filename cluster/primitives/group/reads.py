@@ -27,7 +27,7 @@ from cluster.primitives.stream.rows import (
     stream_name,
     unpack_ids,
 )
-from flo.wire.group_messages import GroupMode
+from flo.wire.messages.group import GroupMode
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Final
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS, discard_timer
-from flo.wire.group_messages import GroupMode
-from flo.wire.outcomes import Retries
+from flo.wire.messages.group import GroupMode
+from flo.wire.messages.outcomes import Retries
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,7 +13,7 @@ from cluster.primitives.group import letters
 from cluster.primitives.group.lease import renew_lease
 from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, LEASED
 from cluster.primitives.group.work import find_group, open_group
-from flo.wire.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, Retries
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

@@ -25,7 +25,7 @@ from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupWork
 from cluster.primitives.stream.pages import Room
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX
 from cluster.primitives.stream.rows import Head, Id, get_head, is_before
-from flo.wire.outcomes import Retries
+from flo.wire.messages.outcomes import Retries
 
 PARKED_MAX = 1_000
 """Parked records at which a key_shared group waits for the consumers that hold the slots, up to

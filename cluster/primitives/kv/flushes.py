@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
-from flo.wire.redis_messages import DATABASES, TAG
+from flo.wire.messages.redis import DATABASES, TAG
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction

@@ -23,8 +23,9 @@ from cluster.state.fields import (
     Each,
     Number,
 )
-from flo.wire import messages as wire
-from flo.wire.kv_messages import (
+from flo.wire.limits import JSON_PATH_BYTES_MAX, NAMESPACES_MAX
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import (
     History,
     HistoryEntry,
     KvHistory,
@@ -32,7 +33,6 @@ from flo.wire.kv_messages import (
     KvJsonGet,
     KvJsonSet,
 )
-from flo.wire.limits import JSON_PATH_BYTES_MAX, NAMESPACES_MAX
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:

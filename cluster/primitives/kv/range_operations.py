@@ -9,14 +9,14 @@ from cluster.primitives.kv import queries, removal, watch
 from cluster.primitives.operation import Operation
 from cluster.state.fields import ANY_BYTES, FLAG, I64, NAME, U64, Bytes, Number
 from cluster.state.recent import MOVED
-from flo.wire.kv_watch_messages import KvTtl, KvTtlLeft
+from flo.wire.messages.kv_watch import KvTtl, KvTtlLeft
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.primitives.operation import Arguments, Topics
     from cluster.primitives.view import Result
-    from flo.wire import messages as wire
+    from flo.wire.messages import core as wire
     from flo.wire.status import Refusal
 
 

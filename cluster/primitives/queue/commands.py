@@ -29,8 +29,8 @@ from cluster.primitives.queue.moves import (
 from cluster.primitives.queue.reads import PAGE_BYTES_MAX, choose, only_fitting, refuse_large
 from cluster.primitives.queue.rows import Queue, queue_key
 from cluster.state.commands import CONSUMED, EMPTY
-from flo.wire.outcomes import Retries
-from flo.wire.queue_messages import DELIVERY_CONSUME
+from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.queue import DELIVERY_CONSUME
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context

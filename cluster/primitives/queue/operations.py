@@ -20,16 +20,16 @@ from cluster.state.fields import (
     ListOf,
     Number,
 )
-from flo.wire import queue_messages as wire
 from flo.wire.limits import (
     QUEUE_BATCH_ITEMS_MAX,
     QUEUE_COUNT_MAX,
     QUEUE_SEQUENCES_MAX,
     TTL_MS_MAX,
 )
-from flo.wire.messages import Deleted, Done
-from flo.wire.outcomes import Outcome, Settled
-from flo.wire.queue_messages import DELIVERY_CONSUME, DELIVERY_LEASE
+from flo.wire.messages import queue as wire
+from flo.wire.messages.core import Deleted, Done
+from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.queue import DELIVERY_CONSUME, DELIVERY_LEASE
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments, Topics
     from cluster.primitives.view import Result
     from cluster.state.fields import Layout
-    from flo.wire.messages import Result as WireResult
+    from flo.wire.messages.core import Result as WireResult
     from flo.wire.status import Refusal
 
 _DLQ_LIMIT_DEFAULT = 100

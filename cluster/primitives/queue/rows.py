@@ -26,7 +26,7 @@ from cluster.primitives.queue.messages import DEAD, READY, Body, Message
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.overlay import delete_known
 from cluster.state.store import Table
-from flo.wire.outcomes import Retries
+from flo.wire.messages.outcomes import Retries
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,9 +1,9 @@
 """Outcomes of deliveries, also of those whose lease has ended.
 
-`flo.wire.outcomes` says what each outcome does. A report with the token of the latest delivery
-counts wherever the message is now, since nobody else has got it. One with an older token only says
-that the work is done, which counts unless somebody is doing it again. Token 0 is no particular
-delivery: such a report counts for a message that is leased.
+`flo.wire.messages.outcomes` says what each outcome does. A report with the token of the latest
+delivery counts wherever the message is now, since nobody else has got it. One with an older token
+only says that the work is done, which counts unless somebody is doing it again. Token 0 is no
+particular delivery: such a report counts for a message that is leased.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from cluster.primitives.queue.moves import (
     take,
 )
 from cluster.primitives.queue.rows import queue_key
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context

@@ -16,7 +16,7 @@ from cluster.primitives.redis.patterns import Pattern
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, TooMuchError
 from cluster.primitives.redis.topics import count_of, note_growth
 from cluster.primitives.view import ClockBehindError
-from flo.wire.redis_messages import ATOMIC, RESP3, TAG, TAGGED
+from flo.wire.messages.redis import ATOMIC, RESP3, TAG, TAGGED
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context

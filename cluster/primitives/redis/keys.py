@@ -22,7 +22,7 @@ from cluster.primitives.redis.replies import (
 )
 from cluster.primitives.redis.streams.info import stream_bytes
 from cluster.primitives.redis.streams.moves import copy_stream, rename_stream
-from flo.wire.redis_messages import DATABASES
+from flo.wire.messages.redis import DATABASES
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words

@@ -19,7 +19,7 @@ from cluster.primitives.transaction.commands import keep_history
 from cluster.state.commands import REPLIES
 from cluster.state.fields import NAME, U64, VALUE, ListOf, Number
 from cluster.state.overlay import Overlay
-from flo.wire.redis_messages import (
+from flo.wire.messages.redis import (
     ATOMIC,
     COMMANDS_MAX,
     FLAGS_MAX,

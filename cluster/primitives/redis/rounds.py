@@ -19,7 +19,7 @@ from cluster.primitives.redis.stopwatch import WRITE_SECONDS_MAX, Stopwatch
 from cluster.state.commands import REPLIES
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
-from flo.wire.redis_messages import TAGGED
+from flo.wire.messages.redis import TAGGED
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.state.commands import Command, Result
     from cluster.state.store import ReadTransaction
-    from flo.wire.redis_messages import Watched
+    from flo.wire.messages.redis import Watched
 
 WriteCommand: TypeAlias = "tuple[int, int, int, int, bytes, int, bytes, Watched, int]"
 """namespace, flags, commands, watched keys, and the size limit of values at the client's node"""

@@ -11,7 +11,7 @@ from cluster.primitives.redis.replies import CommandError, TooMuchError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.state.commands import REPLIES
 from cluster.state.packing import unpack
-from flo.wire.redis_messages import COMMANDS_MAX, DATABASES, TAG
+from flo.wire.messages.redis import COMMANDS_MAX, DATABASES, TAG
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason
 

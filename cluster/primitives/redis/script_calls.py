@@ -19,7 +19,7 @@ from cluster.primitives.redis.replies import (
 from cluster.primitives.redis.running import UNKNOWN, run, run_row
 from cluster.primitives.redis.scripting import Scripting
 from cluster.primitives.redis.table import PUBLIC, look_up
-from flo.wire.redis_messages import COMMANDS_MAX
+from flo.wire.messages.redis import COMMANDS_MAX
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.state.commands import EMPTY, REPLIES
 from cluster.state.machine import read_level
-from flo.wire.redis_messages import RESP3, TAGGED
+from flo.wire.messages.redis import RESP3, TAGGED
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

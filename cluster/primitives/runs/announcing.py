@@ -1,6 +1,6 @@
 """Tells the stream `@topics` what runs do, while their namespace has the system key `ANNOUNCE`.
 
-The records have the form of `flo/functions/_topics.py`, and these names:
+The records have the form of `flo/functions/_store/topics.py`, and these names:
 
     system.run.<id>.<created|updated|completed|failed|cancelled|deleted>
     system.run.<id>.step.<name>.<completed|failed>
@@ -22,8 +22,8 @@ from cluster.primitives.runs import rows
 from cluster.primitives.runs.record import CANCELLED, COMPLETED, DELAYED, HELD, Run
 from cluster.primitives.stream import commands as streams
 from cluster.primitives.stream.layouts import STREAM_APPEND
-from flo.wire.engine_terms import ANNOUNCE, DEPLOY, SCHEDULE, TOPICS
-from flo.wire.run_ids import format_id, new_id
+from flo.wire.messages.engine_terms import ANNOUNCE, DEPLOY, SCHEDULE, TOPICS
+from flo.wire.messages.run_ids import format_id, new_id
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:

@@ -27,7 +27,7 @@ from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
-from flo.wire.engine_terms import NAME_MARK, marked
+from flo.wire.messages.engine_terms import NAME_MARK, marked
 from flo.wire.run_terms import TASK_OVER
 
 if TYPE_CHECKING:

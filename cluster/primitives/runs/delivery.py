@@ -15,14 +15,14 @@ from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
 from cluster.state.fields import Commands, Number
 from cluster.state.store import Table
-from flo.wire import run_ops
-from flo.wire import run_shapes as shapes
-from flo.wire.engine_messages import FunctionRule
-from flo.wire.engine_terms import MARK
+from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine_terms import MARK
+from flo.wire.messages.run import RunOrder
+from flo.wire.messages.run_rules import FIRST_RULES, row_of_rules
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.run_messages import RunOrder
-from flo.wire.run_rules import FIRST_RULES, row_of_rules
 from flo.wire.run_terms import ITEMS_MAX, Order, StepStatus
+from flo.wire.runs import run_ops
+from flo.wire.runs import run_shapes as shapes
 from flo.wire.shapes import Maybe
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
 from cluster.primitives.runs.layouts import ANSWER, START_CHILD
-from flo.wire.engine_terms import WORKFLOW
-from flo.wire.run_ids import is_near_engine
-from flo.wire.run_ops import START
+from flo.wire.messages.engine_terms import WORKFLOW
+from flo.wire.messages.run_ids import is_near_engine
 from flo.wire.run_terms import Next
+from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Topics

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.levels import ENGINE
 from cluster.primitives.objects import object_key
 from cluster.state.packing import pack, unpack
-from flo.wire.engine_terms import MARK
-from flo.wire.run_rules import CancelOn, Rules, Settings, row_of_rules
+from flo.wire.messages.engine_terms import MARK
+from flo.wire.messages.run_rules import CancelOn, Rules, Settings, row_of_rules
 from flo.wire.run_terms import LABEL_SETS_MAX, RunState, Suspects
 
 if TYPE_CHECKING:

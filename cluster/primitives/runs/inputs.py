@@ -8,7 +8,7 @@ from cluster.primitives.kv import json_path
 
 
 def value_at(data: bytes, path: bytes) -> bytes | None:
-    """As `flo.wire.engine_terms.value_at`, of text that may be no JSON."""
+    """As `flo.wire.messages.engine_terms.value_at`, of text that may be no JSON."""
     if not path:
         return b""
     try:

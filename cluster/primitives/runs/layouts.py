@@ -1,5 +1,5 @@
-"""Codes of what only nodes send. Commands of clients have the codes of `flo.wire.run_ops`, and the
-fields of their requests without `slot` and `wait_ms`."""
+"""Codes of what only nodes send. Commands of clients have the codes of `flo.wire.runs.run_ops`,
+and the fields of their requests without `slot` and `wait_ms`."""
 
 from __future__ import annotations
 

@@ -14,7 +14,13 @@ from cluster.primitives.runs.inputs import value_at
 from cluster.primitives.runs.record import Run, find_run
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
-from flo.wire.engine_terms import AFTER_MARK, POSITION_BYTES_MAX, Listen, decode_listen, marked
+from flo.wire.messages.engine_terms import (
+    AFTER_MARK,
+    POSITION_BYTES_MAX,
+    Listen,
+    decode_listen,
+    marked,
+)
 from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX
 
 if TYPE_CHECKING:
@@ -22,7 +28,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.view import Result, View
     from cluster.state.store import ReadTransaction, WriteTransaction
-    from flo.wire.run_rules import Rules
+    from flo.wire.messages.run_rules import Rules
 
 CANCELS: Final = 0xFFFF
 CUTS_MAX = 4000

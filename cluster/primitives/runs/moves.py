@@ -22,7 +22,7 @@ from cluster.primitives.runs.record import READY, RUN_TIMER, Run, write_run
 from cluster.state.checksum import corrupt, seal
 from cluster.state.store import Table
 from cluster.state.timers import SOON, SOON_MS
-from flo.wire.run_edits import EDITED
+from flo.wire.messages.run_edits import EDITED
 from flo.wire.run_terms import (
     HISTORY_BYTES_MAX,
     HISTORY_MAX,

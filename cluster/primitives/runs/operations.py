@@ -28,16 +28,16 @@ from cluster.primitives.runs.moves import CHANGED, ENDED
 from cluster.primitives.runs.steps import CALL, EVENT, OPEN
 from cluster.state.fields import U16, U64, Each
 from cluster.state.packing import pack
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as wire
-from flo.wire import run_ops as ops
-from flo.wire import run_shapes as shapes
-from flo.wire import workflow_ops
 from flo.wire.errors import ProtocolError
+from flo.wire.messages import engine
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_edits import EDITED
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.registry import OPS
-from flo.wire.run_edits import EDITED
-from flo.wire.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, Next
+from flo.wire.runs import run_ops as ops
+from flo.wire.runs import run_shapes as shapes
+from flo.wire.runs import workflow_ops
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments, Topics
     from cluster.primitives.runs.layouts import Fields
     from cluster.primitives.view import Result
-    from flo.wire.messages import Result as WireResult
+    from flo.wire.messages.core import Result as WireResult
     from flo.wire.shapes import Answer, Record
     from flo.wire.status import Refusal
 

@@ -26,7 +26,13 @@ from cluster.primitives.runs.record import (
     Run,
     find_run,
 )
-from flo.wire.run_edits import EDITED, HEAD_BYTES_MAX, Edited, bytes_of_edited, encode_edited
+from flo.wire.messages.run_edits import (
+    EDITED,
+    HEAD_BYTES_MAX,
+    Edited,
+    bytes_of_edited,
+    encode_edited,
+)
 from flo.wire.run_terms import Order, StepKind, StepStatus
 
 if TYPE_CHECKING:

@@ -15,9 +15,9 @@ from cluster.primitives.stream.layouts import STREAM_APPEND
 from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
-from flo.wire.run_ids import slot_of_id
-from flo.wire.run_ops import RULE, START
+from flo.wire.runs.run_ops import RULE, START
 
 if TYPE_CHECKING:
     from cluster.primitives.runs.layouts import Fields

@@ -18,7 +18,7 @@ from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
-from flo.wire.run_rules import row_of_rules
+from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from cluster.state.checksum import seal, unseal
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
-from flo.wire.run_ids import ID_BYTES
+from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.run_terms import RunState
 
 if TYPE_CHECKING:

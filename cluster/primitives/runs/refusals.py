@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from flo.wire import run_terms as terms
-from flo.wire.run_edits import HEAD_BYTES_MAX
-from flo.wire.run_ids import format_id
+from flo.wire.messages.run_edits import HEAD_BYTES_MAX
+from flo.wire.messages.run_ids import format_id
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

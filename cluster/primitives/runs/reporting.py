@@ -24,9 +24,9 @@ from cluster.primitives.runs.record import (
 )
 from cluster.primitives.runs.taking import is_of_task, release
 from flo.wire.crc import crc32
-from flo.wire.outcomes import Retries
-from flo.wire.run_ops import START
+from flo.wire.messages.outcomes import Retries
 from flo.wire.run_terms import Next
+from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context

@@ -12,8 +12,8 @@ from cluster.primitives.runs.reads import describe_function
 from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, place_run, read_run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
-from flo.wire.run_ids import format_id
-from flo.wire.run_rules import Rules, Settings
+from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.run_terms import Define
 
 if TYPE_CHECKING:

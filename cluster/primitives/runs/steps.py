@@ -9,7 +9,7 @@ from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import move
 from cluster.primitives.runs.record import OUTSIDE, READY, WAITING, Run
-from flo.wire.engine_terms import decode_listen
+from flo.wire.messages.engine_terms import decode_listen
 from flo.wire.run_terms import STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _MIDDLE: Final = 1 << 63
 
 
 class Step:
-    """The fields of `flo.wire.run_messages.Step`, and the step's number."""
+    """The fields of `flo.wire.messages.run.Step`, and the step's number."""
 
     def __init__(self, number: int, row: rows.Row) -> None:
         self.number = number

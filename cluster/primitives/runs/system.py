@@ -12,7 +12,7 @@ from cluster.state.checksum import seal
 from cluster.state.commands import EMPTY
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire.engine_terms import ANNOUNCE, name_key
+from flo.wire.messages.engine_terms import ANNOUNCE, name_key
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

@@ -29,7 +29,7 @@ from cluster.primitives.runs.record import (
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
-from flo.wire.engine_terms import ENGINE
+from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.run_terms import Suspects
 from flo.wire.status import Reason
 

@@ -11,10 +11,10 @@ from cluster.primitives.runs.functions import Function, decode_function, functio
 from cluster.primitives.runs.record import Run, find_run, read_run
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.store import Table
-from flo.wire.engine_terms import WORKFLOW
 from flo.wire.limits import U64_MAX
-from flo.wire.run_ids import format_id
-from flo.wire.workflow_runs import shown_id, standing_of, states_of, status_of, workflow_of
+from flo.wire.messages.engine_terms import WORKFLOW
+from flo.wire.messages.run_ids import format_id
+from flo.wire.runs.workflow_runs import shown_id, standing_of, states_of, status_of, workflow_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

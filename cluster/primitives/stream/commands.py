@@ -44,7 +44,7 @@ from cluster.primitives.stream.trim import (
 )
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
-from flo.wire.engine_terms import EVENTS, KEPT_S
+from flo.wire.messages.engine_terms import EVENTS, KEPT_S
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:

@@ -20,11 +20,11 @@ from cluster.state.fields import (
     ListOf,
     Number,
 )
-from flo.wire import stream_messages as wire
-from flo.wire.engine_terms import EVENTS, KEPT_S
-from flo.wire.group_messages import GroupBody
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, STREAM_PARTITIONS_MAX, TTL_MS_MAX
-from flo.wire.messages import Deleted, Done
+from flo.wire.messages import stream as wire
+from flo.wire.messages.core import Deleted, Done
+from flo.wire.messages.engine_terms import EVENTS, KEPT_S
+from flo.wire.messages.group import GroupBody
 from flo.wire.routing import stream_home
 from flo.wire.tuples import build
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments, Effect, Topics
     from cluster.primitives.view import Result
     from cluster.state.fields import Layout
-    from flo.wire.messages import Result as WireResult
+    from flo.wire.messages.core import Result as WireResult
     from flo.wire.status import Refusal
 
 NamedBody: TypeAlias = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, TypeAlias
 
 TXN_COMMIT = 0x111
-"""The commit below level 7; `flo.wire.run_ops.COMMIT` is that of later levels."""
+"""The commit below level 7; `flo.wire.runs.run_ops.COMMIT` is that of later levels."""
 
 OPERATIONS_MAX = 256
 """Operations of one transaction."""

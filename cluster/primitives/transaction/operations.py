@@ -11,15 +11,15 @@ from cluster.primitives.runs.delivery import POSTS, level_of_posts, refuse_posts
 from cluster.primitives.transaction.commands import WRITES, commit, commit_keys
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX, TXN_COMMIT
 from cluster.state.fields import NAME, U64, Commands, ListOf
-from flo.wire.kv_messages import TxnCommitted
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
+from flo.wire.messages.kv import TxnCommitted
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.run_ops import COMMIT
+from flo.wire.runs.run_ops import COMMIT
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments
     from cluster.primitives.view import Result
-    from flo.wire.run_messages import Commit
+    from flo.wire.messages.run import Commit
     from flo.wire.status import Refusal
 
 

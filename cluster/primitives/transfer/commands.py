@@ -24,7 +24,7 @@ from cluster.primitives.transfer.import_streams import import_stream
 from cluster.primitives.transfer.marks import forget_marks
 from cluster.primitives.transfer.members import import_members
 from flo.wire.counters import COUNTER_BYTES
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     ELEMENT_KINDS,
     EXISTS,
     EXPIRED,

@@ -15,7 +15,7 @@ from cluster.primitives.redis.list_rows import RIGHT, ListRows
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
 from cluster.primitives.transfer.members import id_of, scan_members
-from flo.wire.export_messages import EXISTS, EXPIRED, POSITION, REFUSED, THERE, WRITTEN, Kind
+from flo.wire.messages.export import EXISTS, EXPIRED, POSITION, REFUSED, THERE, WRITTEN, Kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
     from cluster.state.store import ReadTransaction
-    from flo.wire.export_messages import Numbered, Place, Row
+    from flo.wire.messages.export import Numbered, Place, Row
 
 ROW_KINDS: Final[dict[int, int]] = {
     ZSET: int(Kind.MEMBER),

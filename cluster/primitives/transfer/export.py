@@ -1,6 +1,6 @@
 """Exports everything in a partition, row by row, in an order that does not depend on partitions.
 
-`flo.wire.export_messages` lists the rows. A page ends after a number of bytes or of scanned rows,
+`flo.wire.messages.export` lists the rows. A page ends after a number of bytes or of scanned rows,
 including purged and expired ones, so each page takes a limited time. No state is kept between pages
 but the place where the last one ended.
 """
@@ -26,7 +26,7 @@ from cluster.primitives.queue.rows import (
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
 from cluster.primitives.transfer.elements import ROW_KINDS, scan_elements
 from cluster.primitives.transfer.export_streams import scan_stream
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     ELEMENT_KINDS,
     KEYS,
     MESSAGE_DEAD,

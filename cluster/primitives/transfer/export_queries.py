@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.transfer.export import Scope, export_rows
-from flo.wire.export import pack_place, pack_rows, unpack_place
-from flo.wire.export_messages import ELEMENT_KINDS, Kind
+from flo.wire.admin.export import pack_place, pack_rows, unpack_place
+from flo.wire.messages.export import ELEMENT_KINDS, Kind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -21,12 +21,12 @@ from cluster.primitives.transfer.export import Scope, scan_names
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.machine import read_level
 from cluster.state.store import Table
-from flo.wire.engine_terms import ENGINE, home_of
-from flo.wire.export import pack_place, pack_rows, unpack_place
-from flo.wire.export_messages import Kind
-from flo.wire.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
+from flo.wire.admin.export import pack_place, pack_rows, unpack_place
+from flo.wire.messages.engine_terms import ENGINE, home_of
+from flo.wire.messages.export import Kind
+from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
+from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.routing import partition_of
-from flo.wire.run_rules import row_of_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -179,7 +179,7 @@ def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:
 
 
 def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
-    """The fields of `flo.wire.export_runs.Head`."""
+    """The fields of `flo.wire.messages.export_runs.Head`."""
     _, labels, asked_version, parent, parent_function = birth
     return (
         *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
@@ -195,7 +195,7 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
 
 
 def _posts_row(txn: ReadTransaction) -> Fields:
-    """See `flo.wire.export_runs.OF_POSTS`."""
+    """See `flo.wire.messages.export_runs.OF_POSTS`."""
     targets = read_targets(txn)
     oldest = min([_next_post(txn, target, 0) for target in targets], default=0)
     newest = max([_last_post(txn, target) for target in targets], default=0)

@@ -24,7 +24,7 @@ from cluster.primitives.stream.rows import (
     scan_records,
 )
 from cluster.state.timers import NEVER_MS
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     ENTRY_DELAYED,
     ENTRY_DUE,
     ENTRY_LEASED,
@@ -33,7 +33,7 @@ from flo.wire.export_messages import (
     Place,
     Row,
 )
-from flo.wire.outcomes import Retries
+from flo.wire.messages.outcomes import Retries
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

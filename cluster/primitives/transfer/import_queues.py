@@ -13,7 +13,7 @@ from cluster.primitives.queue.moves import DEAD_MAX, find, hold, offer
 from cluster.primitives.queue.purge import dlq_purge, purge
 from cluster.primitives.queue.rows import QUEUE_KIND, Queue
 from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     EXISTS,
     EXPIRED,
     LEFT,
@@ -27,7 +27,7 @@ from flo.wire.export_messages import (
     Numbered,
     Row,
 )
-from flo.wire.outcomes import Retries
+from flo.wire.messages.outcomes import Retries
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context

@@ -27,9 +27,9 @@ from cluster.primitives.transfer.rebuild_run import rebuild
 from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
-from flo.wire.export_messages import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, Kind
-from flo.wire.export_runs import BYTES_MAX, RULES_AT, WholeRun, needs_engine, needs_history
-from flo.wire.run_messages import Settings
+from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, Kind
+from flo.wire.messages.export_runs import BYTES_MAX, RULES_AT, WholeRun, needs_engine, needs_history
+from flo.wire.messages.run import Settings
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context

@@ -34,7 +34,7 @@ from cluster.primitives.stream.rows import Row as Record
 from cluster.primitives.stream.trim import set_age_timer
 from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
 from cluster.state.timers import NEVER_MS
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     ENTRY_DELAYED,
     ENTRY_DUE,
     ENTRY_LEASED,
@@ -49,8 +49,8 @@ from flo.wire.export_messages import (
     Numbered,
     Row,
 )
-from flo.wire.group_messages import GroupMode
-from flo.wire.outcomes import Retries
+from flo.wire.messages.group import GroupMode
+from flo.wire.messages.outcomes import Retries
 from flo.wire.routing import routing_part, stream_home
 
 if TYPE_CHECKING:

@@ -1,6 +1,6 @@
 """The import command, as stored in the log.
 
-Its rows are those of `flo.wire.export_messages`. Each is preceded by its *number*: how many rows of
+Its rows are those of `flo.wire.messages.export`. Each is preceded by its *number*: how many rows of
 the same key, queue or stream come before it. With it, a repeated import skips rows that were
 imported already.
 """
@@ -22,7 +22,8 @@ from cluster.state.fields import (
     Number,
     is_row,
 )
-from flo.wire.export_messages import (
+from flo.wire.limits import GROUP_NAME_BYTES_MAX, IMPORT_ROWS_MAX, STREAM_PARTITIONS_MAX, TTL_MS_MAX
+from flo.wire.messages.export import (
     HEADER_BYTES_MAX,
     IMPORT_DELIVERIES_MAX,
     IMPORT_FINISH,
@@ -33,9 +34,8 @@ from flo.wire.export_messages import (
     Row,
     needs_types,
 )
-from flo.wire.group_messages import GroupMode
-from flo.wire.limits import GROUP_NAME_BYTES_MAX, IMPORT_ROWS_MAX, STREAM_PARTITIONS_MAX, TTL_MS_MAX
-from flo.wire.queue_messages import DELIVERY_CONSUME
+from flo.wire.messages.group import GroupMode
+from flo.wire.messages.queue import DELIVERY_CONSUME
 
 IMPORT = 0xF006
 IMPORT_MORE = 0xF007

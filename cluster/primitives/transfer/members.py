@@ -14,14 +14,14 @@ from cluster.primitives.kv.kept import ZSET
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.zset_rows import SCORE_BYTES, Zset, score_of
 from cluster.primitives.transfer.marks import Mark, find_mark, put_mark
-from flo.wire.export_messages import EXISTS, EXPIRED, REFUSED, SCORE, THERE, WRITTEN
+from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, SCORE, THERE, WRITTEN
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
-    from flo.wire.export_messages import Numbered, Row
+    from flo.wire.messages.export import Numbered, Row
 
 
 def scan_members(

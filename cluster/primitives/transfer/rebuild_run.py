@@ -11,12 +11,12 @@ from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
-from flo.wire.run_edits import EDITED, bytes_of_edited
+from flo.wire.messages.run_edits import EDITED, bytes_of_edited
 from flo.wire.run_terms import HISTORY_MAX, NOTES_MAX, TIMELINE_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from flo.wire.export_runs import WholeRun
+    from flo.wire.messages.export_runs import WholeRun
 
 _TASKS_APART: Final = 1_000_000_000
 """New tasks get numbers far from those that workers of the exported cluster may still hold."""

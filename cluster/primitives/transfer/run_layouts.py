@@ -1,4 +1,4 @@
-"""The command that imports functions and runs; `flo.wire.export_runs` has its rows."""
+"""The command that imports functions and runs; `flo.wire.messages.export_runs` has its rows."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from typing import Final
 from cluster.primitives.transfer.layouts import AnyRow
 from cluster.state.fields import U8, U32, U64, Bytes, Each, Layout, ListOf, Number
 from flo.wire import run_terms as terms
-from flo.wire.export_messages import IMPORT_REPLACE, Kind
-from flo.wire.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
-from flo.wire.run_edits import EDITED_BYTES_MAX
-from flo.wire.run_rules import FIRST_RULES
-from flo.wire.run_shapes import (
+from flo.wire.messages.export import IMPORT_REPLACE, Kind
+from flo.wire.messages.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
+from flo.wire.messages.run_edits import EDITED_BYTES_MAX
+from flo.wire.messages.run_rules import FIRST_RULES
+from flo.wire.runs.run_shapes import (
     ANY_NAME,
     ANY_RUN,
     DATA,

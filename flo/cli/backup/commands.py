@@ -11,20 +11,20 @@ from flo._backup.manifests import Cut
 from flo._backup.recorder import Recorder
 from flo._backup.source import Source
 from flo._backup.target import Target
-from flo._display import escaped, moment
-from flo._endpoints import parse_endpoints
-from flo._system import on_stop_signals
-from flo.cli import output
+from flo._rpc.endpoints import parse_endpoints
+from flo._util.display import escaped, moment
+from flo._util.system import on_stop_signals
 from flo.cli.backup.reading import check, list_sets
 from flo.cli.backup.shared import DIRECTORY, Meter, failures, size, warn
-from flo.cli.connecting import with_client
-from flo.cli.groups import Group
-from flo.cli.output import EXIT_OK
-from flo.cli.parameters import duration_option
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_OK
+from flo.cli.common.parameters import duration_option
+from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.client import FloClient
 from flo.exceptions import FloError
-from flo.wire.backup_messages import EVERY_MS_MAX
+from flo.wire.messages.backup import EVERY_MS_MAX
 
 _KEEP_MS_MAX = 100 * 366 * 86_400_000
 _SECOND_MS = 1000

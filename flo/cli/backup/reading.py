@@ -15,10 +15,10 @@ from flo._backup.checking import Checker
 from flo._backup.files import Advance, BackupError, DamagedError
 from flo._backup.manifests import time_of
 from flo._backup.sets import chain_to, choose, finished_sets, is_lost
-from flo._display import moment
-from flo.cli import output
+from flo._util.display import moment
 from flo.cli.backup.shared import DIRECTORY, Meter, at_option, fail, failures, size, warn
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.common import output
+from flo.cli.common.settings import Settings, global_options, pass_settings
 
 ADVICE = "Fetch it again from another copy, or choose an earlier cut with --at"
 _FAULTS_MAX = 20

@@ -9,16 +9,16 @@ import click
 
 from flo._backup.files import Advance
 from flo._backup.manifests import PARTITIONS_MAX
-from flo.cli import output
 from flo.cli.backup.reading import ADVICE
 from flo.cli.backup.restore_report import print_report
 from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures, warn
-from flo.cli.credentials import SECRET_FLAG
-from flo.cli.progress import Progress
-from flo.cli.settings import Settings, global_options, pass_settings
+from flo.cli.common import output
+from flo.cli.common.credentials import SECRET_FLAG
+from flo.cli.common.progress import Progress
+from flo.cli.common.settings import Settings, global_options, pass_settings
 
 if TYPE_CHECKING:
-    from cluster.addresses import Member
+    from cluster.util.addresses import Member
 
 
 @click.command("restore")
@@ -117,7 +117,7 @@ def restore_command(
 
 
 def _members(text: str) -> "tuple[Member, ...]":
-    from cluster.addresses import AddressError, parse_members
+    from cluster.util.addresses import AddressError, parse_members
 
     try:
         return parse_members(text)

@@ -4,9 +4,9 @@ import shlex
 from typing import TYPE_CHECKING
 
 from flo._backup.manifests import CONTROL
-from flo._display import escaped, moment
-from flo.cli import output
-from flo.cli.settings import Format
+from flo._util.display import escaped, moment
+from flo.cli.common import output
+from flo.cli.common.settings import Format
 
 if TYPE_CHECKING:
     from cluster.restore.node_copies import Reach

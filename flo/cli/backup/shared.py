@@ -10,11 +10,11 @@ from typing import NoReturn, TypeVar
 import click
 
 from flo._backup.files import BackupError, DamagedError
-from flo._durations import amount_of
-from flo.cli import output
-from flo.cli.progress import Progress
-from flo.cli.settings import Settings
-from flo.cli.terminal import echo
+from flo._util.durations import amount_of
+from flo.cli.common import output
+from flo.cli.common.progress import Progress
+from flo.cli.common.settings import Settings
+from flo.cli.common.terminal import echo
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _MIB = 1 << 20

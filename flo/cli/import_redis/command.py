@@ -11,20 +11,20 @@ from urllib.parse import urlencode
 
 import click
 
-from flo._display import escaped
-from flo._endpoints import Endpoint, parse_endpoint, parse_endpoints
-from flo._reaching import own_addresses
-from flo.cli import output
-from flo.cli.connecting import run_with_client
-from flo.cli.credentials import TlsFiles
+from flo._rpc.endpoints import Endpoint, parse_endpoint, parse_endpoints
+from flo._util.display import escaped
+from flo._util.happy_eyeballs import own_addresses
+from flo.cli.common import output
+from flo.cli.common.connecting import run_with_client
+from flo.cli.common.credentials import TlsFiles
+from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO, EXIT_OK
+from flo.cli.common.progress import Progress
+from flo.cli.common.settings import Settings
+from flo.cli.common.terminal import echo
 from flo.cli.import_redis.copying import Copier
 from flo.cli.import_redis.ledger import Ledger
 from flo.cli.import_redis.reading import Reader
 from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, Server, parse_url
-from flo.cli.output import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO, EXIT_OK
-from flo.cli.progress import Progress
-from flo.cli.settings import Settings
-from flo.cli.terminal import echo
 from flo.client import FloClient
 from flo.export_types import PROBLEMS_MAX
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from hashlib import blake2b
 from itertools import islice
 
-from flo.cli.config_table import PARTITIONS_MAX
+from flo.cli.config.table import PARTITIONS_MAX
 from flo.cli.import_redis.key_types import STREAM, STRING
 from flo.cli.import_redis.ledger import DIFFERENT, EXISTING, EXPIRED, REFUSED, THERE, WRITTEN, Entry
 from flo.cli.import_redis.reading import KEY_BYTES_MAX, LASTING, MISSING, Key, Reader, Span, now_ms

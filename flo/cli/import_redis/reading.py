@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from flo.cli.common.progress import Progress
 from flo.cli.import_redis.key_types import KEY_TYPES, PIECE_ELEMENTS, STREAM, STRING, KeyType, Piece
 from flo.cli.import_redis.ledger import BATCH_KEYS
 from flo.cli.import_redis.servers import Reply, Server
-from flo.cli.progress import Progress
 
 KEY_BYTES_MAX = 4_085
 MISSING, LASTING = -2, -1

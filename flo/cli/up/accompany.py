@@ -8,9 +8,9 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from flo.cli import overview
-from flo.cli.credentials import key_of_secret_file
-from flo.cli.overview import Views, listed
+from flo.cli.cluster import overview
+from flo.cli.cluster.overview import Views, listed
+from flo.cli.common.credentials import key_of_secret_file
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
 from flo.cli.up.picture import NOTHING_SEEN, Look, draw, moves

@@ -9,11 +9,11 @@ from typing import NoReturn
 
 import click
 
-from cluster.config import PARTITIONS_MAX
-from flo._stdio import ignore_write_errors
-from flo._system import on_stop_signals
-from flo.cli.output import EXIT_FAILED, EXIT_OK
-from flo.cli.terminal import echo
+from cluster.config.node import PARTITIONS_MAX
+from flo._util.stdio import ignore_write_errors
+from flo._util.system import on_stop_signals
+from flo.cli.common.output import EXIT_FAILED, EXIT_OK
+from flo.cli.common.terminal import echo
 from flo.cli.up import checks
 from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child

@@ -5,8 +5,8 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from flo._display import escaped
-from flo.cli.overview import listed
+from flo._util.display import escaped
+from flo.cli.cluster.overview import listed
 from flo.cli.up.picture import NodeRow, Picture
 
 _COLOURS = {"up": "green", "starting": "yellow", "ready": "yellow", "ended": "red", "silent": "red"}

@@ -4,8 +4,8 @@ nodes."""
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from flo._system import resident_bytes
-from flo.cli.overview import Partition, Replica, listed
+from flo._util.system import resident_bytes
+from flo.cli.cluster.overview import Partition, Replica, listed
 from flo.cli.up.children import Child
 
 

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from flo.cli.terminal import echo
+from flo.cli.common.terminal import echo
 from flo.cli.up.picture import Picture
 
 _PROGRESS_INTERVAL_S = 2.0

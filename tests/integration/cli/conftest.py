@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 from click.testing import CliRunner, Result
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo.cli import main
 from tests.support.led_cluster import led_cluster
 

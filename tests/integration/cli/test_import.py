@@ -9,7 +9,7 @@ from uuid import uuid4
 import pytest
 from click.testing import Result
 
-from flo.cli import import_file
+from flo.cli.transfer import import_file
 from tests.integration.cli.conftest import Document, Live
 
 HEADER = {"type": "flo-export", "format": 1, "cluster_id": "elsewhere", "at_ms": 1}

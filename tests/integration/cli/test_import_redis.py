@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 from redis import Redis
 
-from bench.cluster_view import wait_until_led
+from bench.harness.cluster_view import wait_until_led
 from cluster.testing import HeldPorts
 from flo.cli import main
 from flo.cli.import_redis.copying import STAGING_PREFIX, Copier

@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from threading import Event, Thread
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 from flo.client import FloClient
 from tests.integration.cli.conftest import Live
 

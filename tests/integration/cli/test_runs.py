@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 import pytest
 
-from flo.cli import output
+from flo.cli.common import output
 from tests.integration.cli.conftest import Live
 from tests.support.ports import free_base_port
 from tests.support.waiting import until_sync

@@ -13,7 +13,8 @@ from click.testing import CliRunner
 
 from cluster.testing import EmbeddedCluster
 from flo import App, Context, FloError
-from flo.cli import main, output
+from flo.cli import main
+from flo.cli.common import output
 
 CONTROLS = "\x1b[8m\x07\r\x7f\x9b\u202e\u2066"
 NAMES = (f"a{CONTROLS}z", "a\n\tz", "a\x9b\u202ez")
@@ -151,7 +152,7 @@ def test_json_on_a_terminal_keeps_its_meaning(flo):
 
 def test_the_log_of_a_node_has_escapes():
     program = (
-        "import logging; from cluster.log_lines import log_to_stderr; log_to_stderr();"
+        "import logging; from cluster.util.log_lines import log_to_stderr; log_to_stderr();"
         f"logging.error('%s', {NAMES[0]!a}, exc_info=ValueError({''.join(NAMES)!a}))"
     )
     log = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stderr

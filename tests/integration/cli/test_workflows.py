@@ -5,10 +5,10 @@ import json
 import pytest
 
 import flo
-from bench.local_cluster import LocalCluster
-from flo._workflow_texts import heading_of
-from flo.wire import workflow as codecs
-from flo.wire.workflow_messages import WorkflowListRuns
+from bench.harness.local_cluster import LocalCluster
+from flo._validation.workflow_texts import heading_of
+from flo.wire.messages.workflow import WorkflowListRuns
+from flo.wire.runs import workflow as codecs
 
 GATE = """\
 kind: Workflow

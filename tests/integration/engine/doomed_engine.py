@@ -6,8 +6,8 @@ import re
 import signal
 from pathlib import Path
 
+from cluster.engine import handlers
 from cluster.engine.main import MEMORY_BYTES_MAX, main
-from flo.engine import handlers
 from flo.wire.run_terms import Next
 from tests.integration.engine.loop_kit import KIND, loader_of
 

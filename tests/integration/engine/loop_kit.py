@@ -2,11 +2,11 @@
 
 from os import urandom
 
-from flo.engine import handlers
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import FunctionRule
-from flo.wire.run_ids import new_id, slot_of_id
-from flo.wire.run_rules import Rules, Settings
+from cluster.engine import handlers
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.run_ids import new_id, slot_of_id
+from flo.wire.messages.run_rules import Rules, Settings
 
 KIND = b"@test/"
 PATIENCE_S = 120

@@ -6,16 +6,16 @@ import json
 import msgpack
 import pytest
 
+from cluster.engine.work import Work
+from cluster.engine.workflows.deploy import _Workflow
+from cluster.engine.workflows.interpreter import Interpreter
 from cluster.testing import ClockedNode
 from flo import App, Context, FloError, NonRetryableError, NotFoundError
-from flo.engine.work import Work
-from flo.engine.workflows.deploy import _Workflow
-from flo.engine.workflows.interpreter import Interpreter
-from flo.functions import _system
-from flo.functions._schedules import Place
-from flo.wire.engine_messages import SystemChange
-from flo.wire.engine_terms import system_key
-from flo.wire.run_messages import Task
+from flo.functions._store import system_keys as _system
+from flo.functions._store.schedules import Place
+from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine_terms import system_key
+from flo.wire.messages.run import Task
 from flo.wire.run_terms import Next
 from flo.workflow_types import WorkflowStartOptions
 from tests.integration.functions.kit import PATIENCE_S

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from cluster.engine.inline import InlineEngine
-from flo.engine import handlers
+from cluster.engine import handlers
+from cluster.engine.host.inline import InlineEngine
 from flo.wire.run_terms import Next, RunState
 from tests.integration.engine.loop_kit import Runs, inject, loader_of
 from tests.integration.monitor.watched import ACTING, Watched
@@ -46,7 +46,7 @@ async def test_another_engine_stands_in_for_one_that_is_down(tmp_path, monkeypat
         return {(node, number) for node in nodes.running for number in nodes.leads(node)}
 
     inject(monkeypatch, complete)
-    monkeypatch.setattr("cluster.engine.supervisor.PAUSE_MAX_S", 0.2)
+    monkeypatch.setattr("cluster.engine.host.supervisor.PAUSE_MAX_S", 0.2)
     async with Watched(tmp_path, 3) as nodes:
         await nodes.start(1, 2, 3, engine=launch)
         async with nodes.client() as client:

@@ -5,10 +5,10 @@ import threading
 
 import pytest
 
+from cluster.engine import handlers
 from cluster.testing import ClockedNode
-from flo.engine import handlers
 from flo.exceptions import UnavailableError
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import DATA_BYTES_MAX, Next, Order, RunState, StepKind, StepStatus
 from tests.integration.engine.loop_kit import Runs, inject, loader_of
 from tests.support.waiting import until

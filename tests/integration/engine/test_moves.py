@@ -2,9 +2,9 @@
 
 import asyncio
 
-from cluster.engine.inline import InlineEngine
+from cluster.engine.host.inline import InlineEngine
 from flo import App, Context
-from flo.functions._schedules import Schedule, set_schedule
+from flo.functions._store.schedules import Schedule, set_schedule
 from tests.integration.engine.loop_kit import PATIENCE_S
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched

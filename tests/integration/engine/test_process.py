@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from cluster.engine.child import ChildEngine
+from cluster.engine.host.child import ChildEngine
 from cluster.primitives.runs.record import read_run
 from cluster.testing import HeldPorts
 from flo import FloClient
 from flo.cli.up.children import node_program
-from flo.wire.run_ids import slot_of_id
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import RunState
 from tests.integration.engine.loop_kit import PATIENCE_S, Runs
 from tests.integration.monitor.watched import Watched
@@ -57,7 +57,9 @@ class Doomed:
 
 @pytest.fixture
 async def doomed(tmp_path, monkeypatch):
-    monkeypatch.setattr("cluster.engine.child.MODULE", "tests.integration.engine.doomed_engine")
+    monkeypatch.setattr(
+        "cluster.engine.host.child.MODULE", "tests.integration.engine.doomed_engine"
+    )
     async with Watched(tmp_path, 1) as nodes:
         await nodes.start(1, engine=ChildEngine)
         async with nodes.client() as client:
@@ -88,7 +90,7 @@ async def test_a_run_that_takes_all_memory_or_blocks_the_engine_ends(doomed, tmp
     guilty = await doomed.start(b"block %b" % bytes(mark), 0, attempts=1)
     await until(mark.exists)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cluster.engine.supervisor.KILL_AFTER_S", 1.0)
+        patch.setattr("cluster.engine.host.supervisor.KILL_AFTER_S", 1.0)
         await until(lambda: doomed.core.engine.state.failures)
     assert doomed.core.engine.state.ending == "was killed, as it had not answered for 1 s"
     await doomed.end_leases(guilty)

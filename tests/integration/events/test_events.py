@@ -9,11 +9,11 @@ import pytest
 import flo.sync
 from cluster.testing import ClockedNode
 from flo import App, Context, FloError, NonRetryableError, StepError
-from flo.functions import _system
-from flo.functions._reasons import reasons
-from flo.wire.run_ids import parse_id
-from flo.wire.run_messages import FunctionDefine, RunGet, RunStart
-from flo.wire.stream_messages import StreamAppend
+from flo.functions._history.reasons import reasons
+from flo.functions._store import system_keys as _system
+from flo.wire.messages.run import FunctionDefine, RunGet, RunStart
+from flo.wire.messages.run_ids import parse_id
+from flo.wire.messages.stream import StreamAppend
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
 
 

@@ -7,17 +7,17 @@ from contextlib import suppress
 
 import pytest
 
+from cluster.engine import followers, followers_events
+from cluster.engine.followers import follow
+from cluster.engine.followers_events import EventFollower
+from cluster.engine.followers_streams import StreamFollower
 from flo import ConflictError, Context, NotFoundError, ValidationError
-from flo.engine import followers, followers_events
-from flo.engine.followers import follow
-from flo.engine.followers_events import EventFollower
-from flo.engine.followers_streams import StreamFollower
-from flo.functions import _system
-from flo.functions._events import CURSOR
-from flo.functions._following import Followed, set_entry
-from flo.functions._triggers import StreamTrigger, set_stream_trigger
-from flo.wire.engine_terms import Listen, encode_listen
-from flo.wire.run_messages import NewStep, RunReport, RunTake, Served
+from flo.functions._store import system_keys as _system
+from flo.functions._store.events import CURSOR
+from flo.functions._store.followers import Followed, set_entry
+from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
+from flo.wire.messages.engine_terms import Listen, encode_listen
+from flo.wire.messages.run import NewStep, RunReport, RunTake, Served
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from tests.integration.functions.kit import PATIENCE_S, in_state
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from flo import Context
-from flo.functions._reasons import reasons
+from flo.functions._history.reasons import reasons
 
 
 @dataclass

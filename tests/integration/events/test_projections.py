@@ -9,15 +9,15 @@ import pytest
 
 import flo
 from flo import App, Event, NotFoundError, RequestTimeoutError, ValidationError
-from flo.functions import _projection_rows as rows
-from flo.functions import _projection_runner as runner
-from flo.functions import _system as system
-from flo.functions._event_records import encode_event, new_event
-from flo.functions._events import KEEP_S
-from flo.functions._gateway import Gateway
+from flo.functions._runtime import projection_runner as runner
+from flo.functions._sourcing import projection_rows as rows
+from flo.functions._store import system_keys as system
+from flo.functions._store.event_records import encode_event, new_event
+from flo.functions._store.events import KEEP_S
+from flo.functions._store.gateway import Gateway
 from flo.retry import RetryPolicy
-from flo.wire.engine_messages import SystemCommit
-from flo.wire.stream_messages import StreamAppend, StreamItem
+from flo.wire.messages.engine import SystemCommit
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from tests.integration.cli.conftest import Live
 from tests.integration.kit import PATIENCE_S, eventually
 
@@ -177,7 +177,7 @@ async def test_code_that_runs_again_gets_the_events_as_they_are_stored(client):
 
 
 async def test_async_code_that_only_computes_lets_the_worker_renew_its_lease(client, monkeypatch):
-    monkeypatch.setattr("flo.functions._projection_fold._TURN_S", 0)
+    monkeypatch.setattr("flo.functions._runtime.projection_fold._TURN_S", 0)
     app, turns = App(), []
 
     @app.projection(on="order.*", initial=list)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from examples import durable_order as shop
 from flo import App, FloClient
-from flo.functions._gateway import Gateway
-from flo.wire.run_messages import RunReport
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.run import RunReport
 from flo.wire.run_terms import Next
 
 poison = App()

@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 
 from flo import App, Context, RequestTimeoutError, StepError, WaitTimeoutError
-from flo.functions._gateway import Gateway
-from flo.wire.run_messages import RunReport
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.run import RunReport
 from tests.integration.functions.kit import error_of, in_state, seen
 from tests.support.waiting import until
 

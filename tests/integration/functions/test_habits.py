@@ -11,7 +11,7 @@ import pytest
 import flo.sync
 import flo.testing
 from flo import App, Context, RunFailedError, StepError
-from flo.functions._branches import Tree
+from flo.functions._runtime.branches import Tree
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
 from tests.support.waiting import until
 

@@ -18,7 +18,8 @@ from flo import (
     RequestTimeoutError,
     ValidationError,
 )
-from flo.functions import _crew, _presence
+from flo.functions._runtime import loop as _crew
+from flo.functions._runtime import presence as _presence
 from tests.integration.functions.kit import error_of, in_state
 from tests.support.waiting import until
 

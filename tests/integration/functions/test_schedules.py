@@ -7,14 +7,14 @@ import pytest
 from click.testing import CliRunner
 
 import flo.sync
+from cluster.engine import schedules
+from cluster.engine.work import Work
 from flo import NotFoundError, ValidationError
 from flo.cli import main
-from flo.engine import schedules
-from flo.engine.work import Work
-from flo.functions import _system
-from flo.functions._schedules import Memo, Place, Schedule, run_of_slot, set_schedule
-from flo.wire.run_ids import format_id, slot_of_id
-from flo.wire.run_messages import Task
+from flo.functions._store import system_keys as _system
+from flo.functions._store.schedules import Memo, Place, Schedule, run_of_slot, set_schedule
+from flo.wire.messages.run import Task
+from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next
 from tests.integration.functions.kit import seen
 

@@ -14,7 +14,7 @@ from cluster.storage.wal_config import WalConfig
 from cluster.testing import HeldPorts
 from flo import Context, FloError, RunFailedError, ServerError
 from flo.cli import main
-from flo.functions._secrets import reveal
+from flo.functions._store.secrets import reveal
 from tests.integration.functions.kit import PATIENCE_S
 from tests.integration.kit import eventually
 
@@ -154,7 +154,7 @@ async def test_another_cluster_needs_the_key_of_what_it_imports(started, app):
 def test_the_command_reads_the_key_file(tmp_path, monkeypatch):
     configs = []
     monkeypatch.setattr("cluster.process.run", lambda config, *_: configs.append(config) or 0)
-    monkeypatch.setattr("cluster.log_lines.log_to_stderr", lambda **_: None)
+    monkeypatch.setattr("cluster.util.log_lines.log_to_stderr", lambda **_: None)
     path = tmp_path / "key"
     arguments = ["node", "--data-dir", str(tmp_path / "data"), "--encryption-key-file", str(path)]
     assert "cannot read the encryption key" in CliRunner().invoke(main, arguments).stderr

@@ -10,7 +10,7 @@ import flo.sync
 import flo.testing
 from flo import App, Context, RunFailedError, ValidationError
 from flo.cli import main
-from flo.functions._secrets import reveal
+from flo.functions._store.secrets import reveal
 from tests.integration.functions.kit import PATIENCE_S
 
 

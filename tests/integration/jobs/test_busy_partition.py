@@ -3,7 +3,7 @@
 from unittest.mock import AsyncMock, Mock
 
 from flo.jobs._transports import Transaction, run_on_flo
-from flo.wire.redis_messages import RedisReplies
+from flo.wire.messages.redis import RedisReplies
 
 
 async def test_a_transaction_that_was_put_off_is_sent_again():

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from cluster.testing import HeldPorts
 from flo import FloClient
 from flo.cli import main
-from flo.cli.overview import ask_all
+from flo.cli.cluster.overview import ask_all
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched
 from tests.support.processes import child_environment

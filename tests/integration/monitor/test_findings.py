@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.engine.inline import InlineEngine
+from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
 from flo import FloError
-from flo.wire.run_ids import format_id
+from flo.wire.messages.run_ids import format_id
 from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
 from tests.integration.kit import eventually
@@ -134,7 +134,7 @@ async def test_replica_learning(three: Watched) -> None:
 
 async def test_releases_differ(three: Watched, fault: pytest.MonkeyPatch) -> None:
     await three.stop(3)
-    fault.setattr("cluster.assembly.full_version", lambda: "0.4.0")
+    fault.setattr("cluster.assembly.core.full_version", lambda: "0.4.0")
     await three.start(3)
     fault.undo()
 
@@ -238,7 +238,7 @@ async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Pat
             mark.unlink()
         await one.start(1)
 
-    fault.setattr("flo._system._BOOT_ID_PATH", tmp_path / "hidden")
+    fault.setattr("flo._util.system._BOOT_ID_PATH", tmp_path / "hidden")
     await one.start(1)
     await one.ready()
     assert await one.findings("no_boot_id") == []
@@ -256,8 +256,8 @@ async def test_engine_failing(one: Watched, monkeypatch: pytest.MonkeyPatch) -> 
         await asyncio.Event().wait()
 
     inject(monkeypatch, end_the_engine)
-    monkeypatch.setattr("flo.engine.engine.FINISH_S", 0.1)
-    monkeypatch.setattr("cluster.engine.supervisor.PAUSE_MAX_S", 0.1)
+    monkeypatch.setattr("cluster.engine.engine.FINISH_S", 0.1)
+    monkeypatch.setattr("cluster.engine.host.supervisor.PAUSE_MAX_S", 0.1)
     await one.start(1, engine=InlineEngine)
     async with one.client() as client:
         run = format_id(await Runs(client).start(attempts=100, lease_ms=1000))
@@ -269,7 +269,7 @@ async def test_engine_failing(one: Watched, monkeypatch: pytest.MonkeyPatch) -> 
         assert (await one.scrape()).sum("flo_engine_restarts_total") >= 2
         await eventually("the run is listed", is_listed)
         assert (await one.flo("run", "cancel", run)).exit_code == 0
-        monkeypatch.setattr("cluster.engine.supervisor.STEADY_S", 0.5)
+        monkeypatch.setattr("cluster.engine.host.supervisor.STEADY_S", 0.5)
     assert (await one.scrape()).sum("flo_engine_down") == 0
 
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from cluster.assembly.data import NodeData
 from cluster.control.document import Document
 from cluster.control.upgrade import Upgrade
-from cluster.data import NodeData
 from cluster.levels import LEVELS, MEMBERS
-from cluster.routing.registry import Change
+from cluster.membership.registry import Change
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched
 from tests.integration.nodes_here import check_written, write

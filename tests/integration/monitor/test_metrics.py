@@ -238,7 +238,7 @@ async def test_rates_are_those_of_all_nodes(three: Watched, monkeypatch) -> None
 async def test_leaderships_that_were_handed_over_come_back_later(
     three: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cluster.routing.leadership._STABLE_S", 0.2)
+    monkeypatch.setattr("cluster.membership.leadership._STABLE_S", 0.2)
     preferred = three.running[1].partitions[0].group.config.replicas[0]
     monitor = three.running[preferred].monitor
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from click.testing import CliRunner, Result
 from prometheus_client.parser import text_string_to_metric_families
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.errors import NodeRemovedError
 from flo import FloClient, FloError
 from flo.cli import main

@@ -6,10 +6,10 @@ import sys
 
 import pytest
 
+from cluster.engine.push.poster import new_socket
 from flo import FloClient, ValidationError
-from flo.engine.push.poster import new_socket
-from flo.functions._endpoints import check_url, is_link_local
-from flo.functions._pushing import flaw_of_signature, signature
+from flo.functions._store.endpoints import check_url, is_link_local
+from flo.functions._store.push import flaw_of_signature, signature
 
 LINK_LOCAL = ["169.254.0.1", "2851995649", "0xa9fe0001", "0251.0376.0.1", "169.254.1"]
 LINK_LOCAL += ["fe80::1", "fe80::1%eth0", "::ffff:169.254.0.1", "64:ff9b::a9fe:1", "fd00:ec2::1"]
@@ -74,5 +74,6 @@ def test_an_endpoint_needs_a_key_or_leave_to_do_without(app, options):
 
 
 def test_an_engine_without_endpoints_loads_no_http_client():
-    program = "import sys, flo.engine.engine, flo.engine.followers; print('aiohttp' in sys.modules)"
+    engine = "cluster.engine.engine, cluster.engine.followers"
+    program = f"import sys, {engine}; print('aiohttp' in sys.modules)"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"

@@ -9,7 +9,8 @@ import pytest
 from fastapi import FastAPI
 
 from flo import App, Context, FloClient
-from flo.functions import _pushing, _secrets
+from flo.functions._store import push as _pushing
+from flo.functions._store import secrets as _secrets
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.push.kit import KEY
 from tests.support.waiting import until

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from starlette.responses import JSONResponse, RedirectResponse, Response
 
-from flo.engine.push.poster import ANSWER_BYTES_MAX, CallError, Poster
+from cluster.engine.push.poster import ANSWER_BYTES_MAX, CallError, Poster
 from tests.integration.push.kit import Port, answering
 from tests.support.prerequisites import require_program
 

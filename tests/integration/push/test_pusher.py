@@ -6,13 +6,13 @@ from collections import Counter
 import pytest
 from starlette.responses import JSONResponse
 
+from cluster.engine.engine import Engine
+from cluster.engine.push import pusher
 from cluster.testing import ClockedNode
 from flo import App
-from flo.engine.engine import Engine
-from flo.engine.push import pusher
-from flo.functions import _pushing
-from flo.functions._endpoints import endpoint_of
-from flo.wire.run_messages import RunTake
+from flo.functions._store import push as _pushing
+from flo.functions._store.endpoints import endpoint_of
+from flo.wire.messages.run import RunTake
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.push.kit import answering
 from tests.support.waiting import until

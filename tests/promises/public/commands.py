@@ -5,9 +5,13 @@ from collections.abc import Iterator
 import click
 
 from flo.cli import main
-from flo.cli.config_table import SETTINGS
 
 from .names import Entry
+
+try:
+    from flo.cli.config.table import SETTINGS
+except ImportError:  # Up to 0.12.0.
+    from flo.cli.config_table import SETTINGS
 
 _BOUNDS = ("min", "max")
 

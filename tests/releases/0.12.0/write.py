@@ -7,7 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from bench.local_cluster import LocalCluster
+from bench.harness.local_cluster import LocalCluster
 
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.11.0" / "write.py"))
 write = _BEFORE["write"]

@@ -5,7 +5,7 @@ import runpy
 from pathlib import Path
 
 from flo import FloClient
-from flo.wire.run_ids import format_id, parse_id
+from flo.wire.messages.run_ids import format_id, parse_id
 from tests.releases.every_run import SPACE, write_runs
 
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.4.0" / "write.py"))

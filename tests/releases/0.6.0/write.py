@@ -6,8 +6,8 @@ from pathlib import Path
 
 from cluster.state.packing import pack
 from flo import FloClient
-from flo.functions._gateway import Gateway
-from flo.wire.redis_messages import ATOMIC, RESP3, TAG, TAGGED, RedisWrite
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.redis import ATOMIC, RESP3, TAG, TAGGED, RedisWrite
 
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.5.0" / "write.py"))
 _LONG = "x" * 450

@@ -6,8 +6,8 @@ import runpy
 from pathlib import Path
 
 from flo import App, Context, FloClient, WorkflowStartOptions
-from flo.functions._following import end_of
-from flo.wire.engine_terms import EVENTS
+from flo.functions._store.followers import end_of
+from flo.wire.messages.engine_terms import EVENTS
 
 SPACE = "engine"
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.6.0" / "write.py"))

@@ -5,9 +5,9 @@ import runpy
 from pathlib import Path
 
 from flo import FloClient
-from flo.functions._gateway import Gateway
-from flo.wire.run_ids import new_id
-from flo.wire.run_messages import FunctionDefine, RunStart
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.run import FunctionDefine, RunStart
+from flo.wire.messages.run_ids import new_id
 
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.7.0" / "write.py"))
 _SPACES = ("one", "two")

@@ -5,15 +5,15 @@ import runpy
 from pathlib import Path
 
 from flo import FloClient
-from flo.functions._gateway import Gateway
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import FunctionRule, SystemChange, SystemCommit
-from flo.wire.engine_terms import ANNOUNCE, EVENTS, KEPT_S
-from flo.wire.run_edits import encode_edit
-from flo.wire.run_ids import new_id
-from flo.wire.run_rules import Rules
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
+from flo.wire.messages.engine_terms import ANNOUNCE, EVENTS, KEPT_S
+from flo.wire.messages.run_edits import encode_edit
+from flo.wire.messages.run_ids import new_id
+from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.stream import Retention, StreamAppend, StreamCreate, StreamItem
 from flo.wire.run_terms import Next, Order, StepKind, StepStatus
-from flo.wire.stream_messages import Retention, StreamAppend, StreamCreate, StreamItem
 
 SPACE = "history"
 NS = SPACE.encode()

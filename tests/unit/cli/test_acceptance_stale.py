@@ -2,7 +2,7 @@
 
 import pytest
 
-from flo.wire import messages as wire
+from flo.wire.messages import core as wire
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import FakeCluster
 

@@ -5,8 +5,9 @@ import json
 import pytest
 
 from cluster.gate.refusals import not_served
-from flo.cli import cluster_wait, output
-from flo.wire import member_messages as wire
+from flo.cli.cluster import wait as cluster_wait
+from flo.cli.common import output
+from flo.wire.messages import member as wire
 from tests.unit.cli.served import ServedCluster
 
 STEP = wire.PlanStep(0, (1, 2, 3), (), (4, 1, 2), ())

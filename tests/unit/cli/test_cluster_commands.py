@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from flo.cli.overview import Partition, Replica, Views, listed, partitions, problems
+from flo.cli.cluster.overview import Partition, Replica, Views, listed, partitions, problems
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import FakeCluster
 

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from flo.cli import main
-from flo.wire.messages import KvIncr
+from flo.wire.messages.core import KvIncr
 from tests.unit.client.fake_node import FakeCluster
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from flo.cli.config import Given, load
-from flo.cli.config_table import TABLES
+from flo.cli.config.load import Given, load
+from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "configuration.md"

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from flo.cli.config import Chosen, Configuration, Given, load, unknown_variables
-from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_file import read_file
-from flo.cli.config_table import SETTINGS, TABLES
+from flo.cli.config.errors import ConfigurationError
+from flo.cli.config.file import read_file
+from flo.cli.config.load import Chosen, Configuration, Given, load, unknown_variables
+from flo.cli.config.table import SETTINGS, TABLES
 
 
 def load_text(directory: Path, text: str, *tables: str) -> Configuration:

@@ -9,10 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flo.cli import main
-from flo.cli.config import Chosen, Given, load
-from flo.cli.config_errors import ConfigurationError
-from flo.cli.config_print import to_toml
-from flo.cli.config_table import SETTINGS, TABLES
+from flo.cli.config.display import to_toml
+from flo.cli.config.errors import ConfigurationError
+from flo.cli.config.load import Chosen, Given, load
+from flo.cli.config.table import SETTINGS, TABLES
 
 THREE = "1=10.0.0.1:9500,2=10.0.0.2:9500@b,3=[::1]:9501@c"
 

@@ -5,10 +5,10 @@ import dataclasses
 import pytest
 from click.testing import CliRunner
 
-from cluster.config import ConfigError, NodeConfig
+from cluster.config.node import ConfigError, NodeConfig
 from flo.cli import main
-from flo.cli.config import Given, load
-from flo.cli.config_table import TABLES
+from flo.cli.config.load import Given, load
+from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
 
 PAIRS = ((0, "a=b"), (15, "cache"))

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster import config as server
-from cluster.addresses import NODE_ID_MAX
-from cluster.config import Limits, NodeConfig
-from cluster.http_config import HttpConfig
+from cluster.config import node as server
+from cluster.config.http import HttpConfig
+from cluster.config.node import Limits, NodeConfig
 from cluster.storage.wal_config import WalConfig
-from flo.cli.config_setting import Kind, Setting
-from flo.cli.config_table import PARTITIONS_MAX, SETTINGS, TABLES
+from cluster.util.addresses import NODE_ID_MAX
+from flo.cli.config.setting import Kind, Setting
+from flo.cli.config.table import PARTITIONS_MAX, SETTINGS, TABLES
 
 ROOT = Path(__file__).parents[3]
 DOCUMENT = ROOT / "docs" / "configuration.md"

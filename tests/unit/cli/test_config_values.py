@@ -2,9 +2,9 @@
 
 import pytest
 
-from flo.cli.config_setting import COUNT_MAX, Setting
-from flo.cli.config_table import SETTINGS
-from flo.cli.config_values import ValueProblemError, from_text, from_toml
+from flo.cli.config.setting import COUNT_MAX, Setting
+from flo.cli.config.table import SETTINGS
+from flo.cli.config.values import ValueProblemError, from_text, from_toml
 
 ROWS = {setting.place: setting for setting in SETTINGS}
 ID = ROWS["node.id"]

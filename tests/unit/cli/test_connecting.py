@@ -9,8 +9,9 @@ from contextlib import contextmanager
 import pytest
 from click.testing import CliRunner, Result
 
-from bench.local_cluster import free_ports
-from flo.cli import connecting, main
+from bench.harness.local_cluster import free_ports
+from flo.cli import main
+from flo.cli.common import connecting
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import FakeCluster
 
@@ -115,7 +116,7 @@ def test_a_result_that_cannot_be_written_is_an_error(run: Run) -> None:
         raise OSError(28, "No space left on device")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("flo.cli.output.print_raw", full)
+        patch.setattr("flo.cli.common.output.print_raw", full)
         failed = run("kv", "get", "key")
     assert failed.exit_code == 3
     assert failed.stderr == "flo: cannot write the result: No space left on device\n"

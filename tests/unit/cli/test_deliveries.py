@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from flo.wire import group_messages as groups
-from flo.wire import messages as base
-from flo.wire import queue_messages as queues
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.stream_messages import StreamId, StreamRecord
+from flo.wire.messages import core as base
+from flo.wire.messages import group as groups
+from flo.wire.messages import queue as queues
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.stream import StreamId, StreamRecord
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import Action, FakeCluster
 

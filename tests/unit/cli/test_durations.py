@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from flo.cli import main
-from flo.cli.parameters import TAKES_UNITS, duration_option, retry_options, ttl_option
+from flo.cli.common.parameters import TAKES_UNITS, duration_option, retry_options, ttl_option
 
 
 def read(option: str, given: str) -> object:

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from flo.cli import main
-from flo.wire import messages as wire
+from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import FakeCluster

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from flo.cli import listing
-from flo.cli.listing import Progress, Wanted
+from flo.cli.kv import listing
+from flo.cli.kv.listing import Progress, Wanted
 from flo.client import FloClient
-from flo.wire import messages as wire
 from flo.wire.connection import Request
+from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import FakeCluster, Hold

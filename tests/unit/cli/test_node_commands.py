@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.addresses import Address, Member
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
+from cluster.util.addresses import Address, Member
 from flo.cli import main
-from flo.cli.config import Given, load
-from flo.cli.config_table import SETTINGS
+from flo.cli.config.load import Given, load
+from flo.cli.config.table import SETTINGS
 from flo.cli.node import NODE_TABLES, build_config
 
 THREE = "1=10.0.0.1:9500,2=10.0.0.2:9500@b,3=10.0.0.3:9501"

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from flo.cli import output
+from flo.cli.common import output
 
 
 @pytest.mark.parametrize(("columns", "shown"), [(40, 28), (20, 20), (200, 100)])

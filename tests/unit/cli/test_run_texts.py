@@ -9,10 +9,10 @@ from pathlib import Path
 import click
 import pytest
 
-from flo._display import escaped, now_ms, span
+from flo._util.display import escaped, now_ms, span
 from flo.action_types import WorkerInfo, WorkerStatus, WorkerType
-from flo.cli.run_inputs import input_of
-from flo.functions._reasons import reasons, why_not_taken
+from flo.cli.runs.run_inputs import input_of
+from flo.functions._history.reasons import reasons, why_not_taken
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
 READY = RunInfo("r1", "pay", "ready", False, 1, 10, 0, 0, None, 1, None, None, None, 0, 0, 0)

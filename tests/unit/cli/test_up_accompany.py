@@ -12,8 +12,8 @@ from flo.cli.up import accompany
 from flo.cli.up.accompany import Company
 from flo.cli.up.children import Child
 from flo.cli.up.errors import UpError
-from flo.wire.access_messages import Auth
-from flo.wire.messages import Done
+from flo.wire.messages.access import Auth
+from flo.wire.messages.core import Done
 from tests.access.kit import ROOT_KEY, SECRET
 from tests.unit.cli.up_kit import Recorder, started
 from tests.unit.client.fake_node import FakeCluster

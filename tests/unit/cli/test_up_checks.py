@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.addresses import parse_members
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
 from cluster.peers.secret import load_secret
+from cluster.util.addresses import parse_members
 from flo.cli import main
 from flo.cli.up import checks
 from flo.cli.up.checks import Size, check_plain, size_of

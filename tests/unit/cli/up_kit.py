@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from flo.cli.overview import Partition, Replica
+from flo.cli.cluster.overview import Partition, Replica
 from flo.cli.up.children import Child
 from flo.cli.up.picture import Picture
 

@@ -10,10 +10,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeAlias, cast
 
-from cluster.listening import stop_listening
-from flo.wire import messages as wire
+from cluster.util.listening import stop_listening
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
-from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages import core as wire
+from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
 from flo.wire.status import Ran, Reason, Refusal
 
 Answer: TypeAlias = wire.Result | Refusal

@@ -1,9 +1,9 @@
 """A queue that is a list in a test: it hands out tokens, and takes the outcomes."""
 
-from flo.wire import messages as base
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome, Settled
-from flo.wire.queue_messages import QueueMessage, QueueMessages
+from flo.wire.messages import core as base
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.queue import QueueMessage, QueueMessages
 from tests.unit.client.fake_node import Action, Park
 from tests.unit.client.scripted import Scripted
 

@@ -4,9 +4,9 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from flo import FloClient, FloError
-from flo.wire import messages as wire
 from flo.wire.connection import Request
-from flo.wire.node_messages import NodeListRequest
+from flo.wire.messages import core as wire
+from flo.wire.messages.node import NodeListRequest
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode
 
 

@@ -1,6 +1,6 @@
 """How all workers start and stop."""
 
-from flo._base_worker import BaseWorker
+from flo._worker.base import BaseWorker
 
 
 async def test_a_stop_while_the_crew_is_made_is_not_lost():

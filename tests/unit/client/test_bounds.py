@@ -25,9 +25,11 @@ from flo import (
     StreamTrimOptions,
     ValidationError,
 )
-from flo.wire import group_messages, queue_messages, stream_messages
 from flo.wire.limits import GROUP_IDS_MAX, RETENTION_AGE_S_MAX, TTL_MS_MAX
-from flo.wire.messages import Done
+from flo.wire.messages import group as group_messages
+from flo.wire.messages import queue as queue_messages
+from flo.wire.messages import stream as stream_messages
+from flo.wire.messages.core import Done
 from tests.unit.client.scripted import Scripted, scripted
 
 U32, U16, U8 = 2**32 - 1, 2**16 - 1, 2**8 - 1

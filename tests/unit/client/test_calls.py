@@ -19,8 +19,8 @@ from flo import (
     UnexpectedEofError,
     ValidationError,
 )
-from flo.wire import messages as wire
 from flo.wire.connection import Request
+from flo.wire.messages import core as wire
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import (

@@ -4,15 +4,15 @@ import asyncio
 
 import pytest
 
-from flo._connection import PING_INTERVAL_S, UNANSWERED_MAX, UNSENT_BYTES_MAX, Connection
-from flo._endpoints import Endpoint
-from flo._transport import EXPIRED, Channel, Lost
+from flo._rpc.connection import PING_INTERVAL_S, UNANSWERED_MAX, UNSENT_BYTES_MAX, Connection
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.transport import EXPIRED, Channel, Lost
 from flo.exceptions import InvalidMagicError, UnexpectedEofError, ValidationError
 from flo.wire.client import ClientConnection
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
-from flo.wire.messages import Body, CallContext, CancelWait, KvPut, Ping, Pong, Result
-from flo.wire.outcomes import Outcome, Settled
-from flo.wire.queue_messages import (
+from flo.wire.messages.core import Body, CallContext, CancelWait, KvPut, Ping, Pong, Result
+from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.queue import (
     QueueDequeue,
     QueueMessage,
     QueueMessages,

@@ -16,10 +16,10 @@ from flo import (
     UnauthorizedError,
     UnexpectedEofError,
 )
-from flo import _consuming as consuming_module
-from flo.wire import messages as base
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome
+from flo._worker import consuming as consuming_module
+from flo.wire.messages import core as base
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Lose
 from tests.unit.client.fake_queue import FakeQueue

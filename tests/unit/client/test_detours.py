@@ -5,12 +5,14 @@ from contextlib import suppress
 
 import pytest
 
-from flo import FloClient, RetryPolicy, _detours, _pool
+from flo import FloClient, RetryPolicy
+from flo._rpc import failover as _detours
+from flo._rpc import pool as _pool
 from flo.exceptions import RequestTimeoutError
 from flo.types import DequeueOptions
-from flo.wire import messages as wire
 from flo.wire.connection import Request
-from flo.wire.queue_messages import QueueDequeue, QueueSettle
+from flo.wire.messages import core as wire
+from flo.wire.messages.queue import QueueDequeue, QueueSettle
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Hold, Park
 from tests.unit.client.fake_queue import MESSAGE
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flo._endpoints import ENDPOINTS_MAX, Endpoint, parse_endpoint, parse_endpoints
+from flo._rpc.endpoints import ENDPOINTS_MAX, Endpoint, parse_endpoint, parse_endpoints
 from flo.exceptions import InvalidEndpointError
 
 

@@ -43,9 +43,9 @@ from flo import (
     WrongLoopError,
     is_connection_error,
 )
-from flo._call import Call, Era
-from flo._failures import refusal_error
-from flo.wire import messages as wire
+from flo._rpc.call import Call, Era
+from flo._rpc.errors import refusal_error
+from flo.wire.messages import core as wire
 from flo.wire.status import STATUS_OF_REASON, Refusal, Status
 from tests.unit.client.fake_node import Action, FakeCluster, Garble, Hold, Lose, Script
 

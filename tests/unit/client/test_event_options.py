@@ -8,7 +8,7 @@ from uuid import UUID
 import pytest
 
 from flo import App, Context, ValidationError, ValueTooLargeError
-from flo.functions._event_records import (
+from flo.functions._store.event_records import (
     Start,
     data_of,
     decode_event,
@@ -18,7 +18,7 @@ from flo.functions._event_records import (
     new_event,
 )
 from flo.testing import run
-from flo.wire.run_rules import CancelOn, Rules
+from flo.wire.messages.run_rules import CancelOn, Rules
 
 
 class Customer(TypedDict):

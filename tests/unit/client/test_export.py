@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, cast
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flo._export import read_rows
-from flo.wire.export import pack_rows
-from flo.wire.export_messages import ExportPage, ExportRead, Kind, Place, Row
+from flo._export.exporter import read_rows
+from flo.wire.admin.export import pack_rows
+from flo.wire.messages.export import ExportPage, ExportRead, Kind, Place, Row
 
 if TYPE_CHECKING:
-    from flo._caller import Caller
+    from flo._rpc.caller import Caller
 
 NAMES = st.sampled_from([b"a", b"b", b"c", b"d", b"e"])
 

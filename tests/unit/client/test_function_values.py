@@ -17,7 +17,7 @@ import pydantic
 import pytest
 
 from flo import ValidationError
-from flo.functions._values import codec_of
+from flo.functions._store.values import codec_of
 
 
 class Colour(Enum):

@@ -16,9 +16,9 @@ from flo import (
     UnexpectedEofError,
     ValidationError,
 )
-from flo._endpoints import Endpoint
-from flo._transport import Channel, LostCallback
-from flo.wire import messages as wire
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.transport import Channel, LostCallback
+from flo.wire.messages import core as wire
 from tests.unit.client.fake_node import FakeCluster, FakeNode, Hold
 from tests.unit.client.witness import Witness
 

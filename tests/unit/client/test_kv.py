@@ -31,9 +31,9 @@ from flo import (
     ValueTooLargeError,
     WaitFor,
 )
-from flo._payloads import BYTES_MAX
-from flo.wire import messages as wire
+from flo._validation.payloads import BYTES_MAX
 from flo.wire.connection import Request
+from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Refusal
 from tests.unit.client.fake_node import FakeCluster
 

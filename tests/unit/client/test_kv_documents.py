@@ -20,10 +20,10 @@ from flo import (
     VersionEntry,
     WaitFor,
 )
-from flo._payloads import BYTES_MAX
-from flo.wire import messages as wire
+from flo._validation.payloads import BYTES_MAX
 from flo.wire.connection import Request
-from flo.wire.kv_messages import (
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import (
     History,
     HistoryEntry,
     KvHistory,

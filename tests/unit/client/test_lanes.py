@@ -1,6 +1,6 @@
 """Work of one lane stays in its order, whatever fails."""
 
-from flo._lanes import Lanes
+from flo._worker.ordering import Lanes
 
 
 def test_of_a_lane_one_begins_at_a_time() -> None:

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 import pytest
 
 from flo import FloError, UnauthorizedError, UnavailableError
-from flo._desks import Desk, Key, Report
-from flo._leases import Leases
+from flo._worker.acks import Desk, Key, Report
+from flo._worker.leases import Leases
 from flo.queue_types import MessageSeq
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 
 LEASE_MS = 60
 DONE, HELD = Outcome.DONE, Outcome.HELD

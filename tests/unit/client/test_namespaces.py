@@ -11,8 +11,8 @@ from flo import (
     UnavailableError,
     ValidationError,
 )
-from flo.wire import messages as wire
-from flo.wire.kv_messages import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
 from flo.wire.status import Ran, Refusal
 from tests.unit.client.fake_node import Action
 from tests.unit.client.scripted import scripted

@@ -18,8 +18,8 @@ from flo import (
     RequestTimeoutError,
     RetryPolicy,
 )
-from flo._caller import Caller
-from flo.wire import messages as wire
+from flo._rpc.caller import Caller
+from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import FakeCluster, Hold
 from tests.unit.client.witness import Witness

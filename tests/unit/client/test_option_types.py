@@ -11,9 +11,12 @@ import pytest
 
 import flo
 from flo import FloClient, RetryPolicy, StreamID, ValidationError
-from flo._durations import amount_of
-from flo._option_types import check_types
-from flo.wire import group_messages, messages, queue_messages, stream_messages
+from flo._util.durations import amount_of
+from flo._validation.option_types import check_types
+from flo.wire.messages import core as messages
+from flo.wire.messages import group as group_messages
+from flo.wire.messages import queue as queue_messages
+from flo.wire.messages import stream as stream_messages
 from tests.unit.client.scripted import scripted
 
 Call: TypeAlias = Callable[[FloClient, Any], Awaitable[object]]
@@ -291,6 +294,6 @@ async def test_json_set_takes_what_json_is_made_of() -> None:
 
 
 def flo_json_set() -> type[messages.Body]:
-    from flo.wire.kv_messages import KvJsonSet
+    from flo.wire.messages.kv import KvJsonSet
 
     return KvJsonSet

@@ -8,17 +8,17 @@ from typing import cast
 import pytest
 
 import flo
-from flo._call import Call, Era
-from flo._deadlines import TICK_S, Deadlines
-from flo._sessions import WINDOW_MAX, Session, Sessions
-from flo._slots import Slots
-from flo._tasks import TaskOwner
-from flo._transport import EXPIRED, Reply
+from flo._rpc.call import Call, Era
+from flo._rpc.deadlines import TICK_S, Deadlines
+from flo._rpc.sessions import WINDOW_MAX, Session, Sessions
+from flo._rpc.transport import EXPIRED, Reply
+from flo._util.concurrency_limit import Slots
+from flo._util.tasks import TaskOwner
 from flo.exceptions import (
     OverloadedError,
 )
 from flo.retry import RetryPolicy
-from flo.wire.messages import KvPut
+from flo.wire.messages.core import KvPut
 
 
 class TestSession:

@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from flo import _pool
-from flo._endpoints import Endpoint
-from flo._observe import ConnectFailed, Disconnected, Reporter
-from flo._pool import ASK_AFTER_S, DOUBT_AFTER_S, SILENCE_MAX_S, Pool
-from flo._tasks import TaskOwner
-from flo._transport import Channel, LostCallback, Reply
+from flo._rpc import pool as _pool
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.observer import ConnectFailed, Disconnected, Reporter
+from flo._rpc.pool import ASK_AFTER_S, DOUBT_AFTER_S, SILENCE_MAX_S, Pool
+from flo._rpc.transport import Channel, LostCallback, Reply
+from flo._util.tasks import TaskOwner
 from flo.exceptions import ConnectionFailedError
-from flo.wire.messages import Body, CallContext, Ping, Pong
+from flo.wire.messages.core import Body, CallContext, Ping, Pong
 from tests.unit.client.witness import Witness
 
 A, B, C = Endpoint("a", 1), Endpoint("b", 1), Endpoint("c", 1)

@@ -26,11 +26,11 @@ from flo import (
     ValidationError,
     ValueTooLargeError,
 )
-from flo._batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
-from flo._payloads import BYTES_MAX
-from flo.wire import messages as base
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome, Retries, Settled
+from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
+from flo._validation.payloads import BYTES_MAX
+from flo.wire.messages import core as base
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
 from tests.unit.client.scripted import Scripted, scripted
 
 SPACE, MAIL = b"default", b"mail"

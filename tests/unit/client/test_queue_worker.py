@@ -16,9 +16,9 @@ from flo import (
     StreamContext,
     ValidationError,
 )
-from flo import _crew as crew_module
-from flo.wire import queue_messages as wire
-from flo.wire.outcomes import Outcome
+from flo._worker import loop as crew_module
+from flo.wire.messages import queue as wire
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.client.fake_node import FakeCluster
 from tests.unit.client.fake_queue import FakeQueue
 from tests.unit.client.scripted import Scripted, scripted

@@ -5,12 +5,13 @@ from collections.abc import Callable
 
 import pytest
 
-from flo import FloClient, RetryPolicy, _roster
+from flo import FloClient, RetryPolicy
+from flo._rpc import discovery as _roster
 from flo.types import DequeueOptions
-from flo.wire import messages as wire
 from flo.wire.connection import Request
-from flo.wire.node_messages import NodeListRequest
-from flo.wire.queue_messages import QueueDequeue
+from flo.wire.messages import core as wire
+from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.queue import QueueDequeue
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Park
 from tests.unit.client.fake_queue import MESSAGE

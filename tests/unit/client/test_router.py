@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from flo._router import REFRESH_INTERVAL_S, Router
-from flo.wire.messages import PartitionTable
+from flo._rpc.router import REFRESH_INTERVAL_S, Router
+from flo.wire.messages.core import PartitionTable
 from tests.unit.client.clock import Clock
 
 if TYPE_CHECKING:
-    from flo._pool import Pool
+    from flo._rpc.pool import Pool
 
 
 class NoPool:

@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
-from flo.functions._history import History
-from flo.functions._history_edits import edit_in, head_of
-from flo.functions._history_entries import behind, entry_of, marks_of
-from flo.functions._history_past import past_of
-from flo.wire.run_edits import EDITED, HEAD_BYTES_MAX, Edited, encode_edited
-from flo.wire.run_messages import Note, RunDetails, RunSummary, Step
+from flo.functions._history.core import History
+from flo.functions._history.edits import edit_in, head_of
+from flo.functions._history.entries import behind, entry_of, marks_of
+from flo.functions._history.past import past_of
+from flo.wire.messages.run import Note, RunDetails, RunSummary, Step
+from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, Edited, encode_edited
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 BLANK = RunSummary._make([0] * len(RunSummary._fields))._replace(

@@ -7,11 +7,12 @@ from zoneinfo import ZoneInfo
 import pytest
 from cronsim import CronSim
 
+from cluster.engine.schedules import STRETCH_MS, decide, serve
+from cluster.engine.work import Work
 from flo import ValidationError
-from flo.engine.schedules import STRETCH_MS, decide, serve
-from flo.engine.work import Work
-from flo.functions import _slots
-from flo.functions._schedules import (
+from flo.functions._store import cron as _slots
+from flo.functions._store.cron import Cron
+from flo.functions._store.schedules import (
     Memo,
     Place,
     Schedule,
@@ -20,7 +21,6 @@ from flo.functions._schedules import (
     check_schedule,
     schedule_of,
 )
-from flo.functions._slots import Cron
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 

@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from flo import FloClient, _pool
-from flo.wire import messages as wire
+from flo import FloClient
+from flo._rpc import pool as _pool
+from flo.wire.messages import core as wire
 from tests.unit.client.fake_node import FakeCluster, Hold, Park
 
 

@@ -29,12 +29,12 @@ from flo import (
     ValidationError,
     ValueTooLargeError,
 )
-from flo._batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
-from flo._payloads import BYTES_MAX
-from flo.wire import messages as base
-from flo.wire import stream_messages as wire
+from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
+from flo._validation.payloads import BYTES_MAX
+from flo.wire.messages import core as base
+from flo.wire.messages import stream as wire
+from flo.wire.messages.stream import StreamId
 from flo.wire.status import Ran, Reason, Refusal
-from flo.wire.stream_messages import StreamId
 from tests.unit.client.scripted import Scripted, scripted
 
 SPACE, EVENTS = b"default", b"events"

@@ -20,11 +20,11 @@ from flo import (
     StreamID,
     ValidationError,
 )
-from flo.wire import group_messages as wire
-from flo.wire import messages as base
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import Purged
-from flo.wire.stream_messages import Records, StreamId, StreamRecord
+from flo.wire.messages import core as base
+from flo.wire.messages import group as wire
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import Purged
+from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.scripted import Scripted, scripted
 
 WHERE = (b"default", b"events", b"billing")

@@ -8,7 +8,7 @@ import pytest
 
 from flo import DequeueOptions
 from flo.sync import FloClient
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.support.waiting import until_sync
 from tests.unit.cli.served import ServedCluster
 from tests.unit.client.fake_queue import FakeQueue

@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace.sampling import ALWAYS_OFF
 from opentelemetry.trace import SpanKind, StatusCode
 
 from flo import ConflictError, FloClient, PutOptions, RequestTimeoutError, ValidationError
-from flo._tracing import CallTracer, find_tracer
+from flo._rpc.tracing import CallTracer, find_tracer
 from tests.unit.client.fake_node import FakeCluster, Hold
 
 

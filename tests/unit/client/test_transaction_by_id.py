@@ -3,8 +3,8 @@
 import pytest
 
 from flo import NoSuchTransactionError, TxnFinishedError, ValidationError
-from flo.wire import messages as wire
-from flo.wire.kv_messages import TxnCommit, TxnCommitted, TxnRollback
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.scripted import scripted
 

@@ -26,8 +26,8 @@ from flo import (
     ValidationError,
     sync,
 )
-from flo.wire import messages as wire
-from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Lose
 from tests.unit.client.scripted import Scripted, scripted

@@ -12,12 +12,12 @@ from flo import (
     StreamGroupReadOptions,
     StreamReadOptions,
 )
-from flo._call import Call, Era
-from flo.wire import messages as base
-from flo.wire.group_messages import GroupRead
-from flo.wire.messages import CancelWait
-from flo.wire.outcomes import Outcome, Settled
-from flo.wire.queue_messages import (
+from flo._rpc.call import Call, Era
+from flo.wire.messages import core as base
+from flo.wire.messages.core import CancelWait
+from flo.wire.messages.group import GroupRead
+from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.queue import (
     QueueDequeue,
     QueueList,
     QueueMessage,
@@ -25,7 +25,7 @@ from flo.wire.queue_messages import (
     QueueSettle,
     SettledMessage,
 )
-from flo.wire.stream_messages import Records, StreamRead
+from flo.wire.messages.stream import Records, StreamRead
 from tests.unit.client.fake_node import Action, Hold, Lose
 from tests.unit.client.scripted import Scripted, scripted
 

@@ -10,11 +10,11 @@ from flo import BadRequestError, ValidationError
 from flo._kv_watch import BUFFER_BYTES_MAX, START, Watch, places_after
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
-from flo.wire.kv_watch_messages import KvChange, KvChanges, KvPlace, KvWatch
+from flo.wire.messages.kv_watch import KvChange, KvChanges, KvPlace, KvWatch
 from flo.wire.status import Ran, Reason
 
 if TYPE_CHECKING:
-    from flo._caller import Caller
+    from flo._rpc.caller import Caller
 
 V9 = KvPlace(9, 9, 0, None)
 

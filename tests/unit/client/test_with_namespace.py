@@ -3,7 +3,7 @@
 import pytest
 
 from flo import FloClient, NamespaceTooLargeError, NotConnectedError
-from flo.wire import messages as wire
+from flo.wire.messages import core as wire
 from tests.unit.client.fake_node import FakeCluster
 
 

@@ -16,9 +16,9 @@ from flo import (
     UnauthorizedError,
     ValidationError,
 )
-from flo import _line as line_module
-from flo.wire import group_messages as wire
-from flo.wire import messages as base
+from flo._worker import inflight as line_module
+from flo.wire.messages import core as base
+from flo.wire.messages import group as wire
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Lose
 from tests.unit.client.scripted import Scripted

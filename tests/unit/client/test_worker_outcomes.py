@@ -14,9 +14,9 @@ from flo import (
     StreamID,
     StreamRecord,
 )
-from flo import _line as line_module
-from flo.wire import group_messages as wire
-from flo.wire.outcomes import Outcome
+from flo._worker import inflight as line_module
+from flo.wire.messages import group as wire
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.client.witness import Witness
 from tests.unit.client.worker_kit import Handler, Setup, group_setup
 

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 import pytest
 
 from flo import FloClient, StreamContext, StreamID, StreamRecordHandler, StreamWorker
-from flo.wire import group_messages as wire
-from flo.wire import messages as base
-from flo.wire.outcomes import Outcome, Settled
-from flo.wire.stream_messages import Records, StreamId, StreamRecord
+from flo.wire.messages import core as base
+from flo.wire.messages import group as wire
+from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Park
 from tests.unit.client.scripted import Scripted
 from tests.unit.client.witness import Witness

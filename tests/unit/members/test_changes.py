@@ -7,8 +7,8 @@ import pytest
 from cluster.control import changes, orders
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL, NodeRecord, decode_document
-from flo.wire import member_messages as wire
-from flo.wire.member_messages import MembersChange
+from flo.wire.messages import member as wire
+from flo.wire.messages.member import MembersChange
 from tests.unit.members.documents import founded, of_data
 
 

@@ -7,12 +7,12 @@ from random import Random
 
 import pytest
 
+from cluster.config.limits import Limits
 from cluster.control import changes
 from cluster.control.document import CONTROL, LEAVING, NodeRecord, Placement, decode_document
 from cluster.control.placement import PARTITION_COUNT_MAX
 from cluster.control.plan import planned
-from cluster.limits import Limits
-from flo.wire.member_messages import NODE_ID_MAX, NODES_MAX, REPLICATION_MAX, ZONE_LENGTH_MAX
+from flo.wire.messages.member import NODE_ID_MAX, NODES_MAX, REPLICATION_MAX, ZONE_LENGTH_MAX
 from flo.wire.run_terms import DATA_BYTES_MAX
 from tests.unit.members.documents import copies, founded, of_data
 

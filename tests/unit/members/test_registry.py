@@ -8,8 +8,8 @@ import pytest
 from cluster import NodeConfig
 from cluster.control import changes
 from cluster.control.topology import Topology
-from cluster.routing import registry
-from cluster.routing.registry import Change, Registry
+from cluster.membership import registry
+from cluster.membership.registry import Change, Registry
 from tests.support.builds import interpreted_only
 
 pytestmark = interpreted_only("the registry gets stand-ins for the parts of a node")

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import TypeVar
 
-from flo.wire.action_messages import (
+from flo.wire.messages.action import (
     ActionAwait,
     ActionInvoke,
     ActionRegister,
@@ -13,10 +13,10 @@ from flo.wire.action_messages import (
     Awaited,
     Invoked,
 )
-from flo.wire.messages import Body, Done
+from flo.wire.messages.core import Body, Done
+from flo.wire.messages.worker import WorkerEntry, WorkerList, WorkerPage
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
-from flo.wire.worker_messages import WorkerEntry, WorkerList, WorkerPage
 from tests.unit.node.small_cluster import WAL, SmallCluster
 
 NS = b"default"

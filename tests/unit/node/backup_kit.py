@@ -5,13 +5,13 @@ from dataclasses import replace
 from random import Random
 
 from cluster import NodeConfig
-from cluster.assembly import Assembly
+from cluster.assembly.core import Assembly
+from cluster.assembly.data import NodeData
+from cluster.control.devices import Devices
 from cluster.control.topology import Topology
-from cluster.data import NodeData
-from cluster.devices import Devices
 from cluster.gate.ask import Ask, Asker
-from cluster.routing.peer_handler import NodePeerHandler
-from flo.wire.messages import KvPut
+from cluster.membership.peer_handler import NodePeerHandler
+from flo.wire.messages.core import KvPut
 from flo.wire.routing import partition_of
 from tests.simulation.node import WITH_RUNS
 from tests.simulation.world import World

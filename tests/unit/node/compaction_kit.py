@@ -3,7 +3,7 @@
 from random import Random
 from typing import TYPE_CHECKING
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from cluster.addresses import Address, parse_members
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
+from cluster.util.addresses import Address, parse_members
 
 
 def config(

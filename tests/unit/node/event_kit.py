@@ -1,8 +1,8 @@
 """Events and their listeners in a simulated cluster."""
 
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as wire
-from flo.wire.engine_terms import ENGINE, Listen, encode_listen
+from flo.wire.messages import engine
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import ENGINE, Listen, encode_listen
 from flo.wire.run_terms import StepKind, StepStatus
 from tests.unit.node.run_kit import NS
 

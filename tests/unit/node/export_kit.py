@@ -1,8 +1,8 @@
 """Exports the runs of a simulated cluster and imports them into another."""
 
 from flo import FloError
-from flo._export import export_objects
-from flo._import import import_objects
+from flo._export.exporter import export_objects
+from flo._export.importer import import_objects
 from flo.wire import Refusal
 from flo.wire.routing import partition_of
 from tests.unit.node.run_kit import Runs

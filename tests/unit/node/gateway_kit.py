@@ -8,14 +8,14 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple, cast
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.gateway import Gateway
 from cluster.gate.admission import Admission
 from cluster.gate.ask import Ask
 from cluster.primitives.operation import Answer, DoneCallback
 from flo.wire.connection import encode_request
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
-from flo.wire.messages import CallContext, KvGet, Value
+from flo.wire.messages.core import CallContext, KvGet, Value
 from flo.wire.registry import OPS
 from tests.support import waiting
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from random import Random
 
-from cluster.config import Limits, NodeConfig
+from cluster.config.node import Limits, NodeConfig
 from cluster.control.founding import FoundingConfig
 from cluster.control.topology import Topology
 from cluster.gate.admission import Admission
@@ -16,7 +16,7 @@ from cluster.routing.calls import Outcome
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import Forwarding
 from cluster.state.commands import Command
-from flo.wire.messages import CallContext
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Ran, Reason, Refusal
 
 TIMEOUT_MS = 5_000

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.doors.flo_door import V1
 from cluster.gate.ask import Ask
-from flo.wire.queue_messages import (
+from flo.wire.messages.queue import (
     Enqueued,
     QueueBody,
     QueueDequeue,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import Answer
     from cluster.raft.types import NodeId
-    from flo.wire.messages import Body
+    from flo.wire.messages.core import Body
 
 NS = b"default"
 Q = b"jobs"

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.doors.door import Replied
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.door import RespDoor

@@ -4,11 +4,11 @@ from itertools import count
 
 from bench.chaos.loads.run_audit import audit
 from cluster.storage.wal_config import WalConfig
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import FunctionRule
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.run_ids import new_id
+from flo.wire.messages.run_rules import Rules
 from flo.wire.rules import checked
-from flo.wire.run_ids import new_id
-from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from tests.unit.node.small_cluster import SmallCluster
 

@@ -8,26 +8,26 @@ from functools import partial
 from random import Random
 from typing import ParamSpec, TypeVar
 
-from cluster.addresses import Address, Member
-from cluster.assembly import Assembly
-from cluster.config import Limits, NodeConfig
+from cluster.assembly.core import Assembly
+from cluster.config.node import Limits, NodeConfig
+from cluster.control.devices import Devices
 from cluster.control.topology import Topology
-from cluster.devices import Devices
 from cluster.doors.flo_door import V1, V2
 from cluster.gate.ask import Ask
 from cluster.levels import NEWEST, encode_level
+from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.replica import Replica
 from cluster.primitives.operation import Answer
 from cluster.primitives.table import new_machine
 from cluster.raft.types import NodeId
-from cluster.routing.peer_handler import NodePeerHandler
-from cluster.routing.relay import Blocked
+from cluster.services.relay import Blocked
 from cluster.state.checksum import seal
 from cluster.state.machine import LEVEL_KEY
 from cluster.state.store import Table
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
-from flo.wire.messages import Body, CallContext
+from cluster.util.addresses import Address, Member
+from flo.wire.messages.core import Body, CallContext
 from tests.simulation.devices import SimDirectory, SimStorage
 from tests.support.memory_snapshots import MemorySnapshots
 from tests.support.memory_store import MemoryStore

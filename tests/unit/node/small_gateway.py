@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import TypeVar
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.door import Door
 from cluster.doors.flo_door import FloDoor
 from cluster.doors.gateway import Gateway

@@ -5,11 +5,14 @@ import json
 
 import pytest
 
-from cluster.config import ConfigError, Limits, NodeConfig
+from cluster.config.node import ConfigError, Limits, NodeConfig
 from cluster.doors.door import Received
 from cluster.doors.flo_door import FloDoor
 from flo.wire import OP_OF_REQUEST, Body, CallContext, ClientConnection, Status, encode_request
-from flo.wire.action_messages import (
+from flo.wire.codec.payload import Payload, join_payload
+from flo.wire.fields import Reader, b16, u32
+from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
+from flo.wire.messages.action import (
     ActionAwait,
     ActionComplete,
     ActionInvoke,
@@ -18,11 +21,8 @@ from flo.wire.action_messages import (
     Awaited,
     Invoked,
 )
-from flo.wire.action_tasks import AWAIT_V1
-from flo.wire.fields import Reader, b16, u32
-from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
-from flo.wire.payload import Payload, join_payload
-from flo.wire.run_messages import RunTake, Served
+from flo.wire.messages.run import RunTake, Served
+from flo.wire.runs.action_tasks import AWAIT_V1
 from tests.unit.node.action_kit import HOMES, NS, A, Actions
 from tests.unit.node.gateway_kit import until
 from tests.unit.node.small_gateway import small_client

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flo.wire.action_messages import (
+from flo.wire.messages.action import (
     ActionAwait,
     ActionComplete,
     ActionDelete,
@@ -19,11 +19,11 @@ from flo.wire.action_messages import (
     Awaited,
     Invoked,
 )
-from flo.wire.action_runs import id_of
-from flo.wire.run_messages import RunAwait, RunEnd
+from flo.wire.messages.run import RunAwait, RunEnd
+from flo.wire.messages.worker import WorkerRegister
 from flo.wire.run_terms import DATA_BYTES_MAX
+from flo.wire.runs.action_runs import id_of
 from flo.wire.status import Reason, Refusal
-from flo.wire.worker_messages import WorkerRegister
 from tests.unit.node.action_kit import HOMES, NS, A, Actions
 
 PENDING, RUNNING, COMPLETED, FAILED, _, TIMED_OUT = range(6)

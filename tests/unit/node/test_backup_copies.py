@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.control.topology import CONTROL
-from flo.wire.backup_messages import CutDigest, LogRead, SnapshotRead, SnapshotTake
+from flo.wire.messages.backup import CutDigest, LogRead, SnapshotRead, SnapshotTake
 from flo.wire.status import Reason, Refusal
 from tests.support.systems import linux_only
 from tests.unit.node.backup_kit import Alone, Calm, put

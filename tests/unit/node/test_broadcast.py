@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from cluster.devices import Devices
+from cluster.control.devices import Devices
 from cluster.levels import SCRIPTS
 from cluster.raft.messages import MalformedMessageError
 from cluster.routing.broadcast import (

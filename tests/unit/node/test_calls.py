@@ -2,10 +2,10 @@
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.kv.layouts import PUT
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
-from flo.wire.messages import CallContext
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.kit import (
     PAST_DEADLINE_S,

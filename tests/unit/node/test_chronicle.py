@@ -5,18 +5,18 @@ from functools import partial
 
 import pytest
 
-from cluster.addresses import parse_members
-from cluster.chronicle import Chronicle, Look
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.control import changes
 from cluster.control.document import Document, NodeRecord
 from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.control.topology import Topology
 from cluster.findings import Finding
 from cluster.levels import NEWEST
+from cluster.monitor.event_log import Chronicle, Look
 from cluster.raft.configuration import Configuration, ReplicaId
 from cluster.raft.messages import MalformedMessageError
 from cluster.upkeep.reports import REPORT, Reports
+from cluster.util.addresses import parse_members
 from tests.unit.node.kit import ManualClock
 
 MEMBERS = parse_members("1=a:1,2=b:1,3=c:1")

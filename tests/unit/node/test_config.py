@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.addresses import Address, parse_members
-from cluster.config import ConfigError, Limits, NodeConfig
+from cluster.config.node import ConfigError, Limits, NodeConfig
+from cluster.util.addresses import Address, parse_members
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -1,6 +1,6 @@
 """The counters of a partition in the status document."""
 
-from flo.wire.messages import KvGet, KvPut
+from flo.wire.messages.core import KvGet, KvPut
 from tests.unit.node.small_cluster import SmallCluster
 
 

@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from cluster.addresses import parse_members
-from cluster.config import NodeConfig
+from cluster.assembly.recoverability import others_of
+from cluster.config.node import NodeConfig
 from cluster.control import changes
 from cluster.control.directory_files import MEMBERS_FILE
 from cluster.control.document import NodeRecord, founding_document
 from cluster.control.founding import FoundingParameters, found_cluster
-from cluster.others import others_of
 from cluster.storage.sealed_files import write_sealed
 from cluster.upkeep.damage import RepairAdvice
+from cluster.util.addresses import parse_members
 from tests.unit.node.kit import FakePartition
 
 MEMBERS = "1=a:1,2=b:1,3=c:1"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.data import NodeData
+from cluster.assembly.data import NodeData
 from cluster.errors import StartError
 from cluster.levels import NEWEST
 from cluster.storage.records import NOOP_KIND

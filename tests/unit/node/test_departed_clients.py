@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.client_connection import ClientConnection
 from cluster.doors.gateway import Gateway
 from cluster.doors.presence import SILENCE_MAX_S
@@ -16,10 +16,10 @@ from cluster.gate.refusals import STOPPING
 from cluster.primitives.operation import Answer, DoneCallback
 from cluster.routing.calls import Call
 from flo.wire.connection import encode_request
-from flo.wire.group_messages import Claimed, GroupClaim, GroupRead, GroupSettle, SettledRecord
-from flo.wire.messages import Body, CallContext, Ping, Pong
-from flo.wire.outcomes import Outcome, Settled
-from flo.wire.queue_messages import (
+from flo.wire.messages.core import Body, CallContext, Ping, Pong
+from flo.wire.messages.group import Claimed, GroupClaim, GroupRead, GroupSettle, SettledRecord
+from flo.wire.messages.outcomes import Outcome, Settled
+from flo.wire.messages.queue import (
     QueueAck,
     QueueDequeue,
     QueueMessage,
@@ -27,9 +27,9 @@ from flo.wire.queue_messages import (
     QueueSettle,
     SettledMessage,
 )
+from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
-from flo.wire.stream_messages import Records, StreamId, StreamRecord
 
 NS = b"default"
 PLAIN = CallContext(deadline_ms=1000)

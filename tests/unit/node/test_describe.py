@@ -3,14 +3,14 @@
 import json
 from typing import TYPE_CHECKING, cast
 
-from cluster.addresses import parse_members
-from cluster.config import NodeConfig
+from cluster.assembly.status import NodeDescription
+from cluster.config.node import NodeConfig
 from cluster.control.founding import FoundingParameters, found_cluster
 from cluster.control.topology import Topology
-from cluster.describe import NodeDescription
 from cluster.upkeep.clocks import ClockWatch, PeerClocks
 from cluster.upkeep.reports import Reports
-from flo.wire.messages import PartitionRow
+from cluster.util.addresses import parse_members
+from flo.wire.messages.core import PartitionRow
 from tests.unit.node.kit import Calls
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import pytest
 
 import cluster
 from cluster import Limits, Node, NodeConfig, NodeFailedError, StartError
-from cluster.clock import SystemClock
+from cluster.util.clock import SystemClock
 from flo import (
     ConflictError,
     FloClient,

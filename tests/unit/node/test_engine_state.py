@@ -10,21 +10,14 @@ from cluster.primitives.runs.delivery import to_posts
 from cluster.primitives.runs.system import needs_engine
 from cluster.primitives.table import level_of
 from cluster.state.store import Table
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as wire
-from flo.wire.engine_terms import (
-    AFTER_MARK,
-    ENGINE,
-    NAME_MARK,
-    mark,
-    name_key,
-    value_at,
-)
+from flo.wire.messages import engine
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import AFTER_MARK, ENGINE, NAME_MARK, mark, name_key, value_at
+from flo.wire.messages.run_ids import near_engine_id, new_id
+from flo.wire.messages.run_rules import CancelOn, Rules
 from flo.wire.routing import partition_of
-from flo.wire.run_ids import near_engine_id, new_id
-from flo.wire.run_ops import COMMIT
-from flo.wire.run_rules import CancelOn, Rules
 from flo.wire.run_terms import PATHS_MAX, Define, Next, RunState, StepStatus
+from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 from tests.unit.node.event_kit import event, listeners, take
 from tests.unit.node.run_kit import NS, call, done, receive

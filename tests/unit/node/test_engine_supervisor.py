@@ -8,18 +8,19 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster.access_config import TlsConfig
-from cluster.config import NodeConfig
-from cluster.engine import child, main
-from cluster.engine.duties import Duty
-from cluster.engine.supervisor import EngineState, Supervisor
+from cluster.config.access import TlsConfig
+from cluster.config.node import NodeConfig
+from cluster.engine import main
+from cluster.engine.host import child
+from cluster.engine.host.assignments import Duty
+from cluster.engine.host.supervisor import EngineState, Supervisor
 from cluster.gate.gate import Gate
 from flo import ConnectionFailedError
-from flo.wire import engine_messages as engine
-from flo.wire.deliveries import report
-from flo.wire.engine_terms import ENGINE
-from flo.wire.outcomes import Outcome
-from flo.wire.run_messages import Lease, RunTouch
+from flo.wire.messages import engine
+from flo.wire.messages.deliveries import report
+from flo.wire.messages.engine_terms import ENGINE
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.run import Lease, RunTouch
 from flo.wire.run_terms import RunState, Suspects
 from flo.wire.status import Reason
 

@@ -6,7 +6,7 @@ import pytest
 from cluster.primitives.kv.queries import find
 from cluster.primitives.view import ClockBehindError, View
 from cluster.state.store import ReadTransaction
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     Done,

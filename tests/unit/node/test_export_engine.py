@@ -3,14 +3,14 @@
 import pytest
 
 from flo import FloError
-from flo.functions._events import CURSOR
-from flo.functions._following import Followed
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as wire
-from flo.wire.engine_terms import ENGINE, system_key
-from flo.wire.export_messages import KNOWS_ENGINE, ExportRead, ImportRows, Kind
+from flo.functions._store.events import CURSOR
+from flo.functions._store.followers import Followed
+from flo.wire.messages import engine
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import ENGINE, system_key
+from flo.wire.messages.export import KNOWS_ENGINE, ExportRead, ImportRows, Kind
+from flo.wire.messages.run_rules import CancelOn
 from flo.wire.routing import partition_of
-from flo.wire.run_rules import CancelOn
 from flo.wire.run_terms import Next, Order, RunState
 from tests.unit.node.event_kit import event, listeners, take
 from tests.unit.node.export_kit import copy_of, exported

@@ -6,13 +6,14 @@ from contextlib import suppress
 
 import pytest
 
-from flo import FloError, Reason, ServerError, UnavailableError, ValidationError, _export_posts
-from flo._export_documents import to_rows
+from flo import FloError, Reason, ServerError, UnavailableError, ValidationError
+from flo._export import outbox as _export_posts
+from flo._export.documents import to_rows
 from flo.wire import KvIncr, Refusal
-from flo.wire import run_messages as wire
 from flo.wire.errors import ProtocolError
-from flo.wire.export_messages import IMPORT_FINISH, ExportRead, ImportRows, Kind
-from flo.wire.run_ids import format_id
+from flo.wire.messages import run as wire
+from flo.wire.messages.export import IMPORT_FINISH, ExportRead, ImportRows, Kind
+from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
 from tests.releases.every_run import write_runs
 from tests.unit.node.export_kit import Client, exported, restore

@@ -8,11 +8,19 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster import moves
 from cluster.control import document
-from cluster.findings import TABLE, find, listed
-from cluster.knowledge import Busy, Known, Node, Partition, Replica, Stalled, Vitals, vitals_of
-from cluster.moves import Crowded, Move, Plan, plan_of
+from cluster.findings import TABLE, find, listed, moves
+from cluster.findings.cluster_view import (
+    Busy,
+    Known,
+    Node,
+    Partition,
+    Replica,
+    Stalled,
+    Vitals,
+    vitals_of,
+)
+from cluster.findings.moves import Crowded, Move, Plan, plan_of
 from flo.cli import main
 
 THREE = (Replica(1), Replica(2), Replica(3))

@@ -4,7 +4,7 @@ from typing import cast
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.group.layouts import GROUP_READ
 from cluster.primitives.kv.layouts import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.kv.queries import WAIT_GET
@@ -18,7 +18,7 @@ from cluster.routing.forwarding import (
     Forwarding,
 )
 from cluster.state.commands import OPEN_SESSION
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     Counter,
@@ -42,7 +42,7 @@ from flo.wire.messages import (
     ValueEntry,
     Values,
 )
-from flo.wire.queue_messages import QueueDequeue
+from flo.wire.messages.queue import QueueDequeue
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.kit import (
     Calls,

@@ -7,8 +7,8 @@ import pytest
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.upkeep.compaction import INSTALLING
-from flo.wire.backup_messages import CutDigest, CutMake, SnapshotTake
-from flo.wire.messages import KvDelete, KvPut
+from flo.wire.messages.backup import CutDigest, CutMake, SnapshotTake
+from flo.wire.messages.core import KvDelete, KvPut
 from flo.wire.status import Reason
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.backup_kit import NAMESPACE, Alone

@@ -6,11 +6,11 @@ from contextlib import suppress
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.gate.ask import Ask
 from flo.wire.connection import encode_request
 from flo.wire.frames import checksum
-from flo.wire.messages import KvPut, Stored, Value
+from flo.wire.messages.core import KvPut, Stored, Value
 from flo.wire.registry import OPS
 from flo.wire.status import Status
 from tests.unit.node.gateway_kit import Frame, echo, get, served, until

@@ -4,16 +4,16 @@ import asyncio
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.local_channel import LocalConnector
-from flo._endpoints import Endpoint
+from flo._rpc.endpoints import Endpoint
 from flo.wire.connection import encode_request
-from flo.wire.group_messages import GroupRead
-from flo.wire.messages import Body, CallContext, OpenSession, SessionOpened
-from flo.wire.queue_messages import QueueDequeue, QueueEnqueue, QueueMessages
+from flo.wire.messages.core import Body, CallContext, OpenSession, SessionOpened
+from flo.wire.messages.group import GroupRead
+from flo.wire.messages.queue import QueueDequeue, QueueEnqueue, QueueMessages
+from flo.wire.messages.stream import Records, StreamAppend, StreamItem
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
-from flo.wire.stream_messages import Records, StreamAppend, StreamItem
 from tests.unit.node.gateway_kit import until
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.node.small_gateway import small_client

@@ -4,8 +4,8 @@ import pytest
 
 from cluster.backup.holds import APPEND, HOLD, HOLD_S, LEADS, RELEASE
 from cluster.routing.forwarding import FORWARD
-from flo.wire.backup_messages import CutMade, CutMake, LogRead, SnapshotTake
-from flo.wire.messages import KvGet
+from flo.wire.messages.backup import CutMade, CutMake, LogRead, SnapshotTake
+from flo.wire.messages.core import KvGet
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Reason, Refusal
 from tests.unit.node.backup_kit import NAMESPACE, Calm, put

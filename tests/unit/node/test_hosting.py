@@ -7,8 +7,8 @@ import pytest
 
 from cluster.control.document import CONTROL, Document, Placement
 from cluster.levels import MEMBERS, NEWEST
+from cluster.membership.registry import Change, Changed
 from cluster.raft.types import NodeId
-from cluster.routing.registry import Change, Changed
 from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import SimStorage
 from tests.simulation.node import Setup, SimNode

@@ -4,9 +4,9 @@ import asyncio
 import socket
 from typing import cast
 
-from flo._connection import TcpConnector
-from flo._endpoints import Endpoint
-from flo._keepalive import IDLE_S
+from flo._rpc.connection import TcpConnector
+from flo._rpc.endpoints import Endpoint
+from flo._util.keepalive import IDLE_S
 from tests.unit.node.gateway_kit import served, until
 
 

@@ -8,8 +8,8 @@ from cluster.primitives.objects import object_key, read_object
 from cluster.primitives.stream.layouts import STREAM_ALTER, STREAM_CREATE
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
 from cluster.primitives.table import new_machine
-from flo.wire import stream_messages as wire
-from flo.wire.engine_terms import EVENTS, KEPT_S
+from flo.wire.messages import stream as wire
+from flo.wire.messages.engine_terms import EVENTS, KEPT_S
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS

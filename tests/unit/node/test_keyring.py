@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.config import ConfigError, NodeConfig
+from cluster.config.node import ConfigError, NodeConfig
 from cluster.control.keyring import FILE, Keyring
 from cluster.storage.sealed_files import DataDirectoryError
 

@@ -6,25 +6,15 @@ from itertools import pairwise
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.kv.commands import EXPIRED_ROWS_MAX
 from cluster.primitives.kv.expiry import KEYS_PER_ENTRY
 from cluster.state.store import Table
 from cluster.storage.wal_config import WalConfig
-from flo.wire.answers import encode_answer
+from flo.wire.codec.answers import encode_answer
 from flo.wire.frames import HEADER_BYTES
-from flo.wire.kv_messages import (
-    History,
-    HistoryEntry,
-    KvHistory,
-    KvJsonDelete,
-    KvJsonGet,
-    KvJsonSet,
-    TxnBegin,
-    TxnBegun,
-)
 from flo.wire.limits import V2_ANSWER_BYTES_MAX, V2_VALUE_BYTES_MAX
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     KvDelete,
@@ -37,6 +27,16 @@ from flo.wire.messages import (
     Stored,
     Value,
     Values,
+)
+from flo.wire.messages.kv import (
+    History,
+    HistoryEntry,
+    KvHistory,
+    KvJsonDelete,
+    KvJsonGet,
+    KvJsonSet,
+    TxnBegin,
+    TxnBegun,
 )
 from flo.wire.registry import OPS
 from flo.wire.routing import partition_of

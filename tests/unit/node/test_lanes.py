@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from flo.wire import run_messages as wire
 from flo.wire.limits import TTL_MS_MAX
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import Next, Order, RunState
 from tests.unit.node.run_kit import NS, sleep
 

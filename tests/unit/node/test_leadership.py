@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.routing.leadership import Leadership
+from cluster.membership.leadership import Leadership
 from tests.unit.node.kit import FakeNetwork, FakePartition, ManualClock
 
 

@@ -9,10 +9,10 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from cluster.addresses import Address
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.gateway import Gateway
-from cluster.listening import listen, port_of, stop_listening
+from cluster.util.addresses import Address
+from cluster.util.listening import listen, port_of, stop_listening
 from tests.access.certificates import Authority
 from tests.unit.node.gateway_kit import ScriptedRouter, get, served, until
 from tests.unit.peers.kit import Recorder, network

@@ -6,14 +6,14 @@ from typing import cast
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.local_channel import LocalChannel, LocalConnector
 from cluster.gate.ask import Asker
-from flo._endpoints import Endpoint
-from flo._transport import Channel, Lost, Reply
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.transport import Channel, Lost, Reply
 from flo.exceptions import NotConnectedError, ValidationError
-from flo.wire import messages as wire
 from flo.wire.connection import Rejected, ServerConnection, encode_request
+from flo.wire.messages import core as wire
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.gateway_kit import ScriptedRouter, echo

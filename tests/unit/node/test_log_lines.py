@@ -7,7 +7,7 @@ import sys
 
 from tests.support.systems import linux_only
 
-START = "import logging, sys; from cluster.log_lines import log_to_stderr; "
+START = "import logging, sys; from cluster.util.log_lines import log_to_stderr; "
 SAY = """
 log_to_stderr()
 logging.getLogger("flo.node").info("node %d has joined", 2)

@@ -1,7 +1,7 @@
 """What an idle node leaves out."""
 
+from cluster.findings.cluster_view import Known, Node, Partition, Replica, Vitals
 from cluster.findings.table import find
-from cluster.knowledge import Known, Node, Partition, Replica, Vitals
 from cluster.upkeep.lull import BEGINS_AFTER_S, Lull
 from tests.unit.node.kit import ManualClock
 from tests.unit.node.small_cluster import SmallCluster

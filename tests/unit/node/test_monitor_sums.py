@@ -11,7 +11,7 @@ from cluster.monitor.labels import text_of
 from cluster.monitor.rates import Rates, traffic_of
 from cluster.peers.packing import array_header, unpack_messages
 from cluster.upkeep.reports import REPORT, Reports
-from flo.wire.messages import Done
+from flo.wire.messages.core import Done
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.kit import ManualClock
 

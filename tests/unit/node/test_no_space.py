@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.partition import replica
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.kv.queries import GET

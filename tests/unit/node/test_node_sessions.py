@@ -2,9 +2,9 @@
 
 from typing import cast
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.state.commands import SESSION_UNKNOWN
-from flo.wire.messages import CallContext
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Ran, Reason
 from tests.unit.node.kit import PAST_DEADLINE_S, Calls, empty_tables, refused
 

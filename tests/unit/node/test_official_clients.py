@@ -2,23 +2,18 @@
 
 import pytest
 
-from cluster.config import ConfigError, Limits, NodeConfig
+from cluster.config.node import ConfigError, Limits, NodeConfig
 from cluster.doors.door import Received
 from cluster.doors.flo_door import FloDoor
 from cluster.gate.refusals import no_leader
 from flo.wire.connection import encode_answer, encode_request
 from flo.wire.frames import RESPONSE_HEADER
-from flo.wire.messages import CallContext, Done
+from flo.wire.messages.core import CallContext, Done
+from flo.wire.messages.stream import StreamAppend, StreamItem
+from flo.wire.messages.worker import WorkerDeregister, WorkerHeartbeat, WorkerRegister, WorkerState
 from flo.wire.registry import OP_OF_REQUEST, OPS
 from flo.wire.status import Ran, Reason, Refusal, Status
-from flo.wire.stream_fields import write_batch
-from flo.wire.stream_messages import StreamAppend, StreamItem
-from flo.wire.worker_messages import (
-    WorkerDeregister,
-    WorkerHeartbeat,
-    WorkerRegister,
-    WorkerState,
-)
+from flo.wire.stream.fields import write_batch
 from tests.unit.node.small_cluster import SmallCluster
 
 NS = b"default"

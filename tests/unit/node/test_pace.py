@@ -2,9 +2,9 @@
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.partition.pace import Pace
-from flo.wire.messages import KvGet, KvPut, Stored, Value
+from flo.wire.messages.core import KvGet, KvPut, Stored, Value
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.small_cluster import SmallCluster
 

@@ -1,6 +1,6 @@
 """A node that was paused reads received messages before it considers peers dead."""
 
-from cluster.clock import Pauses
+from cluster.util.clock import Pauses
 from tests.unit.node.kit import ManualClock
 
 

@@ -5,16 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from cluster.addresses import parse_members
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
 from cluster.control.upgrade import Upgrade
 from cluster.levels import NEWEST
+from cluster.membership.peer_handler import NodePeerHandler
 from cluster.peers.identity import Identity
 from cluster.raft.messages import APPEND
 from cluster.raft.types import NodeId
 from cluster.routing.forwarding import FORWARD, FORWARD_REPLY
-from cluster.routing.peer_handler import NodePeerHandler
+from cluster.util.addresses import parse_members
 from tests.unit.node.kit import Calls
 
 MEMBERS = parse_members("1=a:1,2=b:1,3=c:1")

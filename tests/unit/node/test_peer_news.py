@@ -2,13 +2,13 @@
 
 import pytest
 
-from cluster.addresses import Address
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.control.topology import Topology
+from cluster.membership.gossip import NEWS, PeerNews
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
-from cluster.routing.peer_news import NEWS, PeerNews
 from cluster.upkeep.clocks import PeerClocks
+from cluster.util.addresses import Address
 from tests.unit.node.kit import ManualClock, founding_of, packed_and_back
 
 MEMBERS = "1=127.0.0.1:9501,2=127.0.0.1:9502,3=127.0.0.1:9503"

@@ -3,14 +3,14 @@
 import pytest
 
 from cluster.primitives.runs import posts
-from flo.wire import run_messages as wire
-from flo.wire.kv_messages import TxnBegin
-from flo.wire.messages import KvGet, KvIncr, KvPut
-from flo.wire.queue_messages import QueueEnqueue, QueuePeek
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import KvGet, KvIncr, KvPut
+from flo.wire.messages.kv import TxnBegin
+from flo.wire.messages.queue import QueueEnqueue, QueuePeek
+from flo.wire.messages.stream import StreamAppend, StreamItem, StreamRead
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import Next, Order, RunState
 from flo.wire.status import Reason
-from flo.wire.stream_messages import StreamAppend, StreamItem, StreamRead
 from tests.unit.node.run_kit import NS
 
 KEYS = {partition_of(NS, b"k%d" % number, 4): b"k%d" % number for number in range(40)}

@@ -13,7 +13,7 @@ from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.pulses import Pulses
 from cluster.state.commands import encode_entry
-from flo.wire.run_messages import RunTake, Served, Tasks
+from flo.wire.messages.run import RunTake, Served, Tasks
 from tests.simulation.node import RARE_THINGS, WAL
 from tests.simulation.releases import PRESENT
 from tests.simulation.world import World, unpacked

@@ -6,15 +6,15 @@ from typing import cast
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.queue.reads import PAGE_BYTES_MAX
 from cluster.storage.wal_config import WalConfig
-from flo.wire.answers import encode_answer
+from flo.wire.codec.answers import encode_answer
 from flo.wire.frames import HEADER_BYTES
 from flo.wire.limits import V2_ANSWER_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT
-from flo.wire.messages import CallContext, Done, OpenSession, SessionOpened
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import (
+from flo.wire.messages.core import CallContext, Done, OpenSession, SessionOpened
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import (
     DELIVERY_CONSUME,
     Enqueued,
     EnqueuedBatch,

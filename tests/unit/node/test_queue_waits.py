@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.config import Limits
-from flo.wire.messages import CallContext
-from flo.wire.queue_messages import (
+from cluster.config.node import Limits
+from flo.wire.messages.core import CallContext
+from flo.wire.messages.queue import (
     QueueDequeue,
     QueueDlqRequeue,
     QueueEnqueue,

@@ -4,12 +4,11 @@ import pytest
 
 from cluster.levels import RUNS
 from cluster.state.store import Table
-from flo.wire.action_messages import ActionAwait, ActionComplete, ActionFail, ActionRegister
-from flo.wire.export_messages import ExportRead
-from flo.wire.kv_messages import NamespaceList
-from flo.wire.messages import Body, Done, KvScan
-from flo.wire.status import Reason, Refusal
-from flo.wire.worker_messages import (
+from flo.wire.messages.action import ActionAwait, ActionComplete, ActionFail, ActionRegister
+from flo.wire.messages.core import Body, Done, KvScan
+from flo.wire.messages.export import ExportRead
+from flo.wire.messages.kv import NamespaceList
+from flo.wire.messages.worker import (
     ACTIVE,
     DRAINING,
     IDLE,
@@ -23,6 +22,7 @@ from flo.wire.worker_messages import (
     WorkerRegister,
     WorkerState,
 )
+from flo.wire.status import Reason, Refusal
 from tests.unit.node import small_cluster
 from tests.unit.node.action_kit import HOMES, NS, A, Actions
 from tests.unit.node.small_cluster import SmallCluster

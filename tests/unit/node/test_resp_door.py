@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from cluster.config import NodeConfig
+from cluster.config.node import NodeConfig
 from cluster.doors.door import Replied
 from cluster.doors.resp.client import Server
 from cluster.doors.resp.cursors import KEPT_MAX, KEPT_S, Cursors, Place
@@ -16,8 +16,8 @@ from cluster.gate.callers import Origin
 from cluster.gate.gate import Gate
 from cluster.primitives.redis.replies import CommandError, bulks
 from cluster.storage.wal_config import WalConfig
-from flo.wire.messages import KvGet
-from flo.wire.redis_messages import RedisRead, RedisReplies, RedisWrite
+from flo.wire.messages.core import KvGet
+from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
 from flo.wire.resp import decode_reply
 from flo.wire.status import Ran, Reason, Refusal
 from scripts.generate_redis_commands import PAGE, page

@@ -1,6 +1,6 @@
 """Commands of several Redis clients in one request."""
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.resp.client import Space
 from cluster.doors.resp.pool import JOINED_MAX, Pool
 from cluster.doors.resp.steps import request

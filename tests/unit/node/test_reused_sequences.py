@@ -2,16 +2,16 @@
 
 from itertools import permutations
 
-from flo.wire import messages as wire
 from flo.wire.connection import encode_request
-from flo.wire.export_messages import ImportRows
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
-from flo.wire.group_messages import GroupAck, GroupRead
-from flo.wire.kv_messages import TxnBegin, TxnCommit
-from flo.wire.queue_messages import QueueDequeue, QueueEnqueue, QueueEnqueueBatch, QueueItem
+from flo.wire.messages import core as wire
+from flo.wire.messages.export import ImportRows
+from flo.wire.messages.group import GroupAck, GroupRead
+from flo.wire.messages.kv import TxnBegin, TxnCommit
+from flo.wire.messages.queue import QueueDequeue, QueueEnqueue, QueueEnqueueBatch, QueueItem
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Status
-from flo.wire.stream_messages import StreamAppend, StreamItem
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.node.small_gateway import small_client
 

@@ -5,7 +5,7 @@ import pytest
 from cluster.primitives.redis.running import homes
 from cluster.state.commands import encode_entry
 from cluster.storage.wal_config import WalConfig
-from flo.wire.redis_messages import DATABASES
+from flo.wire.messages.redis import DATABASES
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
 

@@ -6,50 +6,15 @@ from typing import cast
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.operation import Answer, to_answer
 from cluster.primitives.table import REQUESTS
 from cluster.state.packing import pack
-from flo.wire import action_messages as action
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as run
-from flo.wire.access_messages import Auth
-from flo.wire.answers import encode_answer
-from flo.wire.export_messages import ExportRead, ImportRows
-from flo.wire.group_messages import (
-    GroupAck,
-    GroupClaim,
-    GroupConfigure,
-    GroupCreate,
-    GroupDelete,
-    GroupDlqList,
-    GroupDlqPurge,
-    GroupDlqRequeue,
-    GroupInfo,
-    GroupJoin,
-    GroupLeave,
-    GroupList,
-    GroupNack,
-    GroupPending,
-    GroupRead,
-    GroupSetRetries,
-    GroupSettle,
-    GroupTouch,
-)
-from flo.wire.kv_messages import (
-    KvHistory,
-    KvJsonDelete,
-    KvJsonGet,
-    KvJsonSet,
-    NamespaceList,
-    NamespaceSet,
-    TxnBegin,
-    TxnBegun,
-    TxnCommit,
-    TxnRollback,
-)
-from flo.wire.kv_watch_messages import KvDeletePrefix, KvTtl, KvWatch
-from flo.wire.messages import (
+from flo.wire.codec.answers import encode_answer
+from flo.wire.codec.op import Op
+from flo.wire.messages import action, engine, run
+from flo.wire.messages.access import Auth
+from flo.wire.messages.core import (
     Body,
     CallContext,
     ClusterStatus,
@@ -75,10 +40,43 @@ from flo.wire.messages import (
     ValueEntry,
     Values,
 )
-from flo.wire.node_messages import NodeListRequest
-from flo.wire.op import Op
-from flo.wire.outcomes import Retries
-from flo.wire.queue_messages import (
+from flo.wire.messages.export import ExportRead, ImportRows
+from flo.wire.messages.group import (
+    GroupAck,
+    GroupClaim,
+    GroupConfigure,
+    GroupCreate,
+    GroupDelete,
+    GroupDlqList,
+    GroupDlqPurge,
+    GroupDlqRequeue,
+    GroupInfo,
+    GroupJoin,
+    GroupLeave,
+    GroupList,
+    GroupNack,
+    GroupPending,
+    GroupRead,
+    GroupSetRetries,
+    GroupSettle,
+    GroupTouch,
+)
+from flo.wire.messages.kv import (
+    KvHistory,
+    KvJsonDelete,
+    KvJsonGet,
+    KvJsonSet,
+    NamespaceList,
+    NamespaceSet,
+    TxnBegin,
+    TxnBegun,
+    TxnCommit,
+    TxnRollback,
+)
+from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch
+from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.queue import (
     QueueAck,
     QueueConfigure,
     QueueDelete,
@@ -99,13 +97,10 @@ from flo.wire.queue_messages import (
     QueueStats,
     QueueTouch,
 )
-from flo.wire.redis_messages import RedisAwait, RedisRead, RedisTake, RedisWrite
-from flo.wire.registry import OP_OF_REQUEST, OPS
-from flo.wire.routing import partition_of, slot_of
-from flo.wire.run_ids import derived_id, format_id, slot_of_id
-from flo.wire.secret_messages import SecretOpen, SecretSeal
-from flo.wire.status import Ran, Reason, Refusal
-from flo.wire.stream_messages import (
+from flo.wire.messages.redis import RedisAwait, RedisRead, RedisTake, RedisWrite
+from flo.wire.messages.run_ids import derived_id, format_id, slot_of_id
+from flo.wire.messages.secret import SecretOpen, SecretSeal
+from flo.wire.messages.stream import (
     StreamAlter,
     StreamAppend,
     StreamCreate,
@@ -117,14 +112,17 @@ from flo.wire.stream_messages import (
     StreamRead,
     StreamTrim,
 )
-from flo.wire.worker_messages import (
+from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
     WorkerHeartbeat,
     WorkerList,
     WorkerRegister,
 )
-from flo.wire.workflow_messages import WorkflowScan
+from flo.wire.messages.workflow import WorkflowScan
+from flo.wire.registry import OP_OF_REQUEST, OPS
+from flo.wire.routing import partition_of, slot_of
+from flo.wire.status import Ran, Reason, Refusal
 from tests.support.cases import for_each
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.wire.vectors import OWN_REQUESTS, SERVED_REQUESTS, request_of

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.routing.calls import Call
 from cluster.routing.deadlines import Deadlines
-from cluster.routing.routes import NAMES_MAX, Homes
+from cluster.services.routes import NAMES_MAX, Homes
 from flo.wire.routing import partition_of
 from tests.unit.node.kit import Calls
 

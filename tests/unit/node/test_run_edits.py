@@ -6,15 +6,15 @@ from cluster import levels
 from cluster.primitives.runs.delivery import to_posts
 from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.table import REQUESTS, SINCE, level_of
-from flo.wire import run_messages as wire
 from flo.wire import run_terms as terms
-from flo.wire.engine_messages import FunctionRule, RunNotes, SystemCommit
-from flo.wire.engine_terms import EVENTS, KEPT_S
-from flo.wire.run_edits import HEAD_BYTES_MAX, Edited, decode_edited, encode_edit
-from flo.wire.run_rules import Rules
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import FunctionRule, RunNotes, SystemCommit
+from flo.wire.messages.engine_terms import EVENTS, KEPT_S
+from flo.wire.messages.run_edits import HEAD_BYTES_MAX, Edited, decode_edited, encode_edit
+from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.stream import Retention, StreamCreate
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
 from flo.wire.status import Reason
-from flo.wire.stream_messages import Retention, StreamCreate
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, done, receive
 

@@ -4,9 +4,9 @@ import pytest
 
 from bench.chaos.loads.run_audit import keys_of
 from cluster.state.store import Table
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_rules import Rules
 from flo.wire.rules import checked
-from flo.wire.run_rules import Rules
 from flo.wire.run_terms import Next, Order, RunState
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, receive

@@ -3,15 +3,15 @@
 import pytest
 
 from cluster.primitives.runs import posts
-from flo.functions._event_records import decode_event
-from flo.wire import run_messages as wire
-from flo.wire.engine_messages import SystemChange, SystemCommit
-from flo.wire.engine_terms import ANNOUNCE, DEPLOY, SCHEDULE, TOPICS
+from flo.functions._store.event_records import decode_event
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine_terms import ANNOUNCE, DEPLOY, SCHEDULE, TOPICS
+from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.stream import StreamRead
 from flo.wire.routing import partition_of
-from flo.wire.run_ids import format_id
 from flo.wire.run_terms import Next, Order, StepKind, StepStatus
 from flo.wire.status import Refusal
-from flo.wire.stream_messages import StreamRead
 from tests.support.builds import interpreted_only
 from tests.unit.node.export_kit import exported, restore
 from tests.unit.node.run_kit import NS, Runs, done, receive

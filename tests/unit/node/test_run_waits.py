@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.primitives.runs import posts
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
 from tests.unit.node.run_kit import NS, call, receive, sleep
 

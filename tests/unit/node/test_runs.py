@@ -2,7 +2,7 @@
 
 import pytest
 
-from flo.wire import run_messages as wire
+from flo.wire.messages import run as wire
 from flo.wire.run_terms import Define, Next, Order, RunState, StepStatus, Suspects
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS, call, done, sleep

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from cluster.routing.scan_cursors import KEPT_MAX, KEPT_S, CursorError, ScanCursors
+from cluster.services.scan_cursors import KEPT_MAX, KEPT_S, CursorError, ScanCursors
 from flo.wire.limits import (
     KEY_WITH_NAMESPACE_BYTES_MAX,
     V1_CURSOR_BYTES_MAX,

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.client_connection import ClientConnection
 from cluster.doors.gateway import Gateway
 from cluster.doors.intake import Intake

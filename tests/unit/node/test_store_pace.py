@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster.data import NodeData
+from cluster.assembly.data import NodeData
 from cluster.partition.store_pace import BYTES_LEAST, STORE_S, Rest, StorePace
 from tests.unit.node.data_kit import config
 from tests.unit.node.kit import ManualClock

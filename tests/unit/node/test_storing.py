@@ -6,7 +6,7 @@ import pytest
 
 from cluster.partition.storing import STORE_EVERY_S, Storing
 from cluster.state.errors import CorruptState
-from flo.wire.messages import KvPut
+from flo.wire.messages.core import KvPut
 from tests.unit.node.kit import ManualClock
 from tests.unit.node.small_cluster import SmallCluster
 

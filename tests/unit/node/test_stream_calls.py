@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.primitives.group.layouts import IDS_MAX
 from cluster.storage.wal_config import WalConfig
-from flo.wire.group_messages import (
+from flo.wire.limits import HEADERS_MAX, V2_ANSWER_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT
+from flo.wire.messages.core import Body, Deleted, Done
+from flo.wire.messages.group import (
     Claimed,
     ConsumerSummary,
     GroupAck,
@@ -25,11 +27,7 @@ from flo.wire.group_messages import (
     PendingEntry,
     PendingList,
 )
-from flo.wire.limits import HEADERS_MAX, V2_ANSWER_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT
-from flo.wire.messages import Body, Deleted, Done
-from flo.wire.routing import partition_of, stream_home
-from flo.wire.status import Ran, Reason, Refusal, Status
-from flo.wire.stream_messages import (
+from flo.wire.messages.stream import (
     Appended,
     Records,
     Retention,
@@ -48,6 +46,8 @@ from flo.wire.stream_messages import (
     StreamTrim,
     Trimmed,
 )
+from flo.wire.routing import partition_of, stream_home
+from flo.wire.status import Ran, Reason, Refusal, Status
 from tests.unit.node.queue_kit import wake_in_vain
 from tests.unit.node.small_cluster import Answers, SmallCluster
 

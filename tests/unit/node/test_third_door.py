@@ -3,12 +3,12 @@
 It is all that another protocol needs: nothing in `cluster/` knows of it.
 """
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.connection import Introduction
 from cluster.doors.door import Received, Replied
 from cluster.gate.ask import Asker
-from flo.wire import messages as wire
 from flo.wire.errors import ProtocolError
+from flo.wire.messages import core as wire
 from flo.wire.rules import checked
 from flo.wire.status import Refusal
 from tests.unit.node.small_cluster import SmallCluster

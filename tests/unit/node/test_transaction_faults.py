@@ -12,8 +12,7 @@ from cluster.partition import replica, transactions
 from cluster.partition.transactions import WRITES, Budget
 from cluster.primitives.kv.layouts import PUT
 from cluster.state.errors import CorruptState
-from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     Counter,
@@ -29,6 +28,7 @@ from flo.wire.messages import (
     Page,
     Value,
 )
+from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.kit import ManualClock
 from tests.unit.node.small_cluster import SmallCluster

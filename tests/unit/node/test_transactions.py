@@ -16,15 +16,7 @@ from cluster.partition.transactions import (
 )
 from cluster.primitives.kv.layouts import INCR
 from cluster.primitives.transaction.operations import WRITES
-from flo.wire.kv_messages import (
-    KvJsonGet,
-    TxnBegin,
-    TxnBegun,
-    TxnCommit,
-    TxnCommitted,
-    TxnRollback,
-)
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     Counter,
@@ -43,6 +35,7 @@ from flo.wire.messages import (
     Stored,
     Value,
 )
+from flo.wire.messages.kv import KvJsonGet, TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.small_cluster import SmallCluster

@@ -4,12 +4,12 @@ from functools import partial
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.doors.client_answers import ClientAnswers
 from cluster.doors.door import Received
 from cluster.gate.ask import Asker
 from cluster.gate.gate import Gate
-from cluster.room import Room
+from cluster.util.byte_budget import Room
 from flo.wire import OPS, Refusal, Status
 from flo.wire.connection import encode_answer
 from flo.wire.frames import RESPONSE_HEADER

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.levels import NEWEST
 from cluster.primitives.group.layouts import GROUP_READ
 from cluster.primitives.queue.layouts import DEQUEUE
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import MalformedMessageError
 from cluster.routing.forwarding import FORWARD_REPLY
-from flo.wire.group_messages import GroupCreate, GroupMode, GroupRead
-from flo.wire.messages import KvGet
-from flo.wire.queue_messages import (
+from flo.wire.messages.core import KvGet
+from flo.wire.messages.group import GroupCreate, GroupMode, GroupRead
+from flo.wire.messages.queue import (
     DELIVERY_CONSUME,
     QueueConfigure,
     QueueDequeue,
@@ -25,9 +25,9 @@ from flo.wire.queue_messages import (
     QueueItem,
     QueueMessages,
 )
+from flo.wire.messages.stream import StreamAppend, StreamCreate, StreamItem, StreamRead
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
-from flo.wire.stream_messages import StreamAppend, StreamCreate, StreamItem, StreamRead
 from tests.unit.node.queue_kit import (
     NS,
     Q,

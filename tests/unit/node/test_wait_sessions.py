@@ -10,12 +10,7 @@ import pytest
 from cluster.routing.forwarding import FORWARD_REPLY
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
-from flo.wire.queue_messages import (
-    DELIVERY_CONSUME,
-    QueueConfigure,
-    QueueDequeue,
-    QueueEnqueue,
-)
+from flo.wire.messages.queue import DELIVERY_CONSUME, QueueConfigure, QueueDequeue, QueueEnqueue
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Refusal
 from tests.unit.node.kit import TIMEOUT_MS

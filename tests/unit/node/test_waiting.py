@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.partition.waiting import Waiting
-from flo.wire.messages import (
+from flo.wire.messages.core import (
     Body,
     CallContext,
     KvDelete,

@@ -6,7 +6,8 @@ import pytest
 
 from cluster.primitives.kv.removal import KEYS_PER_COMMAND
 from cluster.state.recent import Recent
-from flo.wire.kv_watch_messages import (
+from flo.wire.messages.core import CallContext, KvDelete, KvPut, OpenSession, SessionOpened, Stored
+from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,
@@ -16,7 +17,6 @@ from flo.wire.kv_watch_messages import (
     KvTtlLeft,
     KvWatch,
 )
-from flo.wire.messages import CallContext, KvDelete, KvPut, OpenSession, SessionOpened, Stored
 from flo.wire.routing import partition_of
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.node.small_cluster import Answers, SmallCluster

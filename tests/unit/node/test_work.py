@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.config import Limits
+from cluster.config.node import Limits
 from cluster.partition.waiting_commands import WaitingCommands
 from cluster.primitives.kv.layouts import JSON_DELETE, JSON_SET, PUT
 from cluster.primitives.queue.layouts import ACK, DEQUEUE, ENQUEUE_BATCH
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import COMMANDS, rows_of, work_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.room import Room
 from cluster.state.commands import Command, encode_entry
 from cluster.state.fields import Each, ListOf
 from cluster.storage.wal_config import WalConfig
-from flo.wire.kv_messages import TxnBegin, TxnBegun, TxnCommit, TxnCommitted
-from flo.wire.messages import KvPut, Stored
-from flo.wire.queue_messages import QueueAck, QueueEnqueue
+from cluster.util.byte_budget import Room
+from flo.wire.messages.core import KvPut, Stored
+from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted
+from flo.wire.messages.queue import QueueAck, QueueEnqueue
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
 from tests.unit.node.kit import ManualClock

@@ -5,26 +5,21 @@ import json
 import pytest
 
 from cluster.primitives.runs import workflow_scan
-from cluster.routing.workflow_starts import CLAIM_MS
-from flo.wire import action_messages as action
-from flo.wire import workflow_messages as wire
-from flo.wire.engine_messages import (
+from cluster.services.workflow_starts import CLAIM_MS
+from flo.wire.messages import action
+from flo.wire.messages import workflow as wire
+from flo.wire.messages.engine import (
     EngineTake,
     EngineTasks,
     FunctionRule,
     SystemChange,
     SystemCommit,
 )
-from flo.wire.engine_terms import DEPLOY, name_key
-from flo.wire.routing import slot_of
-from flo.wire.run_ids import format_id, new_id
-from flo.wire.run_messages import NewStep, Note, Reported, RunReport, RunStart
-from flo.wire.run_rules import Rules, Settings
-from flo.wire.run_terms import Next, StepKind, StepStatus
-from flo.wire.shapes import pack, unpack
-from flo.wire.status import Ran, Reason, Refusal, Status
-from flo.wire.workflow_runs import id_in, name_value
-from flo.wire.workflow_terms import (
+from flo.wire.messages.engine_terms import DEPLOY, name_key
+from flo.wire.messages.run import NewStep, Note, Reported, RunReport, RunStart
+from flo.wire.messages.run_ids import format_id, new_id
+from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.workflow_terms import (
     REFUSED,
     Standing,
     Version,
@@ -33,6 +28,11 @@ from flo.wire.workflow_terms import (
     source_key,
     version_key,
 )
+from flo.wire.routing import slot_of
+from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.runs.workflow_runs import id_in, name_value
+from flo.wire.shapes import pack, unpack
+from flo.wire.status import Ran, Reason, Refusal, Status
 from tests.unit.node.action_kit import HOMES, NS, Actions
 
 W = b"order"

@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TypedDict, Unpack
 
-from cluster.addresses import Address
 from cluster.levels import FIRST
 from cluster.peers.config import PeerConfig
 from cluster.peers.frames import FrameDecoder
@@ -15,6 +14,7 @@ from cluster.peers.identity import Identity, Refused
 from cluster.peers.network import PeerNetwork
 from cluster.peers.packing import Message
 from cluster.peers.timers import Timers
+from cluster.util.addresses import Address
 from tests.support import waiting
 
 SECRET = b"a secret of more than thirty-two bytes"

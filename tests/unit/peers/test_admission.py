@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from cluster.addresses import parse_members
 from cluster.control.admission import admit, own_identity
 from cluster.control.data_directory import DataDirectory
 from cluster.control.founding import FoundingParameters
@@ -15,6 +14,7 @@ from cluster.levels import NEWEST
 from cluster.peers.config import PeerConfig
 from cluster.peers.identity import Identity, RefusalCode, Refused
 from cluster.peers.network import PeerNetwork
+from cluster.util.addresses import parse_members
 from tests.unit.peers.kit import ANY_PORT, NOWHERE, SECRET, Recorder, until
 
 THREE = FoundingParameters(parse_members("1=a:1,2=b:1,3=c:1"))

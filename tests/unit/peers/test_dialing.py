@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.addresses import Address
 from cluster.peers.config import PeerConfig
 from cluster.peers.dialing import Backoff, keep_dialing
 from cluster.peers.link import Link, LinkLimits
 from cluster.peers.network import is_loopback
 from cluster.peers.timers import LoopTimers, ManualTimers, Timer, sleep
 from cluster.peers.troubles import TroubleLog
+from cluster.util.addresses import Address
 from tests.unit.peers.kit import ANY_PORT, NOWHERE, Recorder, dialer, identity, network, until
 
 

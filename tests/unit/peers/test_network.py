@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from cluster.addresses import Address
 from cluster.peers.frames import PING, encode_frame
 from cluster.peers.handshake import Role
 from cluster.peers.identity import Identity, RefusalCode, Refused
@@ -15,6 +14,7 @@ from cluster.peers.link import Link, LinkLimits
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
 from cluster.peers.packing import pack_message
 from cluster.peers.timers import ManualTimers
+from cluster.util.addresses import Address
 from tests.support.systems import linux_only
 from tests.unit.peers.kit import (
     LISTENED_LATER,

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from flo._reaching import create_connection
+from flo._util.happy_eyeballs import create_connection
 from tests.support.systems import linux_only
 
 NAME = "several.example"

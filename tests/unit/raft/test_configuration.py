@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationNews
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.raft.configuration import (
@@ -15,7 +16,6 @@ from cluster.raft.configuration import (
     encode_configuration,
 )
 from cluster.raft.messages import MalformedMessageError
-from cluster.routing.configuration_news import CONFIGURATIONS, ConfigurationNews
 from cluster.state.errors import CorruptState
 from cluster.state.machine import CONFIGURATION_KEY
 from cluster.state.store import Table

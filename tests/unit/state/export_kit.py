@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, cast
 from cluster.primitives.transfer.export import Scope, export_rows
 from cluster.primitives.transfer.layouts import import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
-from flo.wire.export_messages import SECTIONS, Kind
+from flo.wire.messages.export import SECTIONS, Kind
 from tests.unit.state.helpers import NO_SESSION
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.state.commands import Command, Result
-    from flo.wire.export_messages import Numbered, Place, Row
+    from flo.wire.messages.export import Numbered, Place, Row
     from tests.unit.state.helpers import Bench
 
 EVERYTHING = Scope(None, b"")

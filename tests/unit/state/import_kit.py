@@ -2,7 +2,7 @@
 
 import msgpack
 
-from flo.wire.redis_messages import REDIS_WRITE, TAGGED
+from flo.wire.messages.redis import REDIS_WRITE, TAGGED
 from tests.unit.state.export_kit import bring_back, outcomes
 from tests.unit.state.helpers import NO_SESSION, Bench
 

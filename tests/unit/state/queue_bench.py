@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from cluster.primitives.queue import layouts as codes
 from cluster.primitives.queue.reads import Answered, expand, list_dead, list_queues, peek, stats
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, Retries
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench
 
 if TYPE_CHECKING:

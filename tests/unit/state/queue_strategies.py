@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from hypothesis import strategies as st
 
 from cluster.primitives.queue.dedup import DEDUP_MS
-from flo.wire.outcomes import Outcome
-from flo.wire.queue_messages import DELIVERY_CONSUME, DELIVERY_LEASE
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.queue import DELIVERY_CONSUME, DELIVERY_LEASE
 from tests.unit.state import queue_bench as commands
 from tests.unit.state.helpers import Triple, open_session, within
 

@@ -8,7 +8,7 @@ from cluster.primitives.kv.past import digest_of
 from cluster.state.checksum import unseal
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire.redis_messages import ATOMIC, REDIS_WRITE, SCRIPTED, TAGGED
+from flo.wire.messages.redis import ATOMIC, REDIS_WRITE, SCRIPTED, TAGGED
 from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import Bench
 

@@ -13,7 +13,7 @@ from cluster.primitives.stream import reads as stream_reads
 from cluster.primitives.stream.reads import Range
 from cluster.primitives.stream.rows import FIRST_ID, GROUP_KIND, LAST_ID, Id, records_prefix
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from hypothesis import strategies as st
 
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import START_MS, within
 from tests.unit.state.strategies import triples

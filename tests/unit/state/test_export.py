@@ -9,7 +9,7 @@ from cluster.levels import NEWEST
 from cluster.primitives.stream.rows import key_hash_of
 from cluster.primitives.transfer import export
 from cluster.primitives.transfer.export import Scope
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     ENTRY_DELAYED,
     ENTRY_DUE,
     ENTRY_LEASED,
@@ -20,8 +20,8 @@ from flo.wire.export_messages import (
     MESSAGE_READY,
     Kind,
 )
-from flo.wire.group_messages import GroupMode
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.group import GroupMode
+from flo.wire.messages.outcomes import Outcome
 from tests.unit.state import helpers as kv
 from tests.unit.state import queue_bench as queue
 from tests.unit.state import stream_kit as stream

@@ -10,7 +10,7 @@ from cluster.levels import NEWEST
 from cluster.primitives.group import letters
 from cluster.primitives.group.members import GONE_MS
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from flo.wire.status import Reason
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Settings, StreamBench

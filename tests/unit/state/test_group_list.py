@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 from cluster.levels import NEWEST
 from cluster.primitives.group import listing
 from cluster.primitives.view import View
-from flo.wire.group_messages import GroupMode
+from flo.wire.messages.group import GroupMode
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import NAMESPACE, START_MS
 from tests.unit.state.stream_kit import STREAM, Settings, StreamBench

@@ -7,7 +7,7 @@ import pytest
 from cluster.levels import NEWEST
 from cluster.primitives.group.lease import LEASE_MS
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, Retries
 from flo.wire.status import Reason
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Bounds, Settings, StreamBench

@@ -10,7 +10,7 @@ from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.stream.ahead import HEADS_MAX
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.support.builds import interpreted_only
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import START_MS, Bench

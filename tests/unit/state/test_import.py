@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.transfer import marks as import_marks
 from cluster.primitives.transfer.commands import VERSIONS_APART
-from flo.wire.export_messages import (
+from flo.wire.messages.export import (
     ENTRY_DUE,
     ENTRY_LEASED,
     ENTRY_PARKED,
@@ -23,7 +23,7 @@ from flo.wire.export_messages import (
     WRITTEN,
     Kind,
 )
-from flo.wire.group_messages import GroupMode
+from flo.wire.messages.group import GroupMode
 from tests.unit.state import helpers as kv
 from tests.unit.state import queue_bench as queue
 from tests.unit.state import stream_kit as stream
@@ -34,7 +34,7 @@ from tests.unit.state.helpers import START_MS, Bench
 if TYPE_CHECKING:
     import pytest
 
-    from flo.wire.export_messages import Row
+    from flo.wire.messages.export import Row
 
 FIRST = (START_MS - 9, 0)
 SECOND = (START_MS - 9, 1)

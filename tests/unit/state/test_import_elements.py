@@ -8,9 +8,9 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.databases import counts_of
 from cluster.primitives.redis import database
 from cluster.primitives.transfer.elements import scan_elements
-from flo._export_documents import describe, place_of, to_document, to_row
-from flo.wire.export import is_place
-from flo.wire.export_messages import (
+from flo._export.documents import describe, place_of, to_document, to_row
+from flo.wire.admin.export import is_place
+from flo.wire.messages.export import (
     EXISTS,
     EXPIRED,
     IMPORT_FINISH,

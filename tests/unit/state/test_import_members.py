@@ -6,10 +6,10 @@ import pytest
 
 from cluster.primitives.kv.databases import counts_of
 from cluster.state.store import Table
-from flo._export_documents import place_of, to_document, to_row
-from flo._export_fields import Malformed
-from flo.wire.export import is_place
-from flo.wire.export_messages import (
+from flo._export.documents import place_of, to_document, to_row
+from flo._export.fields import Malformed
+from flo.wire.admin.export import is_place
+from flo.wire.messages.export import (
     EXISTS,
     EXPIRED,
     IMPORT_FINISH,

@@ -21,7 +21,7 @@ from cluster.state.errors import CorruptState, StoreFull
 from cluster.state.store import Table
 from cluster.storage.files import DiskFailed, SyncFailed
 from cluster.storage.lmdb_store import LmdbStore
-from flo._system import read_boot_id
+from flo._util.system import read_boot_id
 from tests.support.processes import child_environment
 from tests.support.systems import linux_only
 from tests.unit.state.helpers import START_MS, Bench, commands_entry, put

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster.primitives.pauses import pause_ms
-from flo.wire.outcomes import Retries
+from flo.wire.messages.outcomes import Retries
 
 EVEN = range(1, 2000)
 

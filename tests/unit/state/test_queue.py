@@ -12,7 +12,7 @@ from cluster.state.commands import EMPTY
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from cluster.state.timers import TIMERS_PER_ENTRY
-from flo.wire.queue_messages import DELIVERY_CONSUME, DELIVERY_LEASE
+from flo.wire.messages.queue import DELIVERY_CONSUME, DELIVERY_LEASE
 from flo.wire.status import Reason
 from tests.unit.state.helpers import NAMESPACE, START_MS, Triple, open_session, put, within
 from tests.unit.state.queue_bench import (

@@ -12,7 +12,7 @@ from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.table import new_machine
 from cluster.state.overlay import Overlay, delete_known
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome
+from flo.wire.messages.outcomes import Outcome
 from tests.support.memory_store import MemoryStore
 from tests.unit.state.queue_bench import Counts, QueueBench, ack, batch, dequeue, purge, settle
 

@@ -7,8 +7,8 @@ import pytest
 from cluster.primitives.queue import moves as queue_moves
 from cluster.primitives.queue.commands import LARGE_MAX
 from cluster.state.store import Table
-from flo.wire.outcomes import Outcome
-from flo.wire.queue_messages import DELIVERY_CONSUME
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 from tests.unit.state.queue_bench import (
     Counts,

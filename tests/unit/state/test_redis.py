@@ -12,7 +12,7 @@ from cluster.primitives.table import new_machine
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire.redis_messages import ATOMIC
+from flo.wire.messages.redis import ATOMIC
 from flo.wire.status import Reason
 from tests.support.memory_store import MemoryStore
 from tests.unit.state import helpers as kv

@@ -10,7 +10,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.redis.database import ELEMENTS_MAX, Database
 from cluster.primitives.redis.running import run
 from cluster.state.store import Table
-from flo.wire.redis_messages import TAGGED
+from flo.wire.messages.redis import TAGGED
 from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import Bench
 from tests.unit.state.redis_bench import DATABASE, RedisBench, redis, words_of

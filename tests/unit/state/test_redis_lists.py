@@ -9,7 +9,7 @@ from cluster.primitives.redis import list_rows, running
 from cluster.primitives.redis.database import ELEMENTS_MAX, Database
 from cluster.primitives.redis.replies import CommandError
 from cluster.state.store import Table
-from flo.wire.redis_messages import TAGGED
+from flo.wire.messages.redis import TAGGED
 from tests.unit.state.redis_bench import DATABASE, PREFIX, RedisBench, words_of
 
 

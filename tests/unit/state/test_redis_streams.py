@@ -11,9 +11,9 @@ from cluster.primitives.redis.streams.ids import MS_MAX, find_id
 from cluster.primitives.stream.reads import Range, read_stream
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from flo._export_documents import to_document, to_row
-from flo.wire.export_messages import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
-from flo.wire.redis_messages import SCRIPTED, TAGGED
+from flo._export.documents import to_document, to_row
+from flo.wire.messages.export import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
+from flo.wire.messages.redis import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
 from tests.support.builds import interpreted_only
 from tests.unit.state import helpers

@@ -12,7 +12,7 @@ from cluster.primitives.view import View
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire.redis_messages import REDIS_READ, TAGGED
+from flo.wire.messages.redis import REDIS_READ, TAGGED
 from flo.wire.resp import decode_reply
 from tests.support.builds import interpreted_only
 from tests.unit.state.redis_bench import (

@@ -15,7 +15,7 @@ from cluster.state.overlay import Overlay
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from cluster.storage.records import Entry
-from flo.wire.queue_messages import DELIVERY_CONSUME
+from flo.wire.messages.queue import DELIVERY_CONSUME
 from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import (
     START_MS,

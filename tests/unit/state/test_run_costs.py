@@ -6,8 +6,8 @@ from cluster.state import overlay
 from cluster.state.checksum import seal
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from flo.wire import run_messages as wire
-from flo.wire.run_ids import new_id
+from flo.wire.messages import run as wire
+from flo.wire.messages.run_ids import new_id
 from flo.wire.run_terms import Next, RunState
 from tests.support.builds import interpreted_only
 from tests.support.memory_store import MemoryStore

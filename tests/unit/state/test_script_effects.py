@@ -7,7 +7,7 @@ import pytest
 from cluster.levels import NEWEST
 from cluster.primitives.redis.table import PUBLIC
 from cluster.state.packing import unpack
-from flo.wire.redis_messages import ATOMIC, RESP3, SCRIPTED, TAGGED
+from flo.wire.messages.redis import ATOMIC, RESP3, SCRIPTED, TAGGED
 from flo.wire.resp import decode_reply
 from tests.resp.scenarios import Scenario
 from tests.unit.state.helpers import START_MS

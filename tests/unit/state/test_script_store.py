@@ -6,7 +6,7 @@ import pytest
 
 from cluster.primitives.redis.script_store import SCRIPTS_MAX, STORE_BYTES_MAX
 from cluster.state.store import Table
-from flo.wire.redis_messages import SCRIPTED, TAGGED
+from flo.wire.messages.redis import SCRIPTED, TAGGED
 from tests.unit.state.helpers import START_MS
 from tests.unit.state.redis_bench import RedisBench, in_round, native, redis
 from tests.unit.state.stream_kit import Bounds, create

@@ -14,7 +14,7 @@ from cluster.state.sessions import (
     Sessions,
 )
 from cluster.state.store import Table
-from flo.wire.queue_messages import DELIVERY_CONSUME
+from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 from tests.support.builds import interpreted_only
 from tests.support.memory_store import MemoryStore

@@ -33,7 +33,7 @@ from flo.wire import (
     encode_answer,
     encode_request,
 )
-from flo.wire.answers import encode_refusal
+from flo.wire.codec.answers import encode_refusal
 from flo.wire.frames import response_frame
 
 GET = KvGet(b"default", b"k")

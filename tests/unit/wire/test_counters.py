@@ -19,7 +19,7 @@ from flo.wire import (
     encode_answer,
 )
 from flo.wire.counters import is_text
-from flo.wire.kv_messages import History, HistoryEntry, KvHistory
+from flo.wire.messages.kv import History, HistoryEntry, KvHistory
 from flo.wire.registry import OP_OF_REQUEST
 
 NS, SIX = b"default", (6).to_bytes(8, "little")

@@ -34,8 +34,8 @@ from flo.wire import (
     encode_answer,
     encode_request,
 )
+from flo.wire.codec.payload import Payload, join_payload, join_table_payload
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame, response_frame
-from flo.wire.payload import Payload, join_payload, join_table_payload
 
 NS = b"default"
 LIMIT, ROUTING, TXN = 0x05, 0x08, 0x09

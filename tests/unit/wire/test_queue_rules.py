@@ -24,10 +24,10 @@ from flo.wire import (
     encode_request,
     partition_of,
 )
+from flo.wire.codec.payload import Payload, join_payload
 from flo.wire.frames import HEADER_BYTES, request_frame, response_frame
-from flo.wire.outcomes import Outcome, Retries
-from flo.wire.payload import Payload, join_payload
-from flo.wire.queue_messages import (
+from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
     QueueAck,

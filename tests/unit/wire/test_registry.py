@@ -6,7 +6,7 @@ from itertools import product
 from typing import get_args
 
 from flo.wire import OP_OF_REQUEST, OPS, Op
-from flo.wire.op import Routing
+from flo.wire.codec.op import Routing
 from flo.wire.registry import V2_TABLE_CODES
 from tests.support.cases import for_each
 from tests.unit.wire.vectors import (

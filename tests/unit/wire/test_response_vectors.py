@@ -27,7 +27,7 @@ from flo.wire import (
     Values,
     encode_answer,
 )
-from flo.wire.answers import Call, decode_answer
+from flo.wire.codec.answers import Call, decode_answer
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
 from tests.support.cases import for_each
 from tests.unit.wire.vectors import (

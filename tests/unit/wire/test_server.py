@@ -25,8 +25,8 @@ from flo.wire import (
     Status,
     encode_request,
 )
+from flo.wire.codec.oversized import DISCARDED_BYTES_MAX
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, TABLE_HASH
-from flo.wire.oversized import DISCARDED_BYTES_MAX
 from flo.wire.registry import OP_OF_REQUEST
 
 HEAD = Struct("<4sIQ")

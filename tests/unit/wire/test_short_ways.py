@@ -2,10 +2,10 @@
 
 import pytest
 
+from flo.wire.codec.tlv import encode_context, parse_options, read_context, read_own_block
 from flo.wire.frames import CRC_AT, CRC_END, checksum, checksum_at, response_frame
-from flo.wire.messages import CallContext
+from flo.wire.messages.core import CallContext
 from flo.wire.status import Status
-from flo.wire.tlv import encode_context, parse_options, read_context, read_own_block
 
 
 @pytest.mark.parametrize("size", [0, 2016, 2017, 2048, 2049])

@@ -46,10 +46,10 @@ from flo.wire import (
     encode_answer,
     encode_request,
 )
+from flo.wire.codec.payload import Payload, join_payload
 from flo.wire.frames import HEADER_BYTES, request_frame, response_frame
-from flo.wire.group_messages import GroupDlqList, GroupInfoResult, GroupSettings
-from flo.wire.outcomes import Retries
-from flo.wire.payload import Payload, join_payload
+from flo.wire.messages.group import GroupDlqList, GroupInfoResult, GroupSettings
+from flo.wire.messages.outcomes import Retries
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
 APPEND, READ, TRIM, CREATE = 0x130, 0x131, 0x132, 0x13D

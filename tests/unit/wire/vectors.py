@@ -47,7 +47,7 @@ from flo.wire import (
     ValueEntry,
     Values,
 )
-from flo.wire.node_messages import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
 from tests.unit.wire import (
     vectors_access,
     vectors_action,

@@ -1,7 +1,7 @@
 """What `own_access.jsonl` says in our own types."""
 
 from flo.wire import Done
-from flo.wire import access_messages as access
+from flo.wire.messages import access
 
 _CHANGED = access.KeysChanged(True, (3,))
 _KEY = access.KeyRow(b"web", access.WRITE, b"shop", 99, "(secret)", 200, 150)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from flo.wire.action_messages import (
+from flo.wire.messages.action import (
     ActionAwait,
     ActionComplete,
     ActionDelete,
@@ -20,7 +20,7 @@ from flo.wire.action_messages import (
     Awaited,
     Invoked,
 )
-from flo.wire.messages import Done
+from flo.wire.messages.core import Done
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
 if TYPE_CHECKING:

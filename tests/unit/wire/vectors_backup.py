@@ -1,7 +1,7 @@
 """What `own_backup.jsonl` says in our own types."""
 
 from flo.wire import Done
-from flo.wire import backup_messages as backup
+from flo.wire.messages import backup
 
 _DIGEST = bytes(range(16))
 _AT_MS = 1_800_000_000_000

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from flo.wire.export_messages import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from flo.wire import Body, Refusal, Result
-    from flo.wire.export_messages import Place
+    from flo.wire.messages.export import Place
     from tests.unit.wire.vector_files import Json, Vector
 
 

@@ -29,7 +29,7 @@ from flo.wire import (
     Result,
     StreamId,
 )
-from flo.wire.group_messages import (
+from flo.wire.messages.group import (
     GroupDlqList,
     GroupDlqPurge,
     GroupDlqRequeue,
@@ -40,8 +40,8 @@ from flo.wire.group_messages import (
     GroupSummary,
     SettledRecord,
 )
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import Purged
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import Purged
 from tests.unit.wire.vector_files import (
     Args,
     Json,

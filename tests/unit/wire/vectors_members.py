@@ -1,6 +1,6 @@
 """What `own_members.jsonl` says in our own types."""
 
-from flo.wire import member_messages as members
+from flo.wire.messages import member as members
 
 _STEP = members.PlanStep(7, (1, 2, 3), (), (1, 2, 4), (5,))
 _NODE = members.MemberRow(3, "leaving", "a:9000", True, 14)

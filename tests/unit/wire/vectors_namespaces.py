@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from flo.wire import Done
-from flo.wire.kv_messages import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
+from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from flo.wire import Body, Deleted, Done, Refusal, Result
-from flo.wire.outcomes import Outcome, Retries, Settled
-from flo.wire.queue_messages import (
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
     Purged,

@@ -2,13 +2,11 @@
 and for those on actions and workers that the SDKs' vectors lack in a revision."""
 
 from flo.wire import Body, Done, KvPut, Result, TxnCommitted
-from flo.wire import action_messages as action
-from flo.wire import engine_messages as engine
-from flo.wire import run_messages as run
-from flo.wire.redis_messages import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
-from flo.wire.run_rules import CancelOn, Rules
-from flo.wire.secret_messages import SecretBytes, SecretOpen, SecretSeal
-from flo.wire.worker_messages import (
+from flo.wire.messages import action, engine, run
+from flo.wire.messages.redis import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
+from flo.wire.messages.run_rules import CancelOn, Rules
+from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
     WorkerEntry,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flo.wire.kv_watch_messages import (
+from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
     KvDeletePrefix,

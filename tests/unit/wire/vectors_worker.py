@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flo.wire.messages import Done
-from flo.wire.worker_messages import (
+from flo.wire.messages.core import Done
+from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerEntry,
     WorkerHeartbeat,

@@ -1,7 +1,7 @@
 """What the vectors of workflows say in our own types; `EXAMPLES` are `own_workflows.jsonl`."""
 
 from flo.wire import Done, Ran, Reason, Refusal
-from flo.wire import workflow_messages as wire
+from flo.wire.messages import workflow as wire
 from tests.unit.wire.vector_files import as_bytes
 
 NS = b"default"

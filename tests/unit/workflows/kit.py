@@ -3,17 +3,17 @@
 import json
 from random import Random
 
-from flo.engine.workflows.core import decide
-from flo.engine.workflows.definition import parse
-from flo.engine.workflows.memory import Loaded, Memory
-from flo.engine.workflows.program import unpack_program
-from flo.engine.workflows.state import decode_memo, encode_memo
-from flo.engine.workflows.turn import Turn
-from flo.wire import run_shapes
-from flo.wire.run_messages import RunReport, Step, Task
+from cluster.engine.workflows.cache import Loaded, Memory
+from cluster.engine.workflows.core import decide
+from cluster.engine.workflows.definition import parse
+from cluster.engine.workflows.program import unpack_program
+from cluster.engine.workflows.state import decode_memo, encode_memo
+from cluster.engine.workflows.task import Turn
+from flo.wire.messages.run import RunReport, Step, Task
+from flo.wire.messages.workflow_terms import Standing
 from flo.wire.run_terms import REPORT_BYTES_MAX, WAITS_MAX, Next, StepKind, StepStatus
+from flo.wire.runs import run_shapes
 from flo.wire.shapes import pack, unpack
-from flo.wire.workflow_terms import Standing
 
 HEAD = "kind: Workflow\nname: w\nversion: 1\n"
 DONE = "transitions: {success: flo.Completed, failure: flo.Failed}"

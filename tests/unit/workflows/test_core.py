@@ -6,8 +6,8 @@ from random import Random
 import msgpack
 import pytest
 
-from flo.engine.workflows.state import LaterFormatError, decode_memo
-from flo.wire.engine_terms import NAME_MARK, mark
+from cluster.engine.workflows.state import LaterFormatError, decode_memo
+from flo.wire.messages.engine_terms import NAME_MARK, mark
 from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, Next, StepKind, StepStatus
 from tests.unit.workflows.kit import DONE, Workflow, start
 

@@ -8,10 +8,10 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
+from cluster.engine.workflows import document
+from cluster.engine.workflows.definition import check, parse
 from flo.cli import main
-from flo.engine.workflows import document
-from flo.engine.workflows.definition import check, parse
-from flo.wire.workflow_terms import SOURCE_BYTES_MAX
+from flo.wire.messages.workflow_terms import SOURCE_BYTES_MAX
 from tests.unit.workflows.kit import HEAD, start
 
 FULL = """\

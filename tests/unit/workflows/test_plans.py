@@ -2,7 +2,7 @@
 
 import pytest
 
-from flo.engine.workflows.memory import Bounded
+from cluster.engine.workflows.cache import Bounded
 from flo.wire.run_terms import Next
 from tests.unit.workflows.kit import Workflow
 

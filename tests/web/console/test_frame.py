@@ -17,9 +17,9 @@ from starlette.routing import Mount
 
 from cluster.testing import EmbeddedCluster
 from flo import FloClient
-from flo.cli import cluster_calls
+from flo.cli.cluster import calls as cluster_calls
 from flo.web import create_app
-from flo.wire.member_messages import DRAIN, SET, UNDRAIN, MembersChange
+from flo.wire.messages.member import DRAIN, SET, UNDRAIN, MembersChange
 from tests.web.console.console import HOSTILE, ODD_NAME, Console, opened
 from tests.web.console.shop import Shop
 from tests.web.console.snippets import RUNNERS, run_text, snippet

@@ -4,8 +4,8 @@ import pytest
 from playwright.async_api import expect
 
 from flo import FloClient, RunFailedError
-from flo.wire.run_ids import slot_of_id
-from flo.wire.run_messages import FunctionDefine, NewStep, RunReport, RunTake, Served
+from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTake, Served
+from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, STEPS_MAX, Next, StepKind, StepStatus
 from tests.web.console.console import HOSTILE, Console
 from tests.web.console.looks import looks_right

@@ -16,9 +16,9 @@ from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.streams.named import find_stream, quoted
 from cluster.primitives.stream.rows import Id, get_record, is_before, next_id
 from cluster.state.timers import NEVER_MS
-from flo.wire.export_messages import IMPORT_DELIVERIES_MAX
-from flo.wire.group_messages import GroupMode
 from flo.wire.limits import GROUP_NAME_BYTES_MAX
+from flo.wire.messages.export import IMPORT_DELIVERIES_MAX
+from flo.wire.messages.group import GroupMode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

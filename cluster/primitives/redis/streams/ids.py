@@ -7,7 +7,7 @@ from typing import Final
 
 from cluster.primitives.redis.replies import CommandError, bulk
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, Id, next_id, previous_id
-from flo.wire.export_messages import IMPORT_NUMBER_MAX
+from flo.wire.messages.export import IMPORT_NUMBER_MAX
 
 INVALID: Final = "ERR Invalid stream ID specified as stream command argument"
 MS_MAX: Final = IMPORT_NUMBER_MAX - 1

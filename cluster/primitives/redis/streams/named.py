@@ -19,8 +19,8 @@ from cluster.primitives.stream.rows import (
     decode_stream,
     scan_records,
 )
-from flo.wire.engine_terms import EVENTS, TOPICS
 from flo.wire.limits import GROUP_NAME_BYTES_MAX
+from flo.wire.messages.engine_terms import EVENTS, TOPICS
 from flo.wire.routing import routing_part, stream_home
 
 if TYPE_CHECKING:

@@ -1,0 +1,217 @@
+"""Requests of each kind, encoded before the measurement."""
+
+import bisect
+import functools
+import itertools
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from random import Random
+from typing import NamedTuple, TypeAlias
+
+from flo.wire.connection import encode_request
+from flo.wire.messages.core import Body, CallContext, KvGet, KvMget, KvPut, KvScan
+from flo.wire.messages.queue import QueueEnqueue
+from flo.wire.messages.stream import StreamAppend, StreamId, StreamItem, StreamRead
+from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.routing import partition_of
+
+NAMESPACE = b"bench"
+MGET_KEYS = 16
+READ_SHARE = 0.8
+"""Share of reads in the mixed requests."""
+ZIPFIAN_THETA = 0.99
+"""YCSB's constant: B. F. Cooper et al., "Benchmarking cloud serving systems with YCSB", 2010."""
+_DRAWS = 100_000
+"""Random requests drawn before the measurement, and repeated during it."""
+_KEY = b"key-%012d"
+_DIGITS_OF_A_PAGE = 2
+"""A scan covers keys that differ in this many last digits: up to 100."""
+
+
+class Space(NamedTuple):
+    """Where a bench keeps its data."""
+
+    namespace: bytes = NAMESPACE
+    prefix: bytes = b""
+    """Keys begin with it; queues, streams and the keys of transactions with a brace and it."""
+
+
+OWN_SPACE = Space()
+"""For a cluster that the bench has started."""
+
+
+@dataclass(frozen=True)
+class Workload:
+    """Encoded requests by partition, so that each can be sent to its leader.
+
+    Clients are divided by the number of requests per partition.
+    """
+
+    frames: dict[int, list[bytes]]
+
+    @classmethod
+    def puts(
+        cls, *, keys: int, value_bytes: int, partitions: int, space: Space = OWN_SPACE
+    ) -> "Workload":
+        value = payload(value_bytes)
+        return cls.of_keys(
+            partitions, (KvPut(space.namespace, key, value) for key in _keys(keys, space))
+        )
+
+    @classmethod
+    def gets(
+        cls, *, keys: int, partitions: int, stale: bool = False, space: Space = OWN_SPACE
+    ) -> "Workload":
+        context = CallContext(stale=True) if stale else None
+        bodies = (KvGet(space.namespace, key) for key in _keys(keys, space))
+        return cls.of_keys(partitions, bodies, context)
+
+    @classmethod
+    def of_keys(
+        cls,
+        partitions: int,
+        bodies: "Iterable[KvPut | KvGet]",
+        context: CallContext | None = None,
+    ) -> "Workload":
+        """Assigns each request to the partition of its key."""
+        frames = _none(partitions)
+        for body in bodies:
+            partition = partition_of(body.namespace, body.key, partitions)
+            frames[partition].append(_encode(body, context))
+        return cls(frames)
+
+    @classmethod
+    def of_any_partition(cls, partitions: int, bodies: Iterable[Body]) -> "Workload":
+        """Distributes requests for several partitions evenly."""
+        frames = _none(partitions)
+        for number, body in enumerate(bodies):
+            frames[number % partitions].append(_encode(body))
+        return cls(frames)
+
+    @classmethod
+    def of_names(cls, names: list[bytes], make: Callable[[bytes], Iterable[Body]]) -> "Workload":
+        """The requests for the name of each partition; see `fresh_names`."""
+        return cls({number: list(map(_encode, make(name))) for number, name in enumerate(names)})
+
+    def some(self, keys: int) -> "Workload":
+        """About this many of its requests, evenly selected."""
+        total = sum(map(len, self.frames.values()))
+        step = max(1, total // keys)
+        return Workload({number: frames[::step] for number, frames in self.frames.items()})
+
+
+@dataclass(frozen=True)
+class Ground:
+    """The parameters of requests."""
+
+    partitions: int
+    keys: int
+    value_bytes: int
+    space: Space = OWN_SPACE
+
+
+def payload(size: int) -> bytes:
+    """Incompressible bytes, always the same."""
+    return Random(1).randbytes(size)
+
+
+def mgets(ground: Ground) -> Workload:
+    """Mgets of random keys in several partitions."""
+    rng, keys = Random(1), _keys(ground.keys, ground.space)
+    wanted = (tuple(rng.choices(keys, k=MGET_KEYS)) for _ in range(min(_DRAWS, ground.keys)))
+    return Workload.of_any_partition(
+        ground.partitions, (KvMget(ground.space.namespace, each) for each in wanted)
+    )
+
+
+def scans(ground: Ground) -> Workload:
+    """Scans of keys and values, which are in all partitions."""
+    prefixes = dict.fromkeys(key[:-_DIGITS_OF_A_PAGE] for key in _keys(ground.keys, ground.space))
+    return Workload.of_any_partition(
+        ground.partitions, (KvScan(ground.space.namespace, prefix) for prefix in prefixes)
+    )
+
+
+def mixed(ground: Ground) -> Workload:
+    """Reads and writes with a zipfian distribution, so that few keys get most requests.
+
+    It is drawn for all partitions together, so a partition with a popular key gets more requests.
+    """
+    rng, namespace = Random(1), ground.space.namespace
+    value = payload(ground.value_bytes)
+    keys = _keys(ground.keys, ground.space)
+    rng.shuffle(keys)
+    encode = functools.cache(_encode)
+    frames = _none(ground.partitions)
+    for number in itertools.islice(zipfian(rng, len(keys)), _DRAWS):
+        key = keys[number]
+        reads = rng.random() < READ_SHARE
+        body = KvGet(namespace, key) if reads else KvPut(namespace, key, value)
+        frames[partition_of(namespace, key, ground.partitions)].append(encode(body))
+    return Workload(frames)
+
+
+def enqueues(ground: Ground) -> Workload:
+    """One queue in each partition."""
+    item = payload(ground.value_bytes)
+    names = fresh_names(ground.partitions, ground.space)
+    return Workload.of_names(names, lambda name: [QueueEnqueue(ground.space.namespace, name, item)])
+
+
+def appends(ground: Ground) -> Workload:
+    """One stream in each partition."""
+    item = StreamItem(payload(ground.value_bytes))
+    names = fresh_names(ground.partitions, ground.space)
+    return Workload.of_names(
+        names, lambda name: [StreamAppend(ground.space.namespace, name, (item,))]
+    )
+
+
+StreamIds: TypeAlias = dict[bytes, list[StreamId]]
+"""For each stream, the records where reads start."""
+
+
+def reads(ids: StreamIds, limit: int, namespace: bytes = NAMESPACE) -> Workload:
+    """Reads records from random positions, with one stream in each partition."""
+    return Workload.of_names(
+        list(ids),
+        lambda name: [StreamRead(namespace, name, start=start, limit=limit) for start in ids[name]],
+    )
+
+
+def zipfian(rng: Random, count: int) -> Iterator[int]:
+    """Random numbers below `count`; the probability of n is proportional to (n + 1) ** -theta.
+
+    This is the distribution of YCSB's requests, which also scatters the numbers over the keys, as
+    `mixed` does.
+    """
+    below = list(itertools.accumulate(rank**-ZIPFIAN_THETA for rank in range(1, count + 1)))
+    while True:
+        yield bisect.bisect_left(below, rng.random() * below[-1])
+
+
+_runs = itertools.count()
+
+
+def fresh_names(partitions: int, space: Space = OWN_SPACE) -> list[bytes]:
+    """A new name for each partition on every call, so that no old data exists."""
+    run = next(_runs)
+    found: dict[int, bytes] = {}
+    for number in itertools.count():
+        name = b"{%sbench-%d-%d}" % (space.prefix, run, number)
+        found.setdefault(partition_of(space.namespace, name, partitions), name)
+        if len(found) == partitions:
+            break
+    return [found[partition] for partition in range(partitions)]
+
+
+def _keys(count: int, space: Space) -> list[bytes]:
+    return [space.prefix + _KEY % number for number in range(count)]
+
+
+def _none(partitions: int) -> dict[int, list[bytes]]:
+    return {number: [] for number in range(partitions)}
+
+
+def _encode(body: Body, context: CallContext | None = None) -> bytes:
+    return encode_request(1, 1, OP_OF_REQUEST[type(body)], body, context)

@@ -1,0 +1,201 @@
+"""All operations of `flo bench run`."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple, Protocol, cast
+
+from bench.load import frames
+from bench.load.closed_loop import preload, run_load
+from bench.load.connector import Entrance
+from bench.load.frames import Ground, Space, StreamIds, Workload, payload
+from bench.load.multi_request import Dialogue, RanDryError, Stage, converse, run_dialogues
+from bench.load.operations import operations_in
+from bench.load.rows import Clients
+from bench.load.window import Sample, Window
+from flo.wire.messages.stream import Appended, StreamAppend, StreamId, StreamItem
+
+WORKLOADS = {
+    "put": "write a key",
+    "get": "read a key, linearizable",
+    "get-stale": "read a key as the node has it that is asked",
+    "mget16": "read 16 random keys, which lie in several partitions",
+    "scan": "read a page of up to 100 keys with values, which lie in all partitions",
+    "txn3": "begin, write three keys, commit",
+    "mixed": "80 % get, 20 % put, keys by a zipfian distribution (theta 0.99, as YCSB has it)",
+    "enqueue": "put a message into a queue",
+    "dequeue": "take a message and acknowledge it",
+    "dequeue10": "take ten messages and acknowledge them",
+    "consume": "acknowledge the last message and take the next, both at once",
+    "append": "append a record to a stream",
+    "read": "read a record from a random place",
+    "read10": "read ten records from a random place",
+    "group": "read a record as a group and acknowledge it",
+    "follow": "acknowledge the last record and read the next as a group, both at once",
+    "group10": "read ten records as a group and acknowledge them",
+}
+"""Describes each operation."""
+
+ON_KEYS = frozenset({"put", "get", "get-stale", "mget16", "scan", "txn3", "mixed"})
+"""The other operations make queues or streams."""
+
+ANYWHERE = frozenset({"mget16", "scan"})
+"""Operations on several partitions, which have no single leader."""
+
+KEYS = 100_000
+_KEYS_BYTES = 256 << 20
+_STOCK_TRIES, _STOCK_GROWTH = 4, 3
+_RECORDS, _RECORDS_BYTES, _APPEND_BYTES = 1_000, 16 << 20, 256 << 10
+"""Limits on the records of each stream, and on the size of the requests that fill it."""
+
+
+class Measurable(Protocol):
+    """A cluster that a bench has started, or a user's."""
+
+    partitions: int
+    space: Space
+    entrance: Entrance
+
+    @property
+    def addresses(self) -> dict[int, tuple[str, int]]: ...
+
+    async def leaders(self) -> dict[int, int]:
+        """For each partition, the key in `addresses` to which its requests go."""
+        ...
+
+    def cpu_seconds(self) -> float: ...
+
+
+class Target(NamedTuple):
+    """What is measured in one row."""
+
+    operation: str
+    """One of WORKLOADS."""
+    clients: Clients
+    outstanding: int
+
+
+class _Framed(NamedTuple):
+    """An operation of one request."""
+
+    make: Callable[[Ground], Workload]
+    needs_keys: bool = False
+
+
+def _puts(ground: Ground) -> Workload:
+    return Workload.puts(
+        keys=ground.keys,
+        value_bytes=ground.value_bytes,
+        partitions=ground.partitions,
+        space=ground.space,
+    )
+
+
+def _gets(ground: Ground, *, stale: bool = False) -> Workload:
+    return Workload.gets(
+        keys=ground.keys, partitions=ground.partitions, stale=stale, space=ground.space
+    )
+
+
+_FRAMED = {
+    "put": _Framed(_puts, needs_keys=True),
+    "get": _Framed(_gets, needs_keys=True),
+    "get-stale": _Framed(partial(_gets, stale=True), needs_keys=True),
+    "mget16": _Framed(frames.mgets, needs_keys=True),
+    "scan": _Framed(frames.scans, needs_keys=True),
+    "mixed": _Framed(frames.mixed, needs_keys=True),
+    "enqueue": _Framed(frames.enqueues),
+    "append": _Framed(frames.appends),
+}
+_READS = {"read": 1, "read10": 10}
+
+
+class Workbench:
+    """Measures operations with values of one size, and prepares their data.
+
+    `keys`: number of keys, and of payloads to take. None is 100,000, but at most 256 MiB, and more
+    payloads if all were taken before the window ended.
+    """
+
+    def __init__(self, cluster: Measurable, value_bytes: int, keys: int | None = None) -> None:
+        self._cluster = cluster
+        self._stock = keys or min(KEYS, _KEYS_BYTES // value_bytes)
+        self._tries = 1 if keys else _STOCK_TRIES
+        self._ground = Ground(cluster.partitions, self._stock, value_bytes, cluster.space)
+        self._operations = operations_in(cluster.space.namespace)
+        self._value = payload(value_bytes)
+        self._made: dict[str, Workload] = {}
+        self._has_keys = False
+
+    async def sample(self, target: Target, window: Window) -> Sample:
+        """One warm-up and one measured window. Raises RanDryError, ConnectionError."""
+        if target.operation in self._operations:
+            for _ in range(self._tries - 1):
+                try:
+                    return await self._talk(target, window)
+                except RanDryError:
+                    self._stock *= _STOCK_GROWTH
+            return await self._talk(target, window)
+        workload = await self._prepared(target.operation)
+        return await run_load(
+            self._cluster.addresses,
+            workload,
+            leaders=await self._cluster.leaders() if target.clients == "leaders" else None,
+            outstanding=target.outstanding,
+            window=window,
+            cpu_seconds=self._cluster.cpu_seconds,
+            entrance=self._cluster.entrance,
+        )
+
+    async def _stage(self, *, spread: bool = False) -> Stage:
+        cluster = self._cluster
+        leaders = await cluster.leaders()
+        return Stage(
+            cluster.addresses, leaders, self._value, spread, cluster.space, cluster.entrance
+        )
+
+    async def _talk(self, target: Target, window: Window) -> Sample:
+        operation = self._operations[target.operation]
+        return await run_dialogues(
+            await self._stage(spread=target.clients == "spread"),
+            operation,
+            outstanding=target.outstanding,
+            stock=self._stock * min(operation.size, 4),
+            window=window,
+            cpu_seconds=self._cluster.cpu_seconds,
+        )
+
+    async def _prepared(self, operation: str) -> Workload:
+        if operation not in self._made:
+            self._made[operation] = await self._make(operation)
+        return self._made[operation]
+
+    async def _make(self, operation: str) -> Workload:
+        if operation in _READS:
+            limit = _READS[operation]
+            return frames.reads(await self._streams(limit), limit, self._cluster.space.namespace)
+        framed = _FRAMED[operation]
+        if framed.needs_keys and not self._has_keys:
+            puts, stage = _puts(self._ground), await self._stage()
+            await preload(stage.addresses, puts, stage.leaders, entrance=stage.entrance)
+            self._has_keys = True
+        return framed.make(self._ground)
+
+    async def _streams(self, limit: int) -> StreamIds:
+        """Fills a stream in each partition; returns ids from which `limit` records can be read."""
+        stage = await self._stage()
+        found: StreamIds = {}
+        for name in frames.fresh_names(self._cluster.partitions, stage.space):
+            ids: list[StreamId] = []
+            await converse(stage, name, self._fill_stream(name, ids))
+            found[name] = ids[: len(ids) - limit + 1]
+        return found
+
+    def _fill_stream(self, name: bytes, ids: list[StreamId]) -> Dialogue:
+        """Adds the ids of the new records to `ids`."""
+        records = max(10, min(_RECORDS, _RECORDS_BYTES // len(self._value)))
+        each = min(records, max(1, _APPEND_BYTES // len(self._value)))
+        body = StreamAppend(self._cluster.space.namespace, name, (StreamItem(self._value),) * each)
+        while len(ids) < records:
+            (answer,) = yield (body,)
+            first = cast(Appended, answer).id
+            ids += [StreamId(first.timestamp_ms, first.sequence + number) for number in range(each)]

@@ -1,0 +1,223 @@
+"""How a node gets its place in a cluster: by joining, by founding, or from its data directory."""
+
+import asyncio
+import logging
+import os
+from contextlib import closing, suppress
+from typing import Final
+
+from cluster.config.node import NodeConfig
+from cluster.control.data_directory import DataDirectory
+from cluster.control.directory_files import NewDirectory, is_founded, read_founding, read_standing
+from cluster.control.founding import DEFAULT_PARTITION_COUNT, FoundingParameters
+from cluster.control.joining import REFUSED, WELCOME, Applicant, Welcome, welcome_of
+from cluster.control.placement import effective_replication
+from cluster.errors import NodeRemovedError, StartError, removed_message
+from cluster.levels import MEMBERS, NEWEST, release_of
+from cluster.peers.guests import GUEST, Visit
+from cluster.peers.identity import Identity
+from cluster.peers.secret import secret_fingerprint
+from cluster.storage.sealed_files import DataDirectoryError
+from cluster.util.addresses import (
+    Address,
+    Member,
+    is_every_interface,
+    is_this_machine,
+    parse_address,
+)
+from cluster.util.listening import listen, stop_listening
+
+logger = logging.getLogger("flo.node")
+
+RESTORING: Final = "restore.part"
+_PAUSE_FIRST_S: Final = 0.1
+_PAUSE_MAX_S: Final = 1.0
+_TELL_EVERY_S: Final = 10.0
+_HANG_UPS_MAX: Final = 3
+"""A node that stops or is crowded hangs up as well, but not so often in a row."""
+
+
+async def join(config: NodeConfig) -> None:
+    """Creates the data directory of a node that joins, unless it exists. Asks until the cluster
+    answers; it may be cancelled at any point. Raises StartError."""
+    if not config.join or is_founded(config.data_dir):
+        return
+    _check_settings(config)
+    await _check_free(config.listen, "--listen")
+    await _check_free(config.peer_listen, "--peer-listen")
+    try:
+        with closing(NewDirectory(config.data_dir)) as directory:
+            welcome = await _Asking(config, directory.incarnation).until_answered()
+            directory.complete(welcome)
+    except DataDirectoryError as error:
+        raise StartError(str(error)) from error
+    logger.info("this node has joined the cluster as node %d", welcome.node_id)
+
+
+def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
+    """Opens a node's directory, or creates that of a founder; see `settled`.
+
+    Raises DataDirectoryError, PlacementError and NodeRemovedError.
+    """
+    if os.path.lexists(config.data_dir / RESTORING):
+        raise DataDirectoryError(
+            f"{config.data_dir} is not completely restored: let `flo restore` finish, or run the"
+            " same command again"
+        )
+    own, founds = settled(config)
+    partition_count, replication = config._given
+    parameters = FoundingParameters(
+        members=config.members,
+        replication=replication,
+        partition_count=partition_count,
+        secret_fingerprint=secret_fingerprint(config.secret),
+    )
+    directory = DataDirectory(config.data_dir, own.node_id, parameters if founds else None)
+    document = directory.document
+    if directory.held.is_removed or (document is not None and document.is_removed(own.node_id)):
+        directory.close()
+        raise NodeRemovedError(removed_message(own.node_id))
+    return own, directory
+
+
+def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:
+    """`config` with what its data directory knows better, and whether it is that of a founder,
+    which repeats the founding parameters. Raises DataDirectoryError."""
+    standing = read_standing(config.data_dir)
+    if standing is None:
+        if config.join:
+            raise DataDirectoryError(f"{config.data_dir} has not joined its cluster yet")
+        return config, True
+    node_id, founding, document = standing.node_id, standing.founding, standing.document
+    replication = founding.replication if document is None else len(document.plan[0].nodes)
+    is_alone = len(config.members) == 1
+    has_joined = node_id not in founding.zones or (is_alone and not standing.is_founder)
+    if not config.join and not has_joined:
+        return config.with_place(config.own, founding.partition_count, replication), True
+    own = config.own
+    # 1 is also the default of a node alone.
+    if own.node_id == GUEST or (own.node_id == 1 and is_alone and not config.join):
+        own = own._replace(node_id=node_id)
+    record = None if document is None else document.nodes.get(node_id)
+    if is_every_interface(own.address.host) and record is not None and record.address:
+        host = parse_address(record.address).host
+        own = Member(own.node_id, own.address._replace(host=host), own.zone)
+    return config.with_place(own, founding.partition_count, replication), False
+
+
+def founding_options(config: NodeConfig) -> dict[str, int]:
+    """The options that a founder needs once its directory is emptied, and no longer tells them."""
+    options: dict[str, int] = {}
+    with suppress(DataDirectoryError):
+        founding = read_founding(config.data_dir)
+        if founding and founding.partition_count != DEFAULT_PARTITION_COUNT:
+            options["--partitions"] = founding.partition_count
+        if founding and founding.replication != effective_replication(None, len(founding.zones)):
+            options["--replication"] = founding.replication
+    return options
+
+
+def _check_settings(config: NodeConfig) -> None:
+    own = config.own.address
+    if is_every_interface(own.host):
+        raise StartError(
+            f"cannot join: other nodes cannot dial {own}, which means every interface. Give"
+            f" --peer-listen the name or address of this machine, as HOST:{own.port}"
+        )
+    if all(each == own for each in config.join):
+        raise StartError(f"cannot join {own}, which is this node: give --join another node")
+
+
+async def _check_free(address: Address, option: str) -> None:
+    """A member that cannot start would have to be removed again."""
+    loop = asyncio.get_running_loop()
+    try:
+        server = await listen(loop, _HangUp, address.host, address.port)
+    except (OSError, UnicodeError) as error:
+        raise StartError(
+            f"cannot listen on {address}: {error}. Stop what listens there, or choose another"
+            f" address with {option}"
+        ) from error
+    await stop_listening(server)
+
+
+class _HangUp(asyncio.Protocol):
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        transport.close()
+
+
+class _Asking:
+    """Asks the given nodes in turn."""
+
+    def __init__(self, config: NodeConfig, incarnation: str) -> None:
+        own = config.own
+        self._secret = config.secret
+        self._addresses = [each for each in config.join if each != own.address]
+        self._identity = Identity(
+            "00" * 16, incarnation, GUEST, NEWEST, str(config.client_address), is_founder=False
+        )
+        self._question = Applicant(own.node_id, own.address, config.own_zone).to_message()
+        self._hang_ups = dict.fromkeys(self._addresses, 0)
+        self._told: dict[Address, tuple[str, float]] = {}
+
+    async def until_answered(self) -> Welcome:
+        logger.info("asking %s to let this node join", ", ".join(map(str, self._addresses)))
+        now = asyncio.get_running_loop().time
+        begun_at, pause_s = now(), _PAUSE_FIRST_S
+        while True:
+            for address in self._addresses:
+                outcome = await self._ask(address)
+                if isinstance(outcome, Welcome):
+                    return outcome
+                told, again_at = self._told.get(address, ("", 0.0))
+                if outcome != told or now() >= again_at:
+                    self._told[address] = outcome, now() + _TELL_EVERY_S
+                    waited_s = now() - begun_at
+                    logger.warning("not joined after %.0f s: %s: %s", waited_s, address, outcome)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _PAUSE_MAX_S)
+
+    async def _ask(self, address: Address) -> Welcome | str:
+        """The answer, or why there is none yet. Raises StartError."""
+        hang_ups, self._hang_ups[address] = self._hang_ups[address], 0
+        visit = Visit(self._identity, self._secret, self._question, hang_ups)
+        try:
+            await visit.ask(address)
+        except (OSError, UnicodeError) as error:
+            hint = "" if is_this_machine(address.host) else " (does it listen on loopback alone?)"
+            is_refused = isinstance(error, ConnectionRefusedError)
+            return f"cannot connect: {str(error) or 'no answer'}{hint if is_refused else ''}"
+        answer = visit.answer
+        if answer is not None:
+            text = str(answer[1]) if len(answer) > 1 else ""
+            if answer[0] == REFUSED:
+                raise StartError(f"cannot join {address}: {text}")
+            return welcome_of(text) if answer[0] == WELCOME else text
+        if visit.link.established:
+            return "it has hung up without an answer"
+        problem = self._problem(visit, address)
+        self._hang_ups[address] = hang_ups + 1
+        if hang_ups + 1 >= _HANG_UPS_MAX or visit.link.handshake.done:
+            raise StartError(f"cannot join {address}: {problem}")
+        return problem
+
+    def _problem(self, visit: Visit, address: Address) -> str:
+        """Why a handshake has failed."""
+        handshake = visit.link.handshake
+        if handshake.peer is not None and handshake.peer.level < MEMBERS:
+            return (
+                f"node {handshake.peer.node_id} runs a release before {release_of(MEMBERS)}, which"
+                " lets no node join: upgrade all nodes first"
+            )
+        refused = handshake.refused_by_peer or handshake.refused_by_us
+        if refused is not None:
+            return refused.message
+        if handshake.awaits_trust:
+            return "it has another cluster secret: give all nodes the same --secret-file"
+        problem = (
+            "it does not answer as a node's peer port does: give --join that port, by default the"
+            " client port + 500"
+        )
+        if is_this_machine(address.host):
+            return problem
+        return f"{problem}. Nodes on different machines also need the same --secret-file"

@@ -1,0 +1,390 @@
+"""Assembles a node from its parts, in the same way for the product, the simulation and tests.
+
+The devices and the node's data, which differ between them, are passed in.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import TYPE_CHECKING
+
+from cluster.assembly.members import Members
+from cluster.assembly.partition_factory import PartitionMaker
+from cluster.assembly.status import NodeDescription
+from cluster.backup.service import Backups
+from cluster.control.devices import Flusher
+from cluster.control.keyring import Keyring
+from cluster.control.topology import CONTROL
+from cluster.control.upgrade import Upgrade
+from cluster.gate.admission import Admission
+from cluster.levels import ACCESS, LEVELS
+from cluster.membership.leadership import Leadership
+from cluster.partition.alarm import Alarm
+from cluster.partition.postman import Postman
+from cluster.partition.storing import Storing
+from cluster.partition.ticking import Ticking
+from cluster.partition.turn import Turns
+from cluster.primitives.runs.posts import POSTED
+from cluster.raft.types import GroupConfig
+from cluster.routing.dispatch import Dispatcher
+from cluster.routing.forwarding import Forwarding
+from cluster.services.access import Access, gate_of
+from cluster.services.access_calls import AccessCalls
+from cluster.services.router import Router
+from cluster.services.scan_cursors import ScanCursors
+from cluster.storage.files import free_bytes
+from cluster.storage.sealed_files import DataDirectoryError
+from cluster.storage.wal_errors import WalFailed
+from cluster.upkeep.clocks import ClockWatch
+from cluster.upkeep.compaction import Compaction
+from cluster.upkeep.lull import Lull
+from cluster.util.clock import Pauses
+from flo._version import full_version
+from flo.wire.status import Ran, Reason, Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from cluster.config.node import NodeConfig
+    from cluster.control.devices import Data, Devices
+    from cluster.control.topology import Topology
+    from cluster.levels import Level
+    from cluster.membership.peer_handler import NodePeerHandler
+    from cluster.partition.partition import Partition
+    from cluster.partition.snapshot_transfer import TransferConfig
+    from cluster.raft.types import NodeId
+    from cluster.services.access import ControlData
+
+logger = logging.getLogger("flo.node")
+
+TICK_S = 0.02
+IDLE_TICK_S = 0.08
+"""Interval while no partition needs ticks: short enough for pulses."""
+_OPEN_AGAIN_S = 5.0
+
+
+class Assembly:
+    """A node without its sockets. Call `tick` often; it calls `on_failure` if the node has to stop.
+
+    Without `control` it has no control partition and no keys. `group_config` and `transfer_config`
+    let tests provoke rare cases.
+    """
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        topology: Topology,
+        data: Data,
+        devices: Devices,
+        handler: NodePeerHandler,
+        *,
+        on_failure: Callable[[BaseException], None],
+        group_config: GroupConfig | None = None,
+        transfer_config: TransferConfig | None = None,
+        levels: Sequence[Level] = LEVELS,
+        keyring: Keyring | None = None,
+        control: ControlData | None = None,
+    ) -> None:
+        """Raises InvariantBrokenError if the data of a partition is inconsistent."""
+        self._config = config
+        self._topology = topology
+        self._data = data
+        self._devices = devices
+        self._handler = handler
+        self._on_failure = on_failure
+        self._maker = PartitionMaker(
+            topology,
+            data,
+            devices,
+            limits=config.limits,
+            pulses=handler.pulses,
+            group_config=group_config or GroupConfig(0, config.node_id, (config.node_id,)),
+            transfer_config=transfer_config,
+        )
+        self._clock = devices.clock
+        self._pauses = Pauses(devices.clock, pause_s=IDLE_TICK_S + 4 * TICK_S)
+        self._control = control
+        self._open_control_at = 0.0
+        self.groups: dict[int, Partition] = {}
+        """All replicas of this node."""
+        self.partitions: dict[int, Partition] = {}
+        """Those that clients and operators see: all but the control partition."""
+        self.access: Access | None = None
+        self._assemble(levels)
+        self._route(self._serve(), keyring or Keyring())
+        self.members.serve(self.router)
+        self.backups = Backups(topology, data, devices, self)
+
+    def _assemble(self, levels: Sequence[Level]) -> None:
+        """Creates the partitions and their background work."""
+        config, data, devices, clock = self._config, self._data, self._devices, self._clock
+        self.turns = Turns(
+            wal=data.wal,
+            network=devices.network,
+            clock=clock,
+            call_soon=devices.call_soon,
+            call_soon_threadsafe=devices.call_soon_threadsafe,
+            on_failure=self._on_failure,
+            executor=devices.executor,
+        )
+        self.compaction = Compaction(
+            wal=data.wal,
+            partitions=self.groups,
+            host=self,
+            clock=clock,
+            executor=devices.snapshot_executor,
+            call_soon_threadsafe=devices.call_soon_threadsafe,
+            request_turn=self.request_turn,
+            on_failure=self._on_failure,
+            log_bytes_max=config.limits.log_bytes_max,
+            free_bytes=partial(free_bytes, config.data_dir),
+        )
+        self._ticking = Ticking(
+            self.groups, self._handler.pulses, self.turns, devices.network, clock
+        )
+        self.lull = Lull(clock)
+        self.storing = Storing(self.groups, clock)
+        self.upgrade = Upgrade(
+            config.node_id,
+            self._topology.document.nodes,
+            self.groups,
+            clock,
+            self.request_turn,
+            note_level=data.directory.note_level,
+            wait_s=config.level_wait_s,
+            is_new_cluster=data.is_new,
+            levels=levels,
+        )
+        for number in data.replicas:
+            self._add(number)
+        self.clocks = ClockWatch(config.node_id, self.partitions, clock, self._handler.clocks)
+        self.leadership = Leadership(
+            config.node_id, self.groups, devices.network, clock, self.request_turn
+        )
+
+    def _serve(self) -> Admission:
+        """Creates what runs requests, for this node's clients and for other nodes."""
+        config, devices = self._config, self._devices
+        admission = Admission(config.limits, gate_of(config, devices.clock))
+        self.forwarding = Forwarding(
+            devices.network,
+            self.groups,
+            flush_soon=Flusher(devices).flush_soon,
+            request_turn=self.request_turn,
+        )
+        self.dispatcher = Dispatcher(
+            topology=self._topology,
+            partitions=self.groups,
+            forwarding=self.forwarding,
+            clock=devices.clock,
+            rng=devices.rng,
+            limits=config.limits,
+            admission=admission,
+            request_timeout_ms=config.request_timeout_ms,
+            request_turn=self.request_turn,
+        )
+        self.postman = Postman(
+            self.partitions, self.dispatcher, devices.clock, config.limits.batch_bytes_max
+        )
+        self.describe = NodeDescription(
+            topology=self._topology,
+            partitions=self.partitions,
+            dispatcher=self.dispatcher,
+            network=devices.network,
+            takes_part=self._handler.may_take_part,
+            reports=self._handler.reports,
+            clocks=self.clocks,
+            version=full_version(),
+            pending_upgrade=self.upgrade.pending,
+        )
+        return admission
+
+    def _route(self, admission: Admission, keyring: Keyring) -> None:
+        """Lets messages of other nodes and requests of clients in."""
+        config, devices = self._config, self._devices
+        for partition in self.groups.values():
+            self._connect(partition)
+        keys: AccessCalls | None = None
+        if self._control is not None:
+            self.access = Access(
+                admission.gate,
+                self._control,
+                devices,
+                groups=self.groups,
+                dispatcher=self.dispatcher,
+                peers=self._topology.peer_addresses(),
+            )
+            keys = AccessCalls(self.access, self.dispatcher, config.node_id, self.want_control)
+            self.dispatcher.on_tick.append(keys.tick)
+        self.members = Members(
+            self._topology,
+            self._data,
+            devices,
+            self,
+            handler=self._handler,
+            audit=None if keys is None else keys.audit,
+            zone=config.own_zone,
+            on_failure=self._on_failure,
+        )
+        self.broadcast = self._handler.broadcast
+        self.broadcast.devices = devices
+        self.dispatcher.on_tick.append(self.broadcast.tick)
+        self._handler.attach(
+            partitions=self.groups,
+            forwarding=self.forwarding,
+            dispatcher=self.dispatcher,
+            request_turn=self.request_turn,
+            upgrade=self.upgrade,
+            access=self.access,
+            on_control=self._join_control,
+        )
+        self.router = Router(
+            self.dispatcher,
+            partition_count=self._topology.partition_count,
+            cursors=ScanCursors(config.node_id, devices.clock, devices.rng),
+            describe=self.describe,
+            rng=devices.rng,
+            limits=config.limits,
+            admission=admission,
+            keyring=keyring,
+            disk=devices.executor,
+            keys=keys,
+        )
+
+    def _add(self, number: int) -> Partition:
+        partition = self.groups[number] = self._maker.make(number)
+        if number != CONTROL:
+            self.partitions[number] = partition
+        return partition
+
+    def want_control(self) -> Refusal | None:
+        """For the first key or change of members, which does not wait for `level_wait`."""
+        if CONTROL not in self.groups and self._data.directory.level < ACCESS:
+            lacking = self.upgrade.lacking(ACCESS)
+            if lacking is not None:
+                return Refusal(Reason.UNKNOWN_OP, Ran.NO, lacking)
+        self._join_control()
+        return None
+
+    def _join_control(self) -> None:
+        """Opens a founder's replica of the control partition, unless it is open."""
+        now = self._clock.monotonic()
+        if CONTROL in self.groups or self._control is None or now < self._open_control_at:
+            return
+        if not self._data.directory.is_founder:
+            return  # `Hosting` creates it.
+        try:
+            self._control.open_control()
+            partition = self._add(CONTROL)
+        except (DataDirectoryError, WalFailed) as error:
+            self._open_control_at = now + _OPEN_AGAIN_S
+            logger.error("this node has no replica of the control partition yet: %s", error)
+            return
+        self._begin(partition)
+        self._handler.find_who_takes_part()
+        partition.tick()
+
+    def _connect(self, partition: Partition) -> None:
+        """Sets the callbacks of a partition."""
+        partition.on_leader = self._leader_changed
+        partition.refuse_new = self.upgrade.refuse_new
+        partition.on_snapshot = self.compaction.snapshot_received
+        if partition.partition_id != CONTROL:
+            look = partial(self.postman.look_at, partition.partition_id)
+            partition.waiting.watchers[POSTED] = look
+        if self._devices.call_later is not None:
+            Alarm(partition, self.turns, self._devices.call_later)
+
+    def _leader_changed(self, partition: int, leader: NodeId) -> None:
+        if leader == self._config.node_id:
+            self.upgrade.look_at(self.groups[partition])
+            self.members.steering.hurry()
+        self.dispatcher.leader_changed(partition, leader)
+        if partition != CONTROL:
+            self.postman.look_at(partition)
+
+    # --- ReplicaHost, for compaction ---
+
+    @property
+    def can_rebuild(self) -> bool:
+        return self._data.can_rebuild
+
+    def state_bytes(self) -> int:
+        return self._data.state_bytes()
+
+    def reopen_from_snapshot(self, partition: int) -> None:
+        self._data.reopen_from_snapshot(partition)
+
+    def replace(self, partition: int) -> None:
+        retired = self.groups[partition]
+        new = self._add(partition)
+        new.takes_part = retired.takes_part
+        self._begin(new)
+
+    def _begin(self, new: Partition) -> None:
+        self._connect(new)
+        for peer in self._handler.linked:
+            new.group.peer_connected(peer)
+        self.turns.request(new)
+
+    # --- Host, for hosting ---
+
+    def is_busy_with(self, number: int) -> bool:
+        return self.compaction.uses(number)
+
+    def begin_replica(self, number: int) -> None:
+        self._begin(self._add(number))
+        self._handler.find_who_takes_part()
+
+    def end_replica(self, number: int) -> None:
+        self.compaction.forget(number)
+        self.partitions.pop(number, None)
+        self.turns.request(self.groups.pop(number))  # The turn syncs the end of its log.
+        self._handler.find_who_takes_part()
+
+    # --- running ---
+
+    def request_turn(self, partition: int) -> None:
+        """Notes that a partition has work; a turn runs before the event loop polls again."""
+        found = self.groups.get(partition)
+        if found is not None:
+            self.turns.request(found)
+
+    @property
+    def is_idle(self) -> bool:
+        """True if no partition needs the next tick, and no call."""
+        return self._ticking.is_idle and not self.dispatcher.has_parked
+
+    def tick(self) -> None:
+        """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
+        self._ticking.pulse()
+        if self._pauses.noticed():
+            return
+        if self._lacks_control:
+            self._join_control()
+        if self.access is not None:
+            self.access.tick()
+        self._ticking.tick()
+        self.dispatcher.note_silent(self._handler.pulses.silent())
+        self.dispatcher.tick()
+        self.postman.tick()
+        self.backups.tick()
+        self.leadership.tick(disk_is_stuck=self.turns.disk_is_stuck)
+        self.clocks.tick()
+        try:
+            self.members.tick()
+            self.upgrade.tick()
+            has_work = self.compaction.has_work or self.storing.is_behind
+            self.lull.tick(self.turns.count, has_work=has_work)
+            if not self.lull.spares_tick:
+                self.storing.tick()
+                self.compaction.tick()
+        except Exception as error:
+            # After a failed sync or a bug, the content of the store is uncertain.
+            self._on_failure(error)
+
+    @property
+    def _lacks_control(self) -> bool:
+        is_due = self._control is not None and self._data.directory.level >= ACCESS
+        return is_due and CONTROL not in self.groups

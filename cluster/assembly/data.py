@@ -1,0 +1,381 @@
+"""The data directory of a node: opens its parts in order and closes them in reverse.
+
+founding.json, peers.json    the node's identity, and the peers it knows
+replicas.json, members.json  its replicas and the cluster's members, once they have changed
+addresses.json               where other nodes have moved (`cluster/control/address_book.py`)
+keys.json                    the API keys last in force (`cluster/control/key_file.py`)
+keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
+restore.part                 `flo restore` has not finished this directory
+initialized                  the write-ahead log has existed: if it is missing, data is lost
+wal/                         the log of all partitions
+state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
+snapshots/NNNN/              its newest snapshot (`cluster/storage/snapshots.py`)
+"""
+
+import logging
+import os
+import shutil
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import lmdb
+
+from cluster.assembly.bootstrap import RESTORING as RESTORING
+from cluster.assembly.bootstrap import open_directory
+from cluster.control.key_file import load_keys, store_keys
+from cluster.control.keyring import Keyring
+from cluster.control.placement import PlacementError
+from cluster.control.topology import CONTROL
+from cluster.errors import DataDamagedError, StartError
+from cluster.levels import ACCESS, MEMBERS, NEWEST
+from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
+from cluster.partition.store_pace import Rest, StorePace
+from cluster.primitives.table import new_machine
+from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
+from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path
+from cluster.storage.lmdb_store import LmdbStore
+from cluster.storage.sealed_files import DataDirectoryError
+from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
+from cluster.storage.trust import distrust, killed_by, opening
+from cluster.storage.wal import Wal
+from cluster.storage.wal_errors import WalDamaged
+from cluster.storage.wal_format import segment_sequence
+from cluster.upkeep.compaction import restore_point
+from cluster.upkeep.damage import state_folder
+from cluster.util.clock import SystemClock
+from flo._util.system import read_boot_id
+
+if TYPE_CHECKING:
+    from cluster.config.node import NodeConfig
+    from cluster.gate.grants import KeyTable
+
+logger = logging.getLogger("flo.node")
+
+INITIALIZED = "initialized"
+_MAP_BYTES_MAX = 1 << 40
+_MAPS_BYTES = 1 << 45
+"""Address space for the states of all partitions: a process has 128 TiB, and may run several nodes.
+A map is never resized."""
+_CONTROL_MAP_BYTES = 1 << 35
+_UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
+"""Limit of applied changes kept in memory, shared by all partitions, and the minimum for each."""
+
+
+class NodeData:
+    """The open data directory of a node. Raises StartError and NodeRemovedError."""
+
+    can_rebuild = True
+
+    def __init__(
+        self, config: "NodeConfig", *, boot_id: Callable[[], str | None] = read_boot_id
+    ) -> None:
+        self._boot_id = boot_id
+        self._stores: dict[int, LmdbStore] = {}
+        self.replicas: dict[int, Replica] = {}
+        self.snapshots: dict[int, DiskSnapshots] = {}
+        self._path = config.data_dir
+        self._storage: DiskStorage | None = None
+        try:
+            self.config, self.directory = open_directory(config)
+            """The settings with what the directory tells: id, partitions and replication."""
+        except (DataDirectoryError, PlacementError) as refused:
+            raise StartError(str(refused)) from refused
+        self._partition_count = count = self.directory.founding.partition_count
+        self._map_bytes = min(_MAP_BYTES_MAX, _MAPS_BYTES // count)
+        share = _UNSTORED_BYTES_MAX // count
+        self._unstored_bytes_max = min(max(_UNSTORED_BYTES_LEAST, share), UNSTORED_BYTES_MAX)
+        self._rest = Rest()
+        self.keyring = Keyring(config.secret, config.encryption_key)
+        try:
+            self.keyring.keep_in(self._path, lambda: self.directory.level < ACCESS)
+            self.wal = self._open_wal(config)
+            numbers = self.directory.open_partitions
+            self._remove_leftovers(numbers)
+            self.snapshots = {number: self._open_snapshots(number) for number in numbers}
+            for number in numbers:
+                self.replicas[number] = self._open_undamaged(number)
+                # The directory has a lower level if it was restored from an old backup.
+                self.directory.note_level(self.replicas[number].level)
+            # Every log begins with one entry that no leader wrote.
+            had_leader = any(self.wal.group(number).last_index > 1 for number in numbers)
+            is_first = self.directory.is_founder and not self.directory.generation
+            self.is_new = is_first and not had_leader
+            """True if no partition of this founder had a leader before this start."""
+        except WalDamaged as damage:
+            self.close()
+            raise DataDamagedError(
+                f"{self._path / 'wal' / damage.file} is damaged at byte {damage.offset}:"
+                f" {damage.reason}"
+            ) from damage
+        except SnapshotDamaged as bad_snapshot:
+            self.close()
+            raise DataDamagedError(str(bad_snapshot)) from bad_snapshot
+        except (DirectoryInUse, SyncFailed, UnknownCommand, DataDirectoryError) as reason:
+            self.close()
+            raise StartError(str(reason)) from reason
+        except (OSError, lmdb.Error, StoreFull) as error:
+            self.close()
+            raise StartError(
+                f"cannot open the data directory {config.data_dir}: {error}"
+            ) from error
+
+    def mark_initialized(self) -> None:
+        """Records that the log exists: if it is missing later, data was lost. Raises StartError."""
+        path = self.directory.path / INITIALIZED
+        if path.exists():
+            return  # Its name is durable, as opening the directory has synced it.
+        try:
+            os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600))
+            sync_path(path)
+            sync_path(self.directory.path)
+        except SyncFailed as failed:
+            raise StartError(str(failed)) from failed
+        except OSError as error:
+            raise StartError(f"cannot write {path}: {error.strerror or error}") from error
+
+    def close(self) -> None:
+        """Closes everything, and marks the stores as cleanly closed."""
+        for replica in reversed(self.replicas.values()):
+            replica.close()
+        for store in reversed(self._stores.values()):
+            store.close()
+        if hasattr(self, "wal"):
+            self.wal.close()
+        if self._storage is not None:
+            self._storage.close()
+        self.directory.close()
+
+    def note_level(self, level: int) -> None:
+        """Records a level in the directory, synced, before any data of that level is stored.
+
+        Raises DataDirectoryError, also for a level that this program does not know: peers should
+        not send such data.
+        """
+        if level > NEWEST:
+            raise DataDirectoryError(
+                f"a peer has sent data of level {level}, this program knows levels up to {NEWEST}:"
+                " start this node with the release that the peer runs"
+            )
+        self.directory.note_level(level)
+
+    def can_note_level(self, level: int) -> bool:
+        """Like `note_level`, but returns false instead of raising."""
+        try:
+            self.note_level(level)
+        except DataDirectoryError as error:
+            logger.error("cannot write level %d to founding.json yet: %s", level, error)
+            return False
+        return True
+
+    def open_control(self) -> None:
+        """Adds the replica of the control partition. Raises DataDirectoryError."""
+        self.directory.note_level(ACCESS)
+        if CONTROL not in self.replicas:
+            self._add(CONTROL)
+
+    def create_replica(self, number: int, replica_number: int) -> None:
+        """See `cluster.control.devices.Data`."""
+        self.detach_replica(number)()
+        self._add(number)
+        self.directory.set_replica(number, replica_number)
+
+    def detach_replica(self, number: int) -> Callable[[], None]:
+        """See `cluster.control.devices.Data`."""
+        replica, store = self.replicas.pop(number, None), self._stores.pop(number, None)
+        self.snapshots.pop(number, None)
+        if replica is not None:
+            replica.abandon()
+
+        def delete() -> None:
+            if store is not None:
+                store.discard()
+            for folder in (state_folder(self._path, number), snapshot_folder(self._path, number)):
+                if folder.exists():
+                    shutil.rmtree(folder)
+                    sync_path(folder.parent)
+
+        return delete
+
+    def _add(self, number: int) -> None:
+        try:
+            self.snapshots[number] = self._open_snapshots(number)
+            self.replicas[number] = self._open_replica(number)
+        except (OSError, lmdb.Error, StoreFull, SyncFailed, SnapshotDamaged, CorruptState) as error:
+            self._forget_store(number)
+            raise DataDirectoryError(f"{state_folder(self._path, number)}: {error}") from error
+
+    def _remove_leftovers(self, numbers: list[int]) -> None:
+        """Ends deletions that a crash has interrupted."""
+        if self.directory.level < MEMBERS:
+            return
+        for number in set(self.wal.used_groups) - set(numbers):
+            self.wal.group(number).drop()
+        self.wal.sync_now()
+        for number in set(range(self._partition_count)) - set(numbers):
+            self.detach_replica(number)()
+
+    def load_keys(self) -> "KeyTable":
+        return load_keys(self._path)
+
+    def store_keys(self, table: "KeyTable") -> None:
+        store_keys(self._path, table)
+
+    def _open_wal(self, config: "NodeConfig") -> Wal:
+        data_dir = config.data_dir
+        folder = data_dir / "wal"
+        if (data_dir / INITIALIZED).exists() and not _has_segments(folder):
+            raise StartError(
+                f"the log is missing: {folder} is gone or empty, but {data_dir} has been in use."
+                " Without its log this node would forget what it voted for and acknowledged."
+                " Restore the directory, or leave the node stopped: the others go on without it"
+            )
+        self._storage = DiskStorage(str(folder))
+        groups_max = max(config.wal.groups_max, self._partition_count + 1)
+        return Wal.open(
+            self._storage, replace(config.wal, groups_max=groups_max), where=str(folder)
+        )
+
+    def state_bytes(self) -> int:
+        """Size of all partitions' states on disk."""
+        return sum(store.used_bytes for store in list(self._stores.values()))
+
+    def reopen_from_snapshot(self, number: int) -> None:
+        """Replaces a state by the newest snapshot, or by nothing if the log has everything; the
+        state must not be in use. Blocks.
+
+        Raises OSError, SnapshotDamaged and CorruptState; it may be called again then.
+        """
+        store = self._stores.pop(number, None)
+        if store is not None:
+            replica = self.replicas.pop(number, None)
+            if replica is not None:
+                replica.abandon()
+            store.discard()
+        source = self._begin_anew(number)
+        if source is None:
+            distrust(state_folder(self._path, number))
+        self.replicas[number] = self._open_store(number, source)
+
+    def _open_snapshots(self, number: int) -> DiskSnapshots:
+        return DiskSnapshots(
+            snapshot_folder(self._path, number),
+            lambda descriptor: self._stores[number].copy_to(descriptor),
+            note_level=self.note_level,
+        )
+
+    def _open_undamaged(self, number: int) -> Replica:
+        try:
+            return self._open_replica(number)
+        except CorruptState as error:
+            self.close()
+            raise DataDamagedError(str(error), number) from error
+
+    def _open_replica(self, number: int) -> Replica:
+        """Opens the existing state, or the snapshot if the state is missing, damaged, or older than
+        the log."""
+        folder = state_folder(self._path, number)
+        if killed_by(folder):
+            self._suspect(number, folder)
+        damage: CorruptState | None = None
+        try:
+            replica = self._open_store(number, None)
+        except CorruptState as found:
+            damage = found
+        if damage is not None:
+            logger.error("%s. Snapshot and log have the same data, if they are intact", damage)
+            self._forget_store(number)
+            distrust(folder)
+            replica = self._open_store(number, None)
+        snapshots = self.snapshots[number]
+        latest = snapshots.latest
+        applied_index = replica.applied_index
+        base_index = self.wal.group(number).base_index
+        if applied_index < base_index and (latest is None or latest.last_index < base_index):
+            raise SnapshotDamaged(
+                f"{snapshots.folder} lacks the snapshot of entry {base_index} or a"
+                f" later one: the state ends with entry {applied_index}, and the log no longer"
+                " holds what is between them"
+            )
+        if latest is None or not restore_point(self.wal, number, latest, applied_index):
+            return replica
+        source = self._begin_anew(number)
+        if source is None:
+            return replica
+        logger.info(
+            "partition %d: the state ends with entry %d; it begins anew with the snapshot of"
+            " entry %d",
+            *(number, applied_index, latest.last_index),
+        )
+        replica.abandon()
+        self._forget_store(number)
+        return self._open_store(number, source)
+
+    def _suspect(self, number: int, folder: Path) -> None:
+        """Distrusts a state whose opening ended the node, unless it is the only copy: somebody else
+        may have killed the node."""
+        try:
+            self._begin_anew(number)
+        except SnapshotDamaged as missing:
+            logger.error("%s: the node died while it opened this state. %s", folder, missing)
+            return
+        logger.error("%s: the node died while it opened this state; it is rebuilt", folder)
+        distrust(folder)
+
+    def _forget_store(self, number: int) -> None:
+        store = self._stores.pop(number, None)
+        if store is not None:
+            store.discard()
+
+    def _begin_anew(self, number: int) -> Path | None:
+        """What replaces a state that is not trusted: the snapshot, or None if the log has
+        everything.
+
+        Raises SnapshotDamaged if neither has it: then the state may be the only copy.
+        """
+        snapshots = self.snapshots[number]
+        latest = snapshots.latest
+        base_index = self.wal.group(number).base_index
+        if latest is not None and latest.last_index >= base_index:
+            try:
+                return snapshots.verified_path()
+            except SnapshotDamaged:
+                if base_index:
+                    raise
+                logger.warning("partition %d: damaged snapshot; the log has everything", number)
+                snapshots.latest = None
+        if base_index:
+            raise SnapshotDamaged(
+                f"{snapshots.folder} lacks the snapshot of entry {base_index} or a later one: the"
+                " state is not trusted, and the log no longer holds what came before"
+            )
+        return None
+
+    def _open_store(self, number: int, source: Path | None) -> Replica:
+        path = state_folder(self._path, number)
+        try:
+            with opening(path):
+                store = LmdbStore(
+                    path,
+                    map_bytes=_CONTROL_MAP_BYTES if number == CONTROL else self._map_bytes,
+                    boot_id=self._boot_id(),
+                    source=source,
+                    begin_anew=lambda: self._begin_anew(number),
+                )
+                self._stores[number] = store
+                machine = new_machine(partition=number, partition_count=self._partition_count)
+                pace = StorePace(self._unstored_bytes_max, SystemClock(), self._rest)
+                return Replica(store, machine, pace=pace)
+        except CorruptState as error:
+            raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error
+
+
+def snapshot_folder(data_dir: Path, number: int) -> Path:
+    return data_dir / "snapshots" / f"{number:04d}"
+
+
+def _has_segments(folder: Path) -> bool:
+    return folder.is_dir() and any(
+        segment_sequence(path.name) is not None for path in folder.iterdir()
+    )

@@ -1,0 +1,155 @@
+"""Puts together what lets a node follow the members and the plan of its cluster."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from cluster.control.document import CONTROL
+from cluster.control.hosting import Hosting
+from cluster.control.steering import Steering
+from cluster.errors import NodeFailedError, NodeRemovedError, removed_message
+from cluster.membership.member_calls import MemberCalls
+from cluster.membership.reconciler import Steward
+from cluster.membership.registry import Registry
+from cluster.peers.identity import RefusalCode
+from cluster.storage.sealed_files import DataDirectoryError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.assembly.core import Assembly
+    from cluster.control.devices import Data, Devices
+    from cluster.control.topology import Topology
+    from cluster.membership.peer_handler import NodePeerHandler
+    from cluster.peers.identity import Refused
+    from cluster.raft.types import NodeId
+    from cluster.services.audit import Audit
+    from cluster.services.router import Router
+
+logger = logging.getLogger("flo.members")
+
+
+class Members:
+    """Without an `audit` the node has no control partition, and the founding plan stays."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        data: Data,
+        devices: Devices,
+        parts: Assembly,
+        *,
+        handler: NodePeerHandler,
+        audit: Audit | None,
+        zone: str,
+        on_failure: Callable[[BaseException], None],
+    ) -> None:
+        self._topology = topology
+        self._directory = data.directory
+        self._clock = devices.clock
+        self._parts = parts
+        self._on_failure = on_failure
+        self._has_ended = False
+        self.hosting = Hosting(topology, data, devices, parts, has_control=audit is not None)
+        self.steering = Steering(
+            topology,
+            parts.groups,
+            devices.clock,
+            handler.pulses,
+            request_turn=parts.request_turn,
+            hand_over=parts.leadership.move,
+            on_committed=handler.configurations.tell,
+        )
+        self.registry: Registry | None = None
+        self._steward: Steward | None = None
+        if audit is not None:
+            self.registry = Registry(
+                topology,
+                data.directory.founding,
+                parts.dispatcher,
+                groups=parts.groups,
+                upgrade=parts.upgrade,
+                audit=audit,
+                open_control=parts.want_control,
+            )
+            self._steward = Steward(topology, parts.groups, self.registry, zone)
+        handler.configurations.network = devices.network
+        handler.on_refusal = self._refused
+        topology.on_document.append(self._adopted)
+        self._follow()
+
+    @property
+    def learns_control(self) -> bool:
+        """Whether a new replica of the control partition has to catch up: keys may be missing."""
+        control = self._parts.groups.get(CONTROL)
+        return not self._directory.is_founder and (control is None or not control.group.is_named)
+
+    def serve(self, router: Router) -> None:
+        """Lets `flo cluster` in."""
+        parts, access = self._parts, self._parts.access
+        if self.registry is not None and access is not None:
+            is_linked = access.is_linked_elsewhere
+            calls = MemberCalls(
+                self._topology, self.registry, parts.groups, parts.upgrade, is_linked
+            )
+            calls.serve(router)
+
+    def tick(self) -> None:
+        """Raises WalFailed."""
+        if self._steward is not None:
+            self._steward.tick(self._clock.monotonic())
+        self.steering.tick()
+        self.hosting.tick()
+
+    def _adopted(self) -> None:
+        document = self._topology.document
+        try:
+            self._directory.store_document(document)
+        except DataDirectoryError as error:
+            logger.error("the next start will not know the present members at once: %s", error)
+        self._follow()
+        self.steering.hurry()
+        if document.is_removed(self._topology.node_id):
+            self._end_removed()
+
+    def _follow(self) -> None:
+        topology, parts, document = self._topology, self._parts, self._topology.document
+        parts.upgrade.node_ids = tuple(document.nodes)
+        parts.upgrade.wanted, parts.upgrade.is_held = document.level, document.is_held
+        parts.leadership.draining = topology.draining
+        if parts.access is not None:
+            parts.access.peers = tuple([at for at in document.nodes if at != topology.node_id])
+
+    def _refused(self, node_id: NodeId, refused: Refused) -> bool:
+        if refused.code == RefusalCode.REMOVED:
+            self._end_removed()
+            return True
+        if refused.code != RefusalCode.INCARNATION:
+            return False
+        if not self._directory.is_founder:
+            return True  # The refusal is from before it gave up.
+        if self.hosting.succeed():
+            logger.warning("this node has lost its data: it gets new copies from the others")
+            return True
+        if len(self._directory.founding.zones) > 1:
+            return False
+        # It leads all its partitions alone, and would go on answering for the real cluster.
+        self._on_failure(
+            NodeFailedError(
+                f"it has founded a new cluster in {self._directory.path}, but node {node_id}"
+                " belongs to the former one. Start it on an empty directory with --join and"
+                " the peer address of another node"
+            )
+        )
+        return True
+
+    def _end_removed(self) -> None:
+        if self._has_ended:
+            return
+        self._has_ended = True
+        try:
+            self._directory.mark_removed()
+        except DataDirectoryError as error:
+            logger.error("cannot mark the data directory as removed: %s", error)
+        self._on_failure(NodeRemovedError(removed_message(self._directory.node_id)))

@@ -1,0 +1,81 @@
+"""Makes the partitions of a node from its data."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+from typing import TYPE_CHECKING
+
+from cluster.partition.partition import Partition
+from cluster.partition.transactions import Budget
+from cluster.raft.group import RaftGroup
+from cluster.util.byte_budget import Room
+
+if TYPE_CHECKING:
+    from cluster.config.limits import Limits
+    from cluster.control.devices import Data, Devices
+    from cluster.control.topology import Topology
+    from cluster.partition.snapshot_transfer import TransferConfig
+    from cluster.raft.pulses import Pulses
+    from cluster.raft.types import GroupConfig
+
+
+class PartitionMaker:
+    """It has the budgets that all partitions of the node share."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        data: Data,
+        devices: Devices,
+        *,
+        limits: Limits,
+        pulses: Pulses,
+        group_config: GroupConfig,
+        transfer_config: TransferConfig | None,
+    ) -> None:
+        self._topology = topology
+        self._data = data
+        self._devices = devices
+        self._limits = limits
+        self._pulses = pulses
+        self._group_config = group_config
+        self._transfer_config = transfer_config
+        self._transaction_budget = Budget()
+        self._commands_room = Room(limits.calls_bytes_max)
+
+    def make(self, number: int) -> Partition:
+        """Creates a replica from its log and stored state."""
+        data, devices = self._data, self._devices
+        log, replica = data.wal.group(number), data.replicas[number]
+        group = RaftGroup(
+            replace(
+                self._group_config,
+                group_id=number,
+                replicas=self._topology.founding_groups[number],
+                replica_number=data.directory.replica_numbers[number],
+            ),
+            wal=data.wal,
+            log=log,
+            clock=devices.clock,
+            # Raft draws a timeout with every message, so avoid a system call for each.
+            rng=Random(devices.rng.getrandbits(64)),
+            applied_index=replica.applied_index,
+            has_room=devices.network.has_room,
+            configuration=replica.configuration,
+            note_level=data.can_note_level,
+            pulses=self._pulses,
+        )
+        return Partition(
+            number,
+            group=group,
+            log=log,
+            replica=replica,
+            snapshots=data.snapshots[number],
+            clock=devices.clock,
+            limits=self._limits,
+            has_room=devices.network.has_room,
+            transfer_config=self._transfer_config,
+            room=self._commands_room,
+            transaction_budget=self._transaction_budget,
+        )

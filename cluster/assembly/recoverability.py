@@ -1,0 +1,28 @@
+"""Works out whether the other nodes could replace the data of a damaged one."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from cluster.control.directory_files import read_members
+from cluster.storage.sealed_files import DataDirectoryError
+from cluster.upkeep.damage import Others
+
+if TYPE_CHECKING:
+    from cluster.config.node import NodeConfig
+    from cluster.control.document import Document
+
+
+def others_of(config: "NodeConfig") -> Others | None:
+    """By the members in the data directory; None if that has none, or they cannot be read."""
+    document: Document | None = None
+    with suppress(DataDirectoryError):
+        document = read_members(config.data_dir)
+    if document is None:
+        return None
+    own = config.node_id
+    voted = [each for each in document.plan.values() if own in each.voters]
+    return Others(
+        have_data=all(len(each.nodes) > 1 for each in voted),
+        have_majority=all(each.voter_count > 2 for each in voted),
+        addresses=tuple([e.address for at, e in document.nodes.items() if at != own and e.address]),
+    )

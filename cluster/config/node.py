@@ -1,0 +1,334 @@
+"""The configuration of a node: typed, and validated when it is created."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from cluster.config.access import TlsConfig, check_access, check_plain_listen, trusted_networks_of
+from cluster.config.http import HttpConfig
+from cluster.config.limits import Limits as Limits
+from cluster.config.limits import check_whole
+from cluster.config.membership import PEER_PORT_DISTANCE as PEER_PORT_DISTANCE
+from cluster.config.membership import address_of, optional_address, place_of, zone_of
+from cluster.errors import ConfigError as ConfigError
+from cluster.gate.grants import TrustedNetwork
+from cluster.peers.secret import checked_key
+from cluster.storage.wal_config import WalConfig
+from cluster.util.addresses import NODE_ID_MAX, Address, Member, is_every_interface
+from flo._util.origins import is_host_name
+from flo.wire.limits import NAMESPACE_BYTES_MAX
+
+PARTITIONS_MAX = 1024
+"""Maximum number of groups in a write-ahead log. Their LMDB maps share the address space."""
+
+
+class _Default(int):
+    """A number that the caller has left out."""
+
+
+_PARTITIONS = _Default(8)
+_REPLICATION = 3
+_DATABASE_MAX = 15
+_LEVEL_WAIT_S_MAX = 31_536_000
+"""A year."""
+
+
+@dataclass(frozen=True, slots=True, init=False)
+class NodeConfig:
+    """One node. Fields hold parsed values; the constructor also takes what a person types.
+
+    data_dir: where the node keeps its data; created if missing.
+    node_id: one of those in `members`; by default the one with this machine's host name, or 1.
+        With `join` it is the member to replace, and by default 0: the cluster gives one.
+    listen: where clients connect, "host:port".
+    peer_listen: where other nodes connect; by default the host of `listen` with the port that
+        `members` names for this node, or the client port + 500 when it is alone.
+    members: peer addresses of all founding nodes, this one included: "1=a:9500,2=b:9500@zone".
+        Without ids they count from 1. Empty: this node alone. Without `node_id`, a machine whose
+        host name is not among them joins them.
+    join: peer addresses of nodes of a running cluster, "a:9500,b:9500": a node with an empty
+        `data_dir` joins it. From then on the directory tells id, partitions and replication.
+    zone: the place of this node, such as a rack; replicas are kept in different zones.
+    partition_count: fixed when the cluster is founded. If it is left out, an existing `data_dir`
+        tells it, and likewise `replication`.
+    replication: replicas of each partition; 3, or the number of nodes if less.
+    secret: what all nodes of the cluster share; without it only local peers are accepted.
+    encryption_key: what encrypts the secrets of functions, in place of `secret`; the same on all
+        nodes. Lines of at least 32 bytes: the first encrypts, and all decrypt. Here and in
+        `secret`, lines that begin with # are comments.
+    access: with "required", clients need a key from the start; with "optional", once the first
+        one is created.
+    is_open: the network is private, so it is no finding that clients need no key.
+    trusted_networks: addresses whose clients of Flo's binary protocol have a right without a key,
+        as "10.1.0.0/16 write shop".
+    tls: with it, clients connect over TLS alone.
+    plain_listen: with `tls`, a second address without it, for Flo's binary protocol alone.
+    advertise: where clients reach this node; by default where it listens, or, when that is
+        every interface, the host of its own peer address.
+    ironflow_port: where Ironflow's SDKs connect, on the host of `listen`; 0 for nowhere. None
+        is the client port + 123, as `flo node` has it.
+    request_timeout_ms: how long a request of a client that names no deadline is tried. The
+        official SDKs wait 5 s by default: a refusal must reach them before they hang up.
+    level_wait_s: after an upgrade, how long all nodes have run the new release before it stores
+        what the former one cannot read. Until then the former one can be started again.
+    v1_append: "raw" stores what a client of protocol v1 appends to a stream as it comes, as flo-go
+        means it. "auto" stores the records of a batch, which flo-python 0.1.1 sends; a payload that
+        looks exactly like a batch is then taken for one.
+    v1_assignment: "caller" gives tasks to workers of protocol v1 as flo-go reads them, "plain"
+        without the caller, as flo-js does.
+    redis_databases: the namespaces that Redis clients get with SELECT instead of `redis0` to
+        `redis15`, as {5: "cache"}. The same on all nodes.
+    repair: has no effect, as a node with an empty `data_dir` gets new copies by itself.
+    """
+
+    data_dir: Path
+    node_id: int
+    listen: Address
+    peer_listen: Address
+    members: tuple[Member, ...]
+    partition_count: int
+    replication: int
+    secret: bytes | None = field(repr=False)
+    encryption_key: bytes | None = field(repr=False)
+    access: str
+    is_open: bool
+    trusted_networks: tuple[TrustedNetwork, ...]
+    tls: TlsConfig | None
+    plain_listen: Address | None
+    advertise: Address | None
+    ironflow_port: int
+    request_timeout_ms: int
+    level_wait_s: float
+    v1_append: str
+    v1_assignment: str
+    redis_databases: tuple[tuple[int, str], ...]
+    repair: bool
+    limits: Limits
+    wal: WalConfig
+    http: HttpConfig
+    join: tuple[Address, ...]
+    zone: str
+    _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
+    """`partition_count` and `replication`; None for one that was left out."""
+
+    def __init__(
+        self,
+        data_dir: Path | str,
+        *,
+        node_id: int | None = None,
+        listen: Address | str = "127.0.0.1:9000",
+        peer_listen: Address | str | None = None,
+        members: tuple[Member, ...] | str = (),
+        partition_count: int = _PARTITIONS,
+        replication: int | None = None,
+        secret: bytes | str | None = None,
+        encryption_key: bytes | str | None = None,
+        access: str = "optional",
+        is_open: bool = False,
+        trusted_networks: Iterable[str | TrustedNetwork] | str = (),
+        tls: TlsConfig | None = None,
+        plain_listen: Address | str | None = None,
+        advertise: Address | str | None = None,
+        ironflow_port: int | None = 0,
+        request_timeout_ms: int = 4_500,
+        level_wait_s: float = 3_600.0,
+        v1_append: str = "raw",
+        v1_assignment: str = "caller",
+        redis_databases: Mapping[int, str] | Iterable[tuple[int, str]] = (),
+        repair: bool = False,
+        limits: Limits | None = None,
+        wal: WalConfig | None = None,
+        http: HttpConfig | None = None,
+        join: Iterable[Address | str] | str = (),
+        zone: str = "",
+    ) -> None:
+        """Raises ConfigError for invalid settings."""
+        listen = address_of("listen", listen)
+        place = place_of(node_id, listen, peer_listen, members, join)
+        values: dict[str, object] = place._asdict() | {
+            "data_dir": Path(data_dir),
+            "listen": listen,
+            "zone": zone_of(zone),
+            **_founding(partition_count, replication, len(place.members)),
+            "secret": secret.encode() if isinstance(secret, str) else secret,
+            "encryption_key": checked_key(encryption_key),
+            "access": access,
+            "is_open": is_open,
+            "trusted_networks": trusted_networks_of(trusted_networks),
+            "tls": tls,
+            "plain_listen": optional_address("plain_listen", plain_listen),
+            "advertise": optional_address("advertise", advertise),
+            "ironflow_port": place.ironflow_port(ironflow_port, listen),
+            "request_timeout_ms": request_timeout_ms,
+            "level_wait_s": level_wait_s,
+            "v1_append": v1_append,
+            "v1_assignment": v1_assignment,
+            "redis_databases": _databases(redis_databases),
+            "repair": repair,
+            "limits": limits or Limits(),
+            "wal": wal or WalConfig(),
+            "http": http or HttpConfig(),
+        }
+        self._set_and_check(values)
+
+    def _set_and_check(self, values: dict[str, object]) -> None:
+        for name, value in values.items():
+            object.__setattr__(self, name, value)
+        for name in ("node_id", "partition_count", "replication", "request_timeout_ms"):
+            check_whole(name, getattr(self, name))
+        self._check_founding()
+        check_access(self.access, is_open=self.is_open, secret=self.secret)
+        ports = {"listen": self.listen.port, "peer_listen": self.peer_listen.port}
+        ports["ironflow_port"] = self.ironflow_port
+        check_plain_listen(self.plain_listen, self.tls, ports)
+        if self.listen == self.peer_listen and self.listen.port:
+            raise ConfigError(
+                f"listen and peer_listen are both {self.listen}: they need a port each",
+                "listen",
+                "peer_listen",
+            )
+        if self.advertise is not None and self.advertise.port == 0:
+            raise ConfigError(
+                f"advertise {self.advertise} has port 0: clients need the real port", "advertise"
+            )
+        if self.request_timeout_ms < 1:
+            raise ConfigError(
+                f"request_timeout_ms must be at least 1, not {self.request_timeout_ms}",
+                "request_timeout_ms",
+            )
+        if not 0 <= self.level_wait_s <= _LEVEL_WAIT_S_MAX:
+            raise ConfigError(
+                f"level_wait_s must be 0 to {_LEVEL_WAIT_S_MAX}, not {self.level_wait_s}",
+                "level_wait_s",
+            )
+        if self.v1_append not in ("raw", "auto"):
+            raise ConfigError(
+                f'v1_append must be "raw" or "auto", not {self.v1_append!r}', "v1_append"
+            )
+        if self.v1_assignment not in ("caller", "plain"):
+            message = f'v1_assignment must be "caller" or "plain", not {self.v1_assignment!r}'
+            raise ConfigError(message, "v1_assignment")
+        # Otherwise the largest allowed value or answer could never pass.
+        self.limits.check_order("value_bytes_max", "partition_bytes_max")
+        self.limits.check_order("value_bytes_max", "calls_bytes_max")
+        self.limits.check_order("answer_bytes_max", "connection_unsent_bytes_max")
+        self.limits.check_order("answer_bytes_max", "answers_bytes_max")
+
+    def _check_founding(self) -> None:
+        ids = [member.node_id for member in self.members]
+        if not (0 if self.join else 1) <= self.node_id <= NODE_ID_MAX:
+            raise ConfigError(f"node id {self.node_id} must be 1 to {NODE_ID_MAX}", "node_id")
+        if self.node_id not in ids:
+            raise ConfigError(
+                f"node id {self.node_id} is not among the cluster's nodes {sorted(ids)}:"
+                " correct node_id (--id) or members (--cluster)",
+                "node_id",
+                "members",
+            )
+        if not 1 <= self.partition_count <= PARTITIONS_MAX:
+            raise ConfigError(
+                f"partitions must be 1 to {PARTITIONS_MAX}, not {self.partition_count}",
+                "partition_count",
+            )
+        if not 1 <= self.replication <= (NODE_ID_MAX if self.join else len(self.members)):
+            raise ConfigError(
+                f"replication {self.replication} needs as many nodes; the cluster has"
+                f" {len(self.members)}: correct replication (--replication) or members (--cluster)",
+                "replication",
+                "members",
+            )
+        if self.limits.log_bytes_max < 2 * self.wal.segment_bytes:
+            raise ConfigError(
+                f"log_bytes_max ({self.limits.log_bytes_max}) must be at least twice"
+                f" segment_bytes ({self.wal.segment_bytes}): the log is deleted in whole segments",
+                "log_bytes_max",
+                "segment_bytes",
+            )
+
+    def with_place(self, own: Member, partition_count: int, replication: int) -> "NodeConfig":
+        """A copy with what the data directory tells, which may be more than settings can say."""
+        copy = replace(self)
+        members = tuple([own if each == self.own else each for each in self.members])
+        object.__setattr__(copy, "node_id", own.node_id)
+        object.__setattr__(copy, "members", members)
+        object.__setattr__(copy, "partition_count", partition_count)
+        object.__setattr__(copy, "replication", replication)
+        return copy
+
+    @property
+    def own(self) -> Member:
+        """This node's entry in `members`."""
+        return next(each for each in self.members if each.node_id == self.node_id)
+
+    @property
+    def own_zone(self) -> str:
+        """The zone that this start gives the node; "" for none."""
+        return self.zone or self.own.zone
+
+    @property
+    def client_address(self) -> Address:
+        """Where clients reach this node: the address that it tells them, or else one that is valid
+        on this machine."""
+        return self.told_address or _on_this_machine(self.listen)
+
+    @property
+    def host_names(self) -> list[str]:
+        """What the Host header of a request may say, beside IP addresses and localhost."""
+        addresses = (self.listen, self.client_address, *(each.address for each in self.members))
+        return [*self.http.hosts, *(each.host for each in addresses if is_host_name(each.host))]
+
+    @property
+    def told_address(self) -> Address | None:
+        """The address that clients are given. None if a node alone listens on every interface: its
+        clients stay at the address that they know."""
+        if self.advertise is not None:
+            return self.advertise
+        if not is_every_interface(self.listen.host):
+            return self.listen
+        if len(self.members) == 1 and is_every_interface(self.members[0].address.host):
+            return None
+        return _on_this_machine(Address(self.own.address.host, self.listen.port))
+
+
+def _on_this_machine(address: Address) -> Address:
+    """The same address, with the loopback interface for every interface."""
+    if not is_every_interface(address.host):
+        return address
+    return address._replace(host="::1" if ":" in address.host else "127.0.0.1")
+
+
+def _founding(partition_count: int, replication: int | None, nodes: int) -> dict[str, object]:
+    is_default = partition_count is _PARTITIONS
+    return {
+        "partition_count": int(_PARTITIONS) if is_default else partition_count,
+        "replication": min(_REPLICATION, nodes) if replication is None else replication,
+        "_given": (None if is_default else partition_count, replication),
+    }
+
+
+def _databases(given: object) -> tuple[tuple[int, str], ...]:
+    found: dict[int, str] = {}
+    pairs = given.items() if isinstance(given, Mapping) else given
+    for pair in pairs if isinstance(pairs, Iterable) else [pairs]:
+        if not isinstance(pair, (tuple, list)) or len(pair) != 2:
+            problem = f'must map numbers to namespaces, as {{5: "cache"}}, not {given!r}'
+        elif type(pair[0]) is not int or not 0 <= pair[0] <= _DATABASE_MAX:
+            problem = f"names the database {pair[0]!r}: give a number from 0 to {_DATABASE_MAX}"
+        elif pair[0] in found:
+            problem = f"names the database {pair[0]} twice: give it one namespace"
+        elif not _is_namespace(pair[1]):
+            problem = (
+                f"names the namespace {pair[1]!r}: give 1 to {NAMESPACE_BYTES_MAX} bytes of"
+                " printable text"
+            )
+        else:
+            found[pair[0]] = pair[1]
+            continue
+        raise ConfigError(f"redis_databases {problem}", "redis_databases")
+    return tuple(sorted(found.items()))
+
+
+def _is_namespace(name: object) -> bool:
+    if not isinstance(name, str) or not name.isprintable():
+        return False
+    return 0 < len(name.encode()) <= NAMESPACE_BYTES_MAX

@@ -1,0 +1,102 @@
+"""What a node is assembled from, and what differs between the product, the simulation and tests."""
+
+from __future__ import annotations
+
+from random import Random  # noqa: TC003  # mypyc needs it
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from concurrent.futures import Executor
+
+    from cluster.control.data_directory import DataDirectory
+    from cluster.partition.replica import Replica
+    from cluster.raft.types import NodeId
+    from cluster.storage.snapshots import Snapshots
+    from cluster.storage.wal import Wal
+    from cluster.util.clock import Clock
+
+
+class Network(Protocol):
+    def connected(self, node_id: NodeId) -> bool: ...
+
+    def has_room(self, node_id: NodeId) -> bool: ...
+
+    def send(self, node_id: NodeId, message: list[object]) -> bool: ...
+
+    def send_packed(self, node_id: NodeId, packed: bytes) -> bool: ...
+
+    def flush(self) -> None: ...
+
+
+class Devices(NamedTuple):
+    """The clock, network and threads that a node uses."""
+
+    # Quoted, since mypyc would look for these names in this module.
+    clock: "Clock"  # noqa: UP037
+    rng: Random
+    network: Network
+    executor: "Executor"  # noqa: UP037
+    """Syncs the log."""
+    snapshot_executor: "Executor"  # noqa: UP037
+    """Writes snapshots. It is separate, as these take long and would delay syncs."""
+    call_soon: Callable[[Callable[[], None]], object]
+    call_soon_threadsafe: Callable[[Callable[[], None]], object]
+    call_later: Callable[[float, Callable[[], None]], object] | None = None
+    """Without it, timers run only with ticks."""
+
+
+class Flusher:
+    """Writes queued messages before the event loop polls again, once for many."""
+
+    def __init__(self, devices: Devices) -> None:
+        self._devices = devices
+        self._is_scheduled = False
+
+    def flush_soon(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._devices.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._is_scheduled = False
+        self._devices.network.flush()
+
+
+class Data(Protocol):
+    """The stored data of a node; see `cluster.assembly.data.NodeData`."""
+
+    @property
+    def directory(self) -> DataDirectory: ...
+
+    @property
+    def wal(self) -> Wal: ...
+
+    @property
+    def replicas(self) -> Mapping[int, Replica]: ...
+
+    @property
+    def snapshots(self) -> Mapping[int, Snapshots]: ...
+
+    @property
+    def is_new(self) -> bool:
+        """True if the data directory was empty at this start."""
+        ...
+
+    @property
+    def can_rebuild(self) -> bool: ...
+
+    def state_bytes(self) -> int: ...
+
+    def reopen_from_snapshot(self, number: int) -> None: ...
+
+    def create_replica(self, number: int, replica_number: int) -> None:
+        """Adds an empty replica, whose log is empty on disk, and at last records its id in the
+        directory. Blocks. Raises OSError and DataDirectoryError."""
+        ...
+
+    def detach_replica(self, number: int) -> Callable[[], None]:
+        """Forgets a replica; returns a function that deletes its files, and blocks."""
+        ...
+
+    def can_note_level(self, level: int) -> bool: ...

@@ -1,0 +1,105 @@
+"""Runs the followers that the registry of a partition names."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+from cluster.engine.followers_events import EventFollower
+from cluster.engine.followers_streams import StreamFollower
+from cluster.engine.handlers import GatewayOf, Push
+from flo._rpc.retry_loop import PAUSES
+from flo.exceptions import ConflictError, FloError
+from flo.functions._store import system_keys as system
+from flo.functions._store.followers import Followed, followed_by
+from flo.functions._store.gateway import BLOCK_MS
+from flo.wire.messages.engine import SystemRead, SystemRows
+from flo.wire.messages.engine_terms import ENGINE, REGISTRY
+from flo.wire.routing import partition_of_slot
+from flo.wire.run_terms import ITEMS_MAX
+
+_logger = logging.getLogger("flo.engine")
+
+
+async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None) -> None:
+    """Runs until it is cancelled. Several may run for one partition at once. Without `push` it
+    serves no endpoints."""
+    tasks: dict[tuple[Followed, int], asyncio.Task[None]] = {}
+
+    async def watch() -> None:
+        gateway = gateway_of(ENGINE)
+        body = SystemRead(ENGINE, partition, REGISTRY, limit=ITEMS_MAX)
+        while True:
+            page: SystemRows = await gateway.ask(body, partition, body.wait_ms)
+            if page.digest is None:
+                continue
+            entries = await _entries(gateway_of, partition)
+            for entry in tasks.keys() - entries:
+                tasks.pop(entry).cancel()
+            for entry in entries - tasks.keys():
+                tasks[entry] = group.create_task(_keep(gateway_of, partition, entry[0], push))
+            body = body._replace(seen=page.digest, wait_ms=BLOCK_MS)
+
+    async with asyncio.TaskGroup() as group:
+        await _repeat(f"the registry of partition {partition}", watch)
+
+
+async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[Followed, int]]:
+    """What the partition follows, each with the version of its entry."""
+    entries: set[tuple[Followed, int]] = set()
+    for row in await system.scan(gateway_of(ENGINE), partition, REGISTRY):
+        if (followed := followed_by(row.key)) is None:
+            continue
+        gateway = gateway_of(followed.namespace)
+        # An import writes the entries to every partition.
+        slot = gateway.home(followed.function) if followed.function else partition
+        if partition_of_slot(slot, gateway.partition_count) == partition:
+            entries.add((followed, row.version))
+    return entries
+
+
+def _follower(
+    gateway_of: GatewayOf, partition: int, followed: Followed
+) -> EventFollower | StreamFollower:
+    gateway = gateway_of(followed.namespace)
+    if followed.function:
+        return StreamFollower(gateway, followed.function)
+    return EventFollower(gateway, partition)
+
+
+async def _keep(
+    gateway_of: GatewayOf, partition: int, followed: Followed, push: Push | None
+) -> None:
+    async def rounds() -> None:
+        while True:
+            follower = _follower(gateway_of, partition, followed)
+            with suppress(ConflictError):
+                while True:
+                    await follower.round(BLOCK_MS)
+
+    namespace, function = (each.decode(errors="replace") for each in followed[:2])
+    where = f"of namespace {namespace!r} in partition {partition}"
+    if not followed.is_endpoint:
+        what = f"the trigger of {function!r}" if function else "the events"
+        await _repeat(f"{what} {where}", rounds)
+    elif push is not None:
+        serve = partial(push, gateway_of(followed.namespace), followed.function)
+        await _repeat(f"the endpoint of {function!r} {where}", serve)
+
+
+async def _repeat(what: str, work: Callable[[], Awaitable[None]]) -> None:
+    """Begins endless work again after each error, so that no follower ends another."""
+    loop, failures = asyncio.get_running_loop(), 0
+    while True:
+        began_s = loop.time()
+        try:
+            await work()
+        except Exception as error:
+            failures = 1 if loop.time() - began_s > BLOCK_MS / 1000 else failures + 1
+            is_known = isinstance(error, FloError)
+            level = (
+                logging.INFO if isinstance(error, FloError) and error.retryable else logging.ERROR
+            )
+            _logger.log(level, "following %s begins again: %s", what, error, exc_info=not is_known)
+        await asyncio.sleep(PAUSES.pause_s(failures))

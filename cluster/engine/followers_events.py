@@ -1,0 +1,251 @@
+"""Follows the events of one namespace in one partition: starts runs, ends waits, cancels runs.
+
+A round awaits only requests of the gateway, so that a simulation can drive it.
+"""
+
+import logging
+from typing import NamedTuple
+
+from cluster.engine.filters import sifted
+from flo.functions._store import system_keys as system
+from flo.functions._store.event_records import (
+    HEAD,
+    MATCH_BYTES_MAX,
+    Event,
+    Start,
+    decode_event,
+    encode_event,
+    headed,
+    headed_input,
+)
+from flo.functions._store.events import CURSOR, WHOLE
+from flo.functions._store.followers import id_after, id_at, position_of
+from flo.functions._store.gateway import Gateway
+from flo.wire.limits import READ_LIMIT_MAX
+from flo.wire.messages import engine as wire
+from flo.wire.messages.engine_terms import AFTER_MARK, EVENTS, mark, value_at
+from flo.wire.messages.run import Post, RunStart
+from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.stream import Records, StreamRead, StreamRecord
+from flo.wire.routing import partition_of_slot
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, PATHS_MAX
+
+POSTS_MAX = 500
+"""Of one commit, which the leader applies at a stretch."""
+POST_BYTES = 1024
+"""More than a post or a match takes beside its data."""
+_LAG_MS = 5000
+"""How long the stored cursor may stay behind records that have had no effect here."""
+_FILTERS_MAX = 500
+"""Of one round, which evaluates them at a stretch."""
+_INTO_HEAD = f"{HEAD}.".encode()
+
+_logger = logging.getLogger("flo.engine")
+
+
+class Posts:
+    """What fits into one commit. The first post always does."""
+
+    def __init__(self) -> None:
+        self.taken: list[Post] = []
+        self._room = DATA_BYTES_MAX
+
+    def add(self, post: Post, data: bytes) -> bool:
+        self._room -= POST_BYTES + len(data)
+        if self.taken and (self._room < 0 or len(self.taken) == POSTS_MAX):
+            return False
+        self.taken.append(post)
+        return True
+
+
+class _Record(NamedTuple):
+    position: bytes
+    event: Event | None
+    """None if it cannot be read. Its `starts` are only those of this partition."""
+    data: object = None
+
+
+class EventFollower:
+    """After an error it must not be used again: a new one reads the cursor."""
+
+    def __init__(self, gateway: Gateway, partition: int) -> None:
+        self._gateway = gateway
+        self._partition = partition
+        self._stored: wire.SystemRow | None = None
+        self._cursor = b""
+        self._pending: list[_Record] = []
+        """Read, and not yet worked off."""
+
+    async def round(self, wait_ms: int = 0) -> bool:
+        """Works off the next records, for which it waits so long; returns whether there were any.
+
+        Raises ConflictError if another follower was faster.
+        """
+        if self._stored is None:
+            self._stored = await self._load(wait_ms)
+            if self._stored is None:
+                return False
+            self._cursor = self._stored.value
+        stored = self._stored.value
+        if not self._pending:
+            await self._read(wait_ms if self._cursor == stored else min(wait_ms, _LAG_MS))
+        if not self._pending:
+            if self._cursor != stored:
+                await self._commit(self._stored, [])
+            return False
+        batch, listeners, is_cut = await self._listeners(self._batch())
+        posts = self._decide(batch, listeners, is_cut=is_cut)
+        if posts or id_at(self._cursor).timestamp_ms - id_at(stored).timestamp_ms >= _LAG_MS:
+            await self._commit(self._stored, posts)
+        return True
+
+    async def _load(self, wait_ms: int) -> wire.SystemRow | None:
+        """An import may bring the cursor later than the entry of the registry."""
+        body = wire.SystemRead(self._gateway.namespace, self._partition, CURSOR)
+        page: wire.SystemRows = await self._gateway.ask(body, self._partition)
+        if not page.rows and wait_ms:
+            body = body._replace(seen=page.digest, wait_ms=wait_ms)
+            page = await self._gateway.ask(body, self._partition, wait_ms)
+        return page.rows[0] if page.rows else None
+
+    async def _read(self, wait_ms: int) -> None:
+        gateway, cursor = self._gateway, self._cursor
+        start = id_after(cursor) if cursor.endswith(WHOLE) else id_at(cursor)
+        body = StreamRead(gateway.namespace, EVENTS, start, limit=READ_LIMIT_MAX, wait_ms=wait_ms)
+        page: Records = await gateway.ask(body, gateway.home(EVENTS), wait_ms)
+        self._pending = list(map(self._decode, page.records))
+
+    def _decode(self, record: StreamRecord) -> _Record:
+        position = position_of(record.id)
+        try:
+            event, data = decode_event(record.payload)
+        except ValueError as error:
+            namespace = self._gateway.namespace.decode(errors="replace")
+            message = "record %d-%d of @events in namespace %r is no event, and is skipped: %s"
+            _logger.warning(message, *record.id, namespace, error)
+            return _Record(position, None)
+        starts = tuple(filter(self._is_here, event.starts))
+        return _Record(position, event._replace(starts=starts), data)
+
+    def _is_here(self, start: Start) -> bool:
+        count = self._gateway.partition_count
+        return partition_of_slot(slot_of_id(start.run), count) == self._partition
+
+    def _batch(self) -> list[_Record]:
+        """Ends before an event to which a run of the batch listens, as that has no row yet."""
+        names: set[str] = set()
+        heard: set[str] = set()
+        filters = 0
+        for at, (_, event, _) in enumerate(self._pending):
+            if event is not None:
+                names.add(event.name)
+                if event.name in heard or len(names) > PATHS_MAX or at >= POSTS_MAX:
+                    return self._pending[:at]
+                if filters >= _FILTERS_MAX:
+                    return self._pending[:at]
+                for start in event.starts:
+                    heard.update(start.cancel_on)
+                    filters += len(start.when)
+        return self._pending[:]
+
+    async def _listeners(
+        self, batch: list[_Record]
+    ) -> tuple[list[_Record], dict[bytes, list[wire.Listener]], bool]:
+        """The records whose listeners were read, these by position, and whether the last record
+        may have more."""
+        gateway, slot = self._gateway, self._partition
+        names = tuple(dict.fromkeys([each.event.name.encode() for each in batch if each.event]))
+        paths: wire.Paths = await gateway.ask(wire.EventPaths(gateway.namespace, slot, names), slot)
+        batch, matches = _matches(batch, dict(zip(names, paths.paths, strict=True)))
+        if not matches:
+            return batch, {}, False
+        body = wire.EventListeners(gateway.namespace, slot, tuple(matches), POSTS_MAX)
+        page: wire.Listeners = await gateway.ask(body, slot)
+        found: dict[bytes, list[wire.Listener]] = {}
+        for listener in page.listeners:
+            found.setdefault(matches[listener.match].position, []).append(listener)
+        if page.more:
+            last = max(found)
+            batch = [each for each in batch if each.position <= last]
+        return batch, found, page.more
+
+    def _decide(
+        self, batch: list[_Record], listeners: dict[bytes, list[wire.Listener]], *, is_cut: bool
+    ) -> list[Post]:
+        """Moves the cursor as far as the effects fit. Listeners need no count: who has heard is
+        not found again."""
+        posts, done = Posts(), 0
+        for record in batch:
+            position, event, _ = record
+            if event is not None:
+                if not self._hear(posts, position, event, listeners.get(position, [])):
+                    break
+                if (is_cut and done == len(batch) - 1) or not self._start(posts, event, record):
+                    break
+            self._cursor = position + b":" + WHOLE
+            done += 1
+        del self._pending[:done]
+        return posts.taken
+
+    def _hear(
+        self, posts: Posts, position: bytes, event: Event, listeners: list[wire.Listener]
+    ) -> bool:
+        if not listeners:
+            return True
+        heard = encode_event(event._replace(starts=()))
+        reason = f"the event {event.name} ({event.id}) has cancelled it".encode()
+        for _, run, step in listeners:
+            data = reason if step is None else heard
+            if not posts.add(
+                wire.RunHear(self._gateway.namespace, run, step, position, data), data
+            ):
+                return False
+        return True
+
+    def _start(self, posts: Posts, event: Event, record: _Record) -> bool:
+        event = sifted(record.data, event)
+        if not event.starts:
+            return True
+        position, with_head = record.position, b""
+        if any(each.with_head for each in event.starts):
+            with_head = headed_input(event.head(), record.data)
+        at, _, made = self._cursor.partition(b":")
+        labels = (mark(AFTER_MARK, position.decode()),)
+        for number in range(int(made) if at == position else 0, len(event.starts)):
+            start = event.starts[number]
+            name, namespace = start.function.encode(), self._gateway.namespace
+            data = with_head if start.with_head else event.data
+            post = RunStart(namespace, start.run, name, data, labels=labels, version=start.version)
+            if not posts.add(post, data):
+                self._cursor = b"%b:%04d" % (position, number)
+                return False
+        return True
+
+    async def _commit(self, stored: wire.SystemRow, posts: list[Post]) -> None:
+        write = wire.SystemChange(CURSOR, self._cursor)
+        version = await system.commit(
+            self._gateway, self._partition, {CURSOR: stored.version}, (write,), tuple(posts)
+        )
+        self._stored = wire.SystemRow(CURSOR, self._cursor, version)
+
+
+def _matches(
+    batch: list[_Record], paths: dict[bytes, tuple[bytes, ...]]
+) -> tuple[list[_Record], list[wire.Match]]:
+    """The first records, whose matches fit into one request, and these matches."""
+    matches: list[wire.Match] = []
+    room = DATA_BYTES_MAX
+    for at, (position, event, data) in enumerate(batch):
+        if event is None:
+            continue
+        name, before = event.name.encode(), len(matches)
+        for path in paths[name]:
+            value = value_at(
+                headed(event.head(), data) if path.startswith(_INTO_HEAD) else data, path
+            )
+            if value is not None and len(value) <= MATCH_BYTES_MAX:
+                matches.append(wire.Match(name, path, value, position))
+                room -= POST_BYTES + len(value)
+        if at and (room < 0 or len(matches) > ITEMS_MAX):
+            return batch[:at], matches[:before]
+    return batch, matches

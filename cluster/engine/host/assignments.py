@@ -1,0 +1,117 @@
+"""Works out whether a node needs its engine, and which partitions that is to serve."""
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from cluster.findings.cluster_view import ENGINE_DOWN
+from cluster.levels import ENGINE
+from cluster.primitives.runs.system import needs_engine
+from cluster.primitives.runs.taking import engine_finds
+from flo.wire.run_terms import Suspects
+
+if TYPE_CHECKING:
+    from cluster.assembly.core import Assembly
+    from cluster.control.topology import Topology
+    from cluster.engine.host.api_port import ApiPort
+    from cluster.state.store import ReadTransaction
+    from cluster.upkeep.reports import Reports
+
+_SUSPECTS_ONLY: Final = (b"", b"", 1, int(Suspects.ONLY))
+_READS_PER_LOOK: Final = 32
+"""A node with more replicas reads them in turns."""
+
+
+class Duty(NamedTuple):
+    partitions: tuple[int, ...] = ()
+    suspected: tuple[int, ...] = ()
+    """Those of them in which suspects may be ready."""
+    serves_api: bool = False
+    """Whether a client of Ironflow's API has come."""
+
+
+class Duties:
+    """Reads a replica only after it has applied an entry."""
+
+    def __init__(
+        self, parts: "Assembly", topology: "Topology", reports: "Reports", api: "ApiPort"
+    ) -> None:
+        self._api = api
+        self._parts = parts
+        self._topology = topology
+        self._reports = reports
+        self._is_needed = False
+        self._looks = 0
+        self._asked: tuple[list[int], bool] = ([], False)
+        self._duty: Duty | None = None
+        self._read_at: dict[int, int] = {}
+        self._suspected: dict[int, tuple[int, bool]] = {}
+
+    def look(self) -> Duty | None:
+        """None as long as this node has never needed an engine."""
+        asked = self._adopted(), self._api.was_called()
+        if asked != self._asked or not self._parts.lull.spares_tick:
+            self._asked, self._duty = asked, self._work_out(*asked)
+        return self._duty
+
+    def _work_out(self, adopted: list[int], serves_api: bool) -> Duty | None:
+        self._looks += 1
+        self._is_needed = self._is_needed or serves_api or bool(adopted) or self._is_called()
+        if not self._is_needed:
+            return None
+        led = [
+            number
+            for number, each in self._parts.partitions.items()
+            if each.group.is_leader and not each.broken and each.replica.level >= ENGINE
+        ]
+        numbers = sorted({*led, *adopted})
+        suspected = [each for each in numbers if self._has_suspects(each)]
+        return Duty(tuple(numbers), tuple(suspected), serves_api)
+
+    def _has_turn(self, number: int) -> bool:
+        return (number + self._looks) % (1 + len(self._parts.partitions) // _READS_PER_LOOK) == 0
+
+    def _is_called(self) -> bool:
+        for number, partition in self._parts.partitions.items():
+            index = partition.replica.applied_index
+            if self._read_at.get(number) != index and self._has_turn(number):
+                is_called = partition.look(needs_engine)
+                if is_called:
+                    return True
+                if is_called is not None:
+                    self._read_at[number] = index
+        return False
+
+    def _has_suspects(self, number: int) -> bool:
+        partition = self._parts.partitions.get(number)
+        if partition is None or not partition.serves:
+            return True
+        index, known = partition.replica.applied_index, self._suspected.get(number)
+        if known is None or (known[0] != index and self._has_turn(number)):
+            found = partition.look(_finds_suspect)
+            if found is None:
+                return True
+            known = self._suspected[number] = index, found
+        return known[1]
+
+    def _adopted(self) -> list[int]:
+        """The partitions whose leader's engine is down, and for which this node is next in line."""
+        topology = self._topology
+        own = topology.node_id
+        down: set[int] = set()
+        able = {own}
+        for member in topology.members:
+            report = self._reports.of(member.node_id)
+            if report is not None:
+                (down if report.vitals.engine == ENGINE_DOWN else able).add(member.node_id)
+        if not down:
+            return []
+        adopted: list[int] = []
+        for number, replicas in enumerate(topology.replicas):
+            if self._parts.dispatcher.leader_of(number) in down:
+                line = [node for node in replicas if node in able] or sorted(able)
+                if line[0] == own:
+                    adopted.append(number)
+        return adopted
+
+
+def _finds_suspect(txn: "ReadTransaction") -> bool:
+    return engine_finds(_SUSPECTS_ONLY, txn)

@@ -1,0 +1,77 @@
+"""Lets the callers of Ironflow's API in by a `Gate`: the node's own, or the copy in the engine's
+process."""
+
+from collections.abc import Callable, Sequence
+from ssl import SSLContext
+from typing import Any
+
+from cluster.engine.auth import Denial, KeyOrder
+from cluster.engine.host.key_requests import DOOR, Desk, Outcome, denial_of, who_is
+from cluster.gate.callers import Caller, origin_of
+from cluster.gate.gate import Gate
+
+_NO_DESK = Denial("unimplemented", "this engine cannot change keys: use `flo key`")
+
+
+class GatePorter:
+    """Implements `Porter`."""
+
+    def __init__(self, gate: Gate, tls: SSLContext | None = None, desk: Desk | None = None) -> None:
+        self._gate = gate
+        self._desk = desk
+        self.tls = tls
+
+    @property
+    def is_closed(self) -> bool:
+        return self._gate.is_closed
+
+    def enter(
+        self,
+        peer: Sequence[Any] | None,
+        own: Sequence[Any] | None,
+        on_withdrawn: Callable[[], None],
+        *,
+        is_encrypted: bool,
+    ) -> "GateVisit":
+        origin = origin_of(peer, own, is_encrypted=is_encrypted)
+        return GateVisit(self._gate.enter(DOOR, origin, on_withdrawn), self._desk)
+
+
+class GateVisit:
+    """Implements `Visit`."""
+
+    __slots__ = ("_caller", "_desk")
+
+    def __init__(self, caller: Caller, desk: Desk | None) -> None:
+        self._caller = caller
+        self._desk = desk
+
+    @property
+    def home(self) -> bytes | None:
+        grant = self._caller.grant
+        return None if grant.everywhere else next(iter(grant.rights), None)
+
+    def present(self, key: bytes) -> Denial | None:
+        refusal = self._caller.present(key)
+        return None if refusal is None else denial_of(refusal)
+
+    def refuse(self, right: int, namespace: bytes | None, what: str) -> Denial | None:
+        refusal = self._caller.refuse_right(right, namespace, what)
+        return None if refusal is None else denial_of(refusal)
+
+    def audit(self, action: str, namespace: bytes, name: bytes) -> None:
+        self._caller.audit(action, namespace, name)
+
+    async def order(self, order: KeyOrder) -> Outcome:
+        if self._desk is None:
+            return _NO_DESK
+        if order.action != "list":
+            self._caller.changes += 1  # Until it leaves: the answer has the only copy of a new key.
+        return await self._desk(who_is(self._caller), order)
+
+    @property
+    def changes_keys(self) -> bool:
+        return self._caller.changes > 0
+
+    def leave(self) -> None:
+        self._caller.leave()

@@ -1,0 +1,135 @@
+"""The engine's process checks keys with a copy of its node's gate. `KeySender` is the node's side,
+and `KeyCopy` the other. Orders about keys go to the node, which answers each by its number."""
+
+import asyncio
+from collections.abc import Callable
+from itertools import count
+from typing import TYPE_CHECKING
+
+from cluster.engine.auth import Denial, KeyEntry, KeyOrder, KeyReport
+from cluster.engine.host.ipc import Letter, Outbox
+from cluster.engine.host.key_requests import DOOR, Outcome, Who, run_order
+from cluster.gate.callers import Caller, Origin
+from cluster.gate.gate import Gate
+from cluster.gate.grants import Grant, KeyTable, table_of_json
+
+if TYPE_CHECKING:
+    from cluster.doors.runner import RequestRunner
+    from cluster.services.access import Access
+
+
+class KeySender:
+    """From its first `send` until `close`, the node confirms no table that the engine lacks."""
+
+    def __init__(self, access: "Access", outbox: Outbox) -> None:
+        self._gate = access.gate
+        self._access = access
+        self._outbox = outbox
+        self._table: KeyTable | None = None
+        self._rest: Letter = {}
+        self._confirmed = -1
+
+    @property
+    def has_sent(self) -> bool:
+        return self._table is not None
+
+    def send(self) -> None:
+        """Sends what has changed. An engine that does not read gets only the latest afterwards."""
+        gate = self._gate
+        rest = {"roots": sorted(each.hex() for each in gate.roots), "behind": gate.is_behind}
+        if not self._outbox.is_empty or (gate.table is self._table and rest == self._rest):
+            return
+        if self._table is None:
+            self._access.holds.append(self._is_confirmed)
+        letter = dict(rest)
+        if gate.table is not self._table:
+            letter["table"] = gate.table._replace(is_closed=gate.is_closed).to_json()
+        self._table, self._rest = gate.table, rest
+        self._outbox.put({"keys": letter})
+
+    def receive(self, letter: Letter) -> None:
+        self._confirmed = letter.get("confirmed", self._confirmed)
+        self._gate.refused += letter.get("refused", 0)
+        if "used" in letter:
+            self._access.note_used([bytes.fromhex(each) for each in letter["used"]])
+        if "audit" in letter:
+            who, host, action, namespace, name = letter["audit"]
+            caller = Caller(self._gate, DOOR, Origin(host), None)
+            caller.grant = Grant(who, 0)
+            caller.audit(action, bytes.fromhex(namespace), bytes.fromhex(name))
+
+    def close(self) -> None:
+        """When the engine has ended."""
+        if self._is_confirmed in self._access.holds:
+            self._access.holds.remove(self._is_confirmed)
+
+    def _is_confirmed(self, version: int) -> bool:
+        if self._confirmed < version:
+            self.send()
+        return self._confirmed >= version
+
+
+def answer_order(router: "RequestRunner", letter: Letter, send: Callable[[Letter], None]) -> None:
+    """The node's side of `KeyCopy.order`."""
+    number, who, order = letter["order"]
+
+    def answer(outcome: "asyncio.Future[Outcome]") -> None:
+        result = outcome.result()
+        send({"outcome": (number, isinstance(result, Denial), result)})
+
+    run_order(router, Who(*who), KeyOrder(*order)).add_done_callback(answer)
+
+
+class KeyCopy:
+    """Its gate refuses everybody until the first table has come."""
+
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox = outbox
+        self.gate = Gate()
+        self.gate.set_table(KeyTable(is_closed=True))
+        self.gate.is_behind = True
+        self.gate.on_audit = self._audit
+        self._used: set[bytes] = set()
+        self._numbers = count()
+        self._orders: dict[int, asyncio.Future[Outcome]] = {}
+
+    def receive(self, letter: Letter) -> None:
+        gate = self.gate
+        self._used.update(gate.take_used())
+        gate.roots = {bytes.fromhex(each) for each in letter["roots"]}
+        gate.is_behind = letter["behind"]
+        gate.set_table(table_of_json(letter["table"]) if "table" in letter else gate.table)
+        # After the tasks that were cancelled just now have had their turn.
+        asyncio.get_running_loop().call_soon(self._outbox.put, {"confirmed": gate.table.version})
+
+    async def order(self, who: Who, order: KeyOrder) -> Outcome:
+        """It is a `Desk`."""
+        number = next(self._numbers)
+        self._orders[number] = asyncio.get_running_loop().create_future()
+        self._outbox.put({"order": (number, who, order)})
+        try:
+            return await self._orders[number]
+        finally:
+            del self._orders[number]
+
+    def hear_outcome(self, letter: Letter) -> None:
+        number, is_denial, (first, *rest) = letter["outcome"]
+        outcome = self._orders.get(number)
+        if outcome is None or outcome.done():
+            return
+        if is_denial:
+            outcome.set_result(Denial(first, *rest))
+        else:
+            outcome.set_result(KeyReport([KeyEntry(*each) for each in first], *rest))
+
+    def news(self) -> Letter:
+        """What has happened since the last call."""
+        gate = self.gate
+        used, self._used = self._used.union(gate.take_used()), set()
+        refused, gate.refused = gate.refused, 0
+        letter = {"used": [each.hex() for each in used], "refused": refused}
+        return {name: value for name, value in letter.items() if value}
+
+    def _audit(self, caller: Caller, action: str, namespace: bytes, name: bytes) -> None:
+        record = caller.grant.who, caller.origin.host, action, namespace.hex(), name.hex()
+        self._outbox.put({"audit": record})

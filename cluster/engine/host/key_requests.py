@@ -1,0 +1,115 @@
+"""Runs the `KeyOrder` of a caller of Ironflow's API in the node, as a request of that caller.
+
+The engine only says who asks. The node's own gate decides, and the audit names the caller.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
+
+from cluster.engine.auth import Denial, KeyEntry, KeyOrder, KeyReport
+from cluster.gate import refusals
+from cluster.gate.ask import Ask, Asker, KeyRotate
+from cluster.gate.callers import Caller, Origin
+from flo.wire.messages.access import KeyCreate, KeyList, KeyPage, KeyRemove, KeyRow, KeysChanged
+from flo.wire.messages.core import Body, CallContext
+from flo.wire.status import Ran, Refusal, Status
+
+if TYPE_CHECKING:
+    from cluster.doors.runner import RequestRunner
+    from cluster.gate.gate import Gate
+    from cluster.gate.grants import ApiKey
+    from cluster.primitives.operation import Answer
+
+DOOR = "ironflow"
+
+_CONTEXT = CallContext(deadline_ms=10_000)
+_ASKER = Asker()
+_OF_KEYS = {
+    refusals.NO_KEY: "unauthenticated",
+    refusals.WRONG_KEY: "unauthenticated",
+    refusals.ROOT_IN_CLEAR: "unauthenticated",
+}
+_OF_STATUS = {
+    Status.UNAUTHORIZED: "permission_denied",
+    Status.BAD_REQUEST: "invalid_argument",
+    Status.NOT_FOUND: "not_found",
+    Status.CONFLICT: "already_exists",
+    Status.RATE_LIMITED: "resource_exhausted",
+    Status.OVERLOADED: "resource_exhausted",
+}
+
+
+class Who(NamedTuple):
+    """A caller, in a form that a letter can carry."""
+
+    digest: str | None
+    host: str
+    is_local: bool
+    is_encrypted: bool
+
+
+Outcome: TypeAlias = KeyReport | Denial
+Desk: TypeAlias = Callable[[Who, KeyOrder], Awaitable[Outcome]]
+
+
+def who_is(caller: Caller) -> Who:
+    digest, origin = caller.digest and caller.digest.hex(), caller.origin
+    return Who(digest or None, origin.host, origin.is_local, origin.is_encrypted)
+
+
+def denial_of(refusal: Refusal) -> Denial:
+    if refusal.ran is not Ran.NO:
+        return Denial("deadline_exceeded", f"{refusal.message}; see `flo key list`")
+    code = _OF_KEYS.get(refusal) or _OF_STATUS.get(refusal.status, "unavailable")
+    return Denial(code, refusal.message)
+
+
+def run_order(router: "RequestRunner", who: Who, order: KeyOrder) -> "asyncio.Future[Outcome]":
+    """With its router, it is a `Desk`. The order goes on if the future is cancelled."""
+    outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+    gate, body = router.admission.gate, _request_of(order)
+    origin = Origin(who.host, is_local=who.is_local, is_encrypted=who.is_encrypted)
+    caller = gate.enter(DOOR, origin)
+    caller.become(None if who.digest is None else bytes.fromhex(who.digest))
+
+    def done(answer: "Answer") -> None:
+        caller.leave()
+        if not outcome.done():
+            outcome.set_result(_outcome_of(answer, order, gate))
+
+    refusal = caller.refuse(body)
+    if refusal is None:
+        router.run(Ask(body, _CONTEXT, _ASKER, caller), done)
+    else:
+        done(refusal)
+    return outcome
+
+
+def _request_of(order: KeyOrder) -> Body:
+    name, digest = order.name.encode(), bytes.fromhex(order.digest)
+    if order.action == "list":
+        return KeyList(name, order.limit)
+    if order.action == "remove":
+        return KeyRemove(name)
+    if order.action == "rotate":
+        return cast(Body, KeyRotate(name, digest))
+    scope = order.namespace.encode()
+    return KeyCreate(name, digest, order.right, scope, order.ttl_ms, order.keeps_open)
+
+
+def _outcome_of(answer: "Answer", order: KeyOrder, gate: "Gate") -> Outcome:
+    if isinstance(answer, Refusal):
+        return denial_of(answer)
+    if isinstance(answer, KeyPage):
+        page = [_entry(row.name.decode(), row, row.used_ms) for row in answer.keys]
+        return KeyReport(page, answer.more, answer.is_required, ())
+    changed, digest = cast(KeysChanged, answer), bytes.fromhex(order.digest)
+    # The change may have taken the caller's right to list keys.
+    made = [_entry(key.name, key) for key in gate.table.keys if key.digest == digest]
+    return KeyReport(made, False, changed.is_required, changed.unconfirmed)
+
+
+def _entry(name: str, key: "ApiKey | KeyRow", used_ms: int = 0) -> KeyEntry:
+    namespace = key.scope.decode(errors="replace")
+    return KeyEntry(name, key.right, namespace, key.created_ms, key.expires_ms, used_ms)

@@ -1,0 +1,40 @@
+"""The way of the engine's process to the cluster: socket pairs, whose other ends its node serves.
+
+So the engine needs no key and no certificate. Its client opens one for each node, as it would over
+TCP, and each leader keeps the limits of a connection of its own. The node forwards the requests.
+"""
+
+import asyncio
+import socket
+
+from cluster.engine.host.ipc import Outbox
+from flo._rpc.connection import UNANSWERED_MAX, Connection
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.transport import Channel, LostCallback
+from flo.wire.client import ClientConnection
+
+_ANSWER_BYTES_MAX = 64 << 20
+
+
+class PairConnector:
+    """Implements `Connector`."""
+
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox = outbox
+
+    async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
+        if not self._outbox.is_empty:
+            raise OSError("the node does not read")
+        codec = ClientConnection(
+            max_frame_bytes=_ANSWER_BYTES_MAX, max_outstanding=UNANSWERED_MAX + 1
+        )
+        ours, theirs = socket.socketpair()
+        self._outbox.give(theirs)
+        try:
+            _, connection = await asyncio.get_running_loop().create_unix_connection(
+                lambda: Connection(endpoint, codec, on_lost), sock=ours
+            )
+        except BaseException:
+            ours.close()
+            raise
+        return connection

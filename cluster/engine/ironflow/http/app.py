@@ -1,0 +1,190 @@
+"""The ASGI application: checks a request and its key, and finds its handler and environment."""
+
+import asyncio
+import logging
+import re
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from time import perf_counter
+from typing import Any, cast
+
+from cluster.engine.auth import Porter
+from cluster.engine.ironflow import errors
+from cluster.engine.ironflow.calls import (
+    ApiError,
+    Call,
+    Duplex,
+    Part,
+    Rest,
+    Route,
+    Rpc,
+    Site,
+    Socket,
+    Watch,
+)
+from cluster.engine.ironflow.catalog import WEBSOCKET, call_of
+from cluster.engine.ironflow.http.auth import Admission, audited
+from cluster.engine.ironflow.http.bodies import Body, Budget, GoneError, Receive
+from cluster.engine.ironflow.http.exchange import Exchange, Headers, Send
+from cluster.engine.ironflow.http.probes import Counts
+from cluster.engine.ironflow.http.routing import Router, query_of
+from flo.functions._store.gateway import Gateway
+from flo.web._guard import Guard
+
+CALLS_MAX = 2_048
+"""At once, with polls, streams and watches."""
+ON_START = "flo.on_start"
+"""In the state of a scope: a function that is told the task of each call. The server cancels that
+task when the client leaves, so no call needs a second one that listens."""
+
+_ALWAYS = [
+    (b"cache-control", b"no-store"),
+    (b"x-content-type-options", b"nosniff"),
+    (b"cross-origin-resource-policy", b"same-origin"),
+]
+_EXPOSED = (b"access-control-expose-headers", b"ETag, Ironflow-Poll-Wait, Retry-After")
+_PREFLIGHT = [
+    (b"access-control-allow-methods", b"GET, HEAD, POST, PUT, PATCH, DELETE"),
+    (b"access-control-max-age", b"600"),
+]
+_HEADER_NAMES = re.compile(r"[\w, -]+", re.ASCII)
+
+_logger = logging.getLogger("flo.engine")
+
+
+class Api:
+    """Implements `Site`. `origins` and `hosts` are those of `Guard`."""
+
+    def __init__(
+        self,
+        routes: Sequence[Route],
+        gateway_of: Callable[[bytes], Gateway],
+        porter: Porter,
+        origins: Sequence[str] = (),
+        hosts: Iterable[str] = (),
+        *,
+        folder: Path | None = None,
+    ) -> None:
+        self.folder = folder
+        self._router = Router([audited(each, call_of(each)) for each in routes])
+        self._gateway_of = gateway_of
+        self.porter = porter
+        self._admissions: set[Admission] = set()
+        self._guard = Guard(origins, hosts)
+        self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
+        self._parts: dict[object, object] = {}
+        self._budget = Budget()
+        self._counts = self.part(Counts)
+        self.tasks: set[asyncio.Task[None]] = set()
+        """Those of `spawn`; the server ends them."""
+
+    @property
+    def is_closed(self) -> bool:
+        return self.porter.is_closed
+
+    def gateway_of(self, namespace: bytes) -> Gateway:
+        return self._gateway_of(namespace)
+
+    def review(self) -> None:
+        """Checks the rights of the calls under way again. Call it now and then."""
+        for admission in self._admissions:
+            admission.review()
+
+    def part(self, make: Callable[[Site], Part]) -> Part:
+        if make not in self._parts:
+            self._parts[make] = make(self)
+        return cast(Part, self._parts[make])
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work, name="flo ironflow")
+        self.tasks.add(task)
+        task.add_done_callback(self._ended)
+
+    async def __call__(self, scope: Mapping[str, Any], receive: Receive, send: Send) -> None:
+        began, counts = perf_counter(), self._counts
+        exchange = Exchange(scope, receive, send, Body(self._budget))
+        on_start = scope.get("state", {}).get(ON_START)
+        admission = Admission(self.porter, scope)
+        self._admissions.add(admission)
+        counts.under_way += 1
+        try:
+            if on_start is not None:
+                on_start(asyncio.current_task())
+            await self._serve(scope, exchange, admission)
+        except (asyncio.CancelledError, GoneError):
+            # Mostly the client has left. The task ends here, and the server would log an error.
+            if admission.ending is not None:
+                with suppress(asyncio.CancelledError, GoneError, OSError):
+                    await exchange.interrupt(admission.ending)
+        except Exception as error:
+            refusal = errors.refusal_of(error, exchange.name)
+            with suppress(asyncio.CancelledError, OSError):
+                await exchange.refuse(refusal)
+        finally:
+            admission.leave()
+            self._admissions.discard(admission)
+            exchange.body.release()
+            counts.under_way -= 1
+            counts.note(exchange.name, exchange.status, perf_counter() - began)
+
+    async def _serve(
+        self, scope: Mapping[str, Any], exchange: Exchange, admission: Admission
+    ) -> None:
+        headers, verb = exchange.headers, scope.get("method", WEBSOCKET)
+        self._admit(exchange)
+        if verb == "OPTIONS":
+            await exchange.answer(204, _preflight(headers))
+            return
+        path = scope["raw_path"].decode("latin-1")
+        target, parts = self._router.find("GET" if verb == "HEAD" else verb, path)
+        exchange.name, route = target.name, target.route
+        query = query_of(scope["query_string"]) if scope["query_string"] else {}
+        try:
+            namespace = admission.check(target, headers, query)
+            if route is None:
+                raise target.unimplemented()
+        except ApiError as error:
+            await exchange.refuse_method(error)
+            return
+        call = Call(self, self._gateway_of(namespace), headers, parts, query, b"", admission.visit)
+        if isinstance(route, Watch):
+            await exchange.watch(route, call)
+        elif isinstance(route, Socket):
+            await exchange.socket(route, call)
+        elif isinstance(route, Duplex):
+            await exchange.duplex(route, call)
+        elif isinstance(route, Rest):
+            await exchange.rest(route, call)
+        elif isinstance(route, Rpc):
+            await exchange.unary(route, call, await exchange.read())
+        else:
+            await exchange.stream(route, call, await exchange.read())
+
+    def _admit(self, exchange: Exchange) -> None:
+        host, origin = _raw(exchange.headers.get("host")), _raw(exchange.headers.get("origin"))
+        exchange.common = self._common
+        if origin is not None and self._guard.is_listed(origin):
+            exchange.common = [*self._common, (b"access-control-allow-origin", origin), _EXPOSED]
+        objection = self._guard.objection(host, origin, any_host=self.porter.is_closed)
+        if objection is not None:
+            raise ApiError("permission_denied", objection)
+        if self._counts.under_way > CALLS_MAX:
+            message = f"{CALLS_MAX} calls are under way: try again later, or at another node"
+            raise ApiError("unavailable", message)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self.tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()):
+            _logger.error("work of Ironflow's API has failed", exc_info=error)
+
+
+def _raw(header: str | None) -> bytes | None:
+    return None if header is None else header.encode("latin-1")
+
+
+def _preflight(headers: Mapping[str, str]) -> Headers:
+    asked = headers.get("access-control-request-headers", "")
+    if _HEADER_NAMES.fullmatch(asked):
+        return [*_PREFLIGHT, (b"access-control-allow-headers", asked.encode())]
+    return [*_PREFLIGHT]

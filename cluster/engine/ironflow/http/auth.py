@@ -1,0 +1,110 @@
+"""Checks the key of one call, ends the call when that key is withdrawn, and audits its deeds."""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from cluster.engine.auth import Denial, Porter
+from cluster.engine.ironflow.calls import ApiError, Call, Reply, Rest, Route
+from cluster.engine.ironflow.http.routing import Target, namespace_of
+from cluster.engine.ironflow.permissions import ANY_KEY, AUDITED, OF_CLUSTER, PUBLIC, RIGHTS
+from flo.exceptions import NotFoundError, ValidationError
+from flo.wire.messages.access import ADMIN, READ
+
+_NAME_MAX = 512
+_WITHDRAWN = Denial("unauthenticated", "the call has no valid API key any more: see `flo key list`")
+
+
+class Admission:
+    """Make it in the task of the call, and call `leave` at its end."""
+
+    __slots__ = ("_is_socket", "_need", "_task", "ending", "visit")
+
+    def __init__(self, porter: Porter, scope: Mapping[str, Any]) -> None:
+        self._task = asyncio.current_task()
+        self._is_socket = scope["type"] == "websocket"
+        self._need: tuple[int, bytes | None, str] | None = None
+        self.ending: ApiError | None = None
+        """Why it has cancelled the call."""
+        self.visit = porter.enter(
+            scope["client"],
+            scope["server"],
+            self._end,
+            is_encrypted=scope["scheme"] in ("https", "wss"),
+        )
+
+    def check(self, target: Target, headers: Mapping[str, str], query: Mapping[str, str]) -> bytes:
+        """Returns the namespace in which the call may run. Raises ApiError."""
+        visit, name = self.visit, target.name
+        if name in PUBLIC:
+            self._task = None
+            return b"default"
+        key = _bearer(headers) or (query.get("token", "").encode() if self._is_socket else b"")
+        _raise(visit.present(key) if key else None)
+        _raise(visit.refuse(ANY_KEY, None, name))
+        namespace = namespace_of(headers, query, visit.home)
+        right = ANY_KEY if target.route is None else RIGHTS.get(name)
+        is_wide = right is None or name in OF_CLUSTER
+        self._need = (ADMIN if right is None else right, None if is_wide else namespace, name)
+        _raise(visit.refuse(*self._need))
+        return namespace
+
+    def review(self) -> None:
+        """Ends a waiting call that would not be let in now, although no key was withdrawn: the node
+        has learnt that it lacks newer keys, or an unknown key has become one with fewer rights."""
+        if self._need is None or self.ending is not None or self.visit.changes_keys:
+            return
+        denial = self.visit.refuse(*self._need)
+        if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
+            denial = Denial("deadline_exceeded", f"{denial.message}; it may have taken effect")
+        if denial is not None:
+            self._end(denial)
+
+    def leave(self) -> None:
+        self._task = None
+        self.visit.leave()
+
+    def _end(self, denial: Denial = _WITHDRAWN) -> None:
+        if self._task is not None and self.ending is None:
+            self.ending = ApiError(*denial)
+            self._task.cancel()
+
+
+@contextmanager
+def auditing(call: Call, action: str, namespace: bytes, name: str) -> Iterator[None]:
+    """Records a deed in the audit, unless it is refused. One that is cancelled, or gets no answer,
+    may have taken effect."""
+    is_refused = False
+    try:
+        yield
+    except (ApiError, NotFoundError, ValidationError):
+        is_refused = True
+        raise
+    finally:
+        if not is_refused and call.visit is not None:
+            call.visit.audit(action, namespace, name[:_NAME_MAX].encode(errors="replace"))
+
+
+def audited(route: Route, name: str) -> Route:
+    """The route, with a record in the audit if `AUDITED` asks for one."""
+    if name not in AUDITED:
+        return route
+    assert isinstance(route, Rest)
+    (action, part), inner = AUDITED[name], route.handle
+
+    async def handle(call: Call) -> Reply:
+        with auditing(call, action, call.gateway.namespace, call.path[part]):
+            return await inner(call)
+
+    return route._replace(handle=handle)
+
+
+def _bearer(headers: Mapping[str, str]) -> bytes:
+    scheme, _, key = headers.get("authorization", "").strip().partition(" ")
+    return key.strip().encode("latin-1") if scheme.lower() == "bearer" else b""
+
+
+def _raise(denial: Denial | None) -> None:
+    if denial is not None:
+        raise ApiError(*denial)

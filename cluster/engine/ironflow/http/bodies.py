@@ -1,0 +1,98 @@
+"""Reads and inflates the bodies of requests, within limits."""
+
+import zlib
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+from cluster.engine.ironflow.calls import ApiError, invalid
+from cluster.engine.ironflow.errors import too_large
+
+BODY_BYTES_MAX = 8 << 20
+"""As it is sent, and inflated."""
+BODIES_BYTES_MAX = 128 << 20
+"""Of all calls under way. Small bodies pass beyond it, so heartbeats do."""
+SMALL_BYTES = 16 << 10
+_GZIP = 16 + zlib.MAX_WBITS
+
+Receive = Callable[[], Awaitable[Mapping[str, Any]]]
+
+
+class GoneError(Exception):
+    """The client has hung up."""
+
+
+class Budget:
+    def __init__(self) -> None:
+        self.taken = 0
+
+
+class Body:
+    """That of one call. It counts in the budget until `release`."""
+
+    __slots__ = ("_budget", "_has_ended", "_size", "most")
+
+    def __init__(self, budget: Budget) -> None:
+        self._budget = budget
+        self._has_ended = False
+        self._size = 0
+        self.most = BODY_BYTES_MAX
+
+    async def read(self, receive: Receive, headers: Mapping[str, str]) -> bytes:
+        """Raises ApiError and GoneError."""
+        length = headers.get("content-length", "").lstrip("0")
+        if length.isdecimal() and (len(length) > 18 or int(length) > self.most):
+            raise _too_long("the body", self.most)
+        collected = bytearray()
+        while True:
+            message = await receive()
+            if message["type"] != "http.request":
+                raise GoneError
+            part: bytes = message.get("body", b"")
+            self._has_ended = not message.get("more_body")
+            self.hold(len(collected) + len(part), "the body")
+            if self._has_ended:
+                whole = bytes(collected + part) if collected else part
+                return self.inflated(whole, headers.get("content-encoding", ""))
+            collected += part
+
+    async def skip(self, receive: Receive) -> None:
+        """Drops what has not been read. The server limits the time."""
+        self.release()
+        while not self._has_ended:
+            self._has_ended = not (await receive()).get("more_body")
+
+    def inflated(self, data: bytes, encoding: str) -> bytes:
+        """Raises ApiError."""
+        if not data or encoding.lower() in ("", "identity"):
+            return data
+        if encoding.lower() != "gzip":
+            message = f"the encoding {encoding!r:.40} is not supported: use gzip or none"
+            raise ApiError("unimplemented", message, status=415)
+        inflater = zlib.decompressobj(_GZIP)
+        try:
+            plain = inflater.decompress(data, self.most + 1)
+        except zlib.error as error:
+            raise invalid(f"the body is no gzip: {error}") from None
+        self.hold(len(plain), "the inflated body")
+        if not inflater.eof or inflater.unused_data:
+            raise invalid("the body is not exactly one gzip stream")
+        return plain
+
+    def release(self) -> None:
+        self._budget.taken -= self._size
+        self._size = 0
+
+    def hold(self, size: int, what: str) -> None:
+        """Counts it with this size from now on. Raises ApiError."""
+        if size > self.most:
+            raise _too_long(what, self.most)
+        more = size - self._size
+        if size > SMALL_BYTES and self._budget.taken + more > BODIES_BYTES_MAX:
+            message = "too many large calls are under way: try again later, or at another node"
+            raise ApiError("resource_exhausted", message)
+        self._budget.taken += more
+        self._size = size
+
+
+def _too_long(what: str, most: int) -> ApiError:
+    return too_large(f"{what} is too long: at most {most} bytes")

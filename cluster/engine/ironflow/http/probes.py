@@ -1,0 +1,107 @@
+"""Health, readiness, capabilities and metrics."""
+
+import asyncio
+from collections import Counter, defaultdict
+
+from cluster.engine.ironflow.calls import Call, Message, Reply, Rest, Route, Rpc, Site
+from cluster.engine.ironflow.values import time_text
+from flo._version import __version__
+from flo.exceptions import FloError
+from flo.wire.messages.run import FunctionList
+
+READY_S = 3.0
+TRANSPORTS = ("connectrpc", "websocket", "http2")
+"""Without "grpc-bidirectional", at which Go's SDK leaves WebSocket: Flo does not speak gRPC."""
+FEATURES = {
+    "streaming-workers": "WorkerService/Connect",
+    "subscriptions": "PubSubService/Subscribe",
+    "consumer-groups": "PubSubService/JoinConsumerGroup",
+    "entity-streams": "EntityStreamService/AppendEvent",
+    "projections": "ProjectionService/RegisterProjection",
+    "webhooks": "WebhookService/CreateWebhookSource",
+    "event-schemas": "EventSchemaService/RegisterSchema",
+    "time-travel": "TimeTravelService/GetRunStateAt",
+}
+"""Each with a call that stands for it."""
+_TEXT = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
+
+
+class Counts:
+    """The calls of this engine, by their names in the catalog."""
+
+    def __init__(self, site: Site) -> None:
+        self.under_way = 0
+        self._answers: Counter[tuple[str, int]] = Counter()
+        self._seconds: defaultdict[str, float] = defaultdict(float)
+
+    def note(self, call: str, status: int, seconds: float) -> None:
+        self._answers[call, status] += 1
+        self._seconds[call] += seconds
+
+    def text(self) -> str:
+        answers = {f'{{call="{c}",status="{s}"}}': n for (c, s), n in self._answers.items()}
+        seconds = {f'{{call="{call}"}}': total for call, total in self._seconds.items()}
+        lines = []
+        for name, kind, meaning, samples in (
+            ("calls_total", "counter", "Calls that have ended.", answers),
+            ("call_seconds_total", "counter", "The time that they took.", seconds),
+            ("calls_under_way", "gauge", "Calls, polls and watches now.", {"": self.under_way}),
+        ):
+            lines += [f"# HELP flo_ironflow_{name} {meaning}", f"# TYPE flo_ironflow_{name} {kind}"]
+            lines += [
+                f"flo_ironflow_{name}{labels} {samples[labels]}" for labels in sorted(samples)
+            ]
+        return "\n".join(lines) + "\n"
+
+
+async def _health(call: Call) -> Reply:
+    now = time_text(call.gateway.now_ms())
+    return Reply({"status": "ok", "timestamp": now, "version": __version__})
+
+
+async def _health_rpc(call: Call, request: Message) -> Message:
+    return {"status": "ok", "timestamp": call.gateway.now_ms()}
+
+
+async def _ready(call: Call) -> Reply:
+    found = await asyncio.gather(*(_issue(call, at) for at in range(call.gateway.partition_count)))
+    if issues := [each for each in found if each]:
+        message = f"not ready: {issues[0]}"
+        return Reply({"status": "not_ready", "issues": issues, "error": message}, 503)
+    return Reply({"status": "ready"})
+
+
+async def _issue(call: Call, partition: int) -> str:
+    gateway = call.gateway
+    try:
+        async with asyncio.timeout(READY_S):
+            await gateway.ask(FunctionList(gateway.namespace, partition, b"", limit=1), partition)
+    except FloError as error:
+        return f"partition {partition}: {error}"
+    except TimeoutError:
+        return f"partition {partition} has not answered within {READY_S:g} s"
+    return ""
+
+
+async def _capabilities(call: Call) -> Reply:
+    return Reply(
+        {
+            "transports": TRANSPORTS,
+            "features": list(FEATURES),
+            "version": __version__,
+            "auth_required": call.site.is_closed,
+        }
+    )
+
+
+async def _metrics(call: Call) -> Reply:
+    return Reply(call.site.part(Counts).text().encode(), headers=(_TEXT,))
+
+
+ROUTES: list[Route] = [
+    Rest("GET", "/health", _health),
+    Rest("GET", "/ready", _ready),
+    Rest("GET", "/metrics", _metrics),
+    Rest("GET", "/api/v1/capabilities", _capabilities),
+    Rpc("IronflowService/Health", _health_rpc),
+]

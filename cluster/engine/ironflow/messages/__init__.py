@@ -1,0 +1,1 @@
+"""The fields of the Connect methods, by service. `cluster.engine.ironflow.schema` reads them."""

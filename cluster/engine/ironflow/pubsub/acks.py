@@ -1,0 +1,195 @@
+"""The events that subscribers hold for an acknowledgement, and AckEvent.
+
+AckEvent may reach another engine than the subscriber's. That engine settles an event of a group
+itself, and leaves a *note*, from which the subscriber learns of it: the system key
+`ack/<subscriber> <event>` at the home of `@topics`, with the fields of `Ack` and the attempt as
+JSON.
+"""
+
+import asyncio
+import json
+import re
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from cluster.engine.ironflow.calls import Call, Message, Site, invalid
+from cluster.engine.ironflow.pubsub import groups
+from cluster.engine.ironflow.pubsub.deliveries import Delivery
+from cluster.engine.ironflow.values import dump, stored
+from flo.exceptions import FloError, NotFoundError
+from flo.functions._sourcing.log import Log, before
+from flo.functions._store import system_keys as system
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.topics import TOPICS
+from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine_terms import system_key
+from flo.wire.messages.group import (
+    GroupPending,
+    GroupSettle,
+    PendingEntry,
+    PendingList,
+    SettledRecord,
+)
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.stream import StreamId
+from flo.wire.run_terms import NAME_BYTES_MAX
+
+POLL_S = 0.1
+"""How often a subscriber that waits for acknowledgements looks for notes."""
+
+_NOTES = system_key(TOPICS, b"ack/")
+_NOTE_MS = 600_000
+_KNOWN_MAX = 20_000
+_SUBSCRIBER = re.compile(r"(sub|cg[et][0-9a-f]{16})_[0-9a-f]{16}")
+
+
+class Ack(NamedTuple):
+    event_id: str
+    kind: str
+    delay_ms: int = 0
+
+    def checked(self) -> "Ack":
+        """Raises ApiError."""
+        if not self.event_id.isprintable() or not 0 < len(self.event_id.encode()) <= NAME_BYTES_MAX:
+            raise invalid(f"the event id {self.event_id!r:.80}: give that of a delivered event")
+        if self.kind not in ("ack", "nak", "term"):
+            raise invalid(f"the ack type {self.kind!r:.80}: give ack, nak or term")
+        if not 0 <= self.delay_ms <= groups.DELAY_MS_MAX:
+            raise invalid(f"a delay of {self.delay_ms} ms: give 0 to {groups.DELAY_MS_MAX}")
+        return self
+
+    def report(self, record: StreamId, token: int) -> SettledRecord:
+        if self.kind == "nak":
+            return SettledRecord(record, token, Outcome.BACK, self.delay_ms)
+        return SettledRecord(record, token, Outcome.DONE)
+
+
+def ack_of(request: Message) -> Ack:
+    given = request.get("event_id", ""), request.get("ack_type", "")
+    return Ack(*given, request.get("redeliver_delay_ms", 0)).checked()
+
+
+@dataclass(slots=True)
+class Held:
+    delivery: Delivery
+    due: float
+    """When it is delivered again, by the monotonic clock."""
+
+
+class Holder:
+    """A subscriber whose events wait for acknowledgements."""
+
+    def __init__(self, call: Call, subscriber_id: str, *, gets_notes: bool) -> None:
+        self.call = call
+        self.id = subscriber_id
+        self.held: dict[str, Held] = {}
+        self.changed = asyncio.Event()
+        self._gets_notes = gets_notes
+
+    def take(self, ack: Ack) -> Held | None:
+        """Notes an acknowledgement in memory. If it returns an event, `store` must follow."""
+        self.changed.set()
+        return self.held.pop(ack.event_id, None)
+
+    async def store(self, ack: Ack, held: Held) -> None:
+        """Makes an acknowledgement outlast the engine, if the subscription does."""
+
+    @contextmanager
+    def listed(self) -> Iterator[None]:
+        """Lets AckEvent find it."""
+        holders, key = self.call.site.part(Holders).by_id, (self.call.gateway.namespace, self.id)
+        holders[key] = self
+        try:
+            yield
+        finally:
+            del holders[key]
+
+    async def pause(self, seconds: float) -> None:
+        """Ends early when something has changed."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(
+                min(seconds, POLL_S) if self.held and self._gets_notes else seconds
+            ):
+                await self.changed.wait()
+        self.changed.clear()
+
+    async def read_notes(self) -> None:
+        if not (self._gets_notes and self.held):
+            return
+        gateway = self.call.gateway
+        slot = gateway.home(TOPICS)
+        with suppress(FloError):  # An outage must not end the subscription.
+            rows = await system.scan(gateway, slot, _note_key(self.id))
+            for row in rows:
+                *fields, attempt = json.loads(row.value)
+                held = self.held.get((ack := Ack(*fields)).event_id)
+                if held is not None and attempt in (0, held.delivery.attempt):
+                    self.take(ack)
+            for first in range(0, len(rows), system.WRITES_MAX):
+                read = {row.key: row.version for row in rows[first : first + system.WRITES_MAX]}
+                await system.commit(
+                    gateway, slot, read, tuple([SystemChange(key, None) for key in read])
+                )
+
+
+class Holders:
+    """A part of the site."""
+
+    def __init__(self, _site: Site) -> None:
+        self.by_id: dict[tuple[bytes, str], Holder] = {}
+        self._known: OrderedDict[tuple[groups.Place, StreamId], str] = OrderedDict()
+
+    async def event_id(self, gateway: Gateway, where: groups.Place, record: StreamId) -> str:
+        """Remembers it, since each acknowledgement searches the same pending records."""
+        if (known := self._known.get((where, record))) is not None:
+            return known
+        found = await Log(gateway, where.stream).read(before(record), record)
+        fields = stored(found[0].payload) if found else None
+        known = str(fields.get("id"))[:NAME_BYTES_MAX] if isinstance(fields, dict) else ""
+        self._known[where, record] = known
+        if len(self._known) > _KNOWN_MAX:
+            self._known.popitem(last=False)
+        return known
+
+
+async def ack_event(call: Call, request: Message) -> Message:
+    gateway, ack, subscriber = call.gateway, ack_of(request), request.get("consumer_id", "")
+    if not _SUBSCRIBER.fullmatch(subscriber):
+        raise invalid(f"the consumer id {subscriber!r:.80}: give the event's subscription_id")
+    holder = call.site.part(Holders).by_id.get((gateway.namespace, subscriber))
+    if holder is not None and (held := holder.take(ack)):
+        await holder.store(ack, held)
+        return {}
+    attempt = 0
+    if where := groups.place_of(gateway, subscriber.partition("_")[0]):
+        entry = await _pending(call, where, subscriber, ack.event_id)
+        if entry is None:
+            return {}
+        attempt = entry.delivery_count
+        settle = GroupSettle(*where, subscriber.encode(), (ack.report(entry.id, 0),))
+        with suppress(NotFoundError):
+            await gateway.write(settle, gateway.home(where.stream))
+    if holder is None:
+        note = SystemChange(_note_key(subscriber, ack.event_id), dump([*ack, attempt]), _NOTE_MS)
+        await system.commit(gateway, gateway.home(TOPICS), {}, (note,))
+    return {}
+
+
+async def _pending(
+    call: Call, where: groups.Place, member: str, event_id: str
+) -> PendingEntry | None:
+    gateway, holders = call.gateway, call.site.part(Holders)
+    found: PendingList = await gateway.ask(
+        GroupPending(*where, member.encode()), gateway.home(where.stream)
+    )
+    for entry in found.entries:
+        if await holders.event_id(gateway, where, entry.id) == event_id:
+            return entry
+    return None
+
+
+def _note_key(subscriber: str, event_id: str = "") -> bytes:
+    return _NOTES + f"{subscriber} {event_id}".encode()

@@ -1,0 +1,283 @@
+"""Checks the definition of a function, and says what it is in Flo's terms.
+
+A *definition* is the request of RegisterFunction with all defaults, its version and its times. It
+is kept in the function's `about`. It has a `status` while that is not `active`.
+"""
+
+import json
+from time import monotonic
+from weakref import WeakKeyDictionary
+
+from cluster.engine import expressions
+from cluster.engine.filters import VARIABLES
+from cluster.engine.ironflow.calls import Message, invalid
+from cluster.engine.ironflow.runs.inputs import input_of, path_into
+from cluster.engine.ironflow.values import dump
+from flo._validation.checks import within
+from flo._validation.cron_lines import plain_rules
+from flo.functions._store.arguments import name_of
+from flo.functions._store.endpoints import Endpoint, check_url
+from flo.functions._store.event_records import event_name
+from flo.functions._store.events import Trigger
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.schedules import Schedule, check_name, check_schedule, cron_schedule
+from flo.wire.limits import TTL_MS_MAX, U32_MAX
+from flo.wire.messages.run import FunctionInfo, FunctionList
+from flo.wire.messages.run_rules import CancelOn, Rules, Settings
+from flo.wire.run_terms import CANCEL_ON_MAX, TEXT_BYTES_MAX
+
+TAKE_LEASE_MS = 10_000
+"""Until the worker acknowledges the job."""
+LOSSES_MAX = 10
+"""Leases in a row that a run may lose without a new step, beside its attempts."""
+STICKY_MS = 5000
+"""How long a run with an actor key waits for the worker that had that key last."""
+TRIGGERS_MAX = 64
+ATTEMPTS_MAX = 5000
+"""Each may store a failed step."""
+
+_DAY_MS = 86_400_000
+_KEEP_MS = {"7d": 7 * _DAY_MS, "30d": 30 * _DAY_MS, "90d": 90 * _DAY_MS, "forever": 0}
+_RETRY = {
+    "max_attempts": 3,
+    "initial_delay_ms": 1000,
+    "backoff_factor": 2.0,
+    "max_delay_ms": 300_000,
+    "on_exhausted": "fail",
+}
+_TIMEOUT_MS = 600_000
+_FRESH_S = 1.0
+_ROOM_BYTES = TEXT_BYTES_MAX - 256
+
+_recent = WeakKeyDictionary[Gateway, dict[bytes, tuple[float, Message]]]()
+
+
+def checked(request: Message) -> Message:
+    """The definition, still without version and times. Raises ApiError and ValidationError."""
+    definition = _without_blanks(request)
+    definition.pop("change_reason", None)
+    function = name_of("the function's id", definition.get("id", ""))
+    if function.startswith(b"@"):
+        raise invalid("ids that begin with @ are the engine's own: use another one")
+    definition.setdefault("name", definition["id"])
+    definition["retry"] = _checked_retry(_RETRY | definition.get("retry", {}))
+    mode = definition.get("preferred_mode") or ("push" if "endpoint_url" in definition else "pull")
+    definition["preferred_mode"] = mode
+    if mode == "push":
+        if "endpoint_url" not in definition:
+            raise invalid("push mode needs an endpoint_url: give one, or use pull mode")
+        check_url(definition["endpoint_url"])
+    _check_choice(definition, "recording_retention", list(_KEEP_MS))
+    _check_choice(definition, "pause_behavior", ["hold", "release"])
+    within("timeout_ms", timeout_ms_of(definition), 1, TTL_MS_MAX)
+    for secret in definition.get("secrets", ()):
+        name_of("a secret's name", secret)
+    _check_triggers(definition)
+    rules_of(definition)
+    if len(about_of(definition)) > _ROOM_BYTES:
+        raise invalid(f"the definition has more than {_ROOM_BYTES} bytes: shorten its metadata")
+    return definition
+
+
+def _without_blanks(message: Message) -> Message:
+    """Protobuf does not tell a default from an absent field, and JSON shall mean the same."""
+    kept: Message = {}
+    for name, value in message.items():
+        if name != "metadata" and isinstance(value, dict):
+            value = _without_blanks(value)
+        elif isinstance(value, list):
+            value = [_without_blanks(each) if isinstance(each, dict) else each for each in value]
+        if value and (name, value) != ("preferred_mode", "unspecified"):
+            kept[name] = value
+    return kept
+
+
+def _check_choice(fields: Message, name: str, choices: list[str]) -> None:
+    if fields.get(name, choices[0]) not in choices:
+        raise invalid(f"{name} of {fields[name]!r:.80}: give one of {', '.join(choices)}")
+
+
+def _checked_retry(retry: Message) -> Message:
+    within("max_attempts", retry["max_attempts"], 1, ATTEMPTS_MAX)
+    within("initial_delay_ms", retry["initial_delay_ms"], 1, TTL_MS_MAX)
+    within("max_delay_ms", retry["max_delay_ms"], 1, TTL_MS_MAX)
+    if not 1 <= retry["backoff_factor"] <= 1000:
+        raise invalid(f"backoff_factor of {retry['backoff_factor']}: 1 to 1000")
+    _check_choice(retry, "on_exhausted", ["fail", "pause"])
+    return retry
+
+
+def _make_plain(cron_triggers: list[Message]) -> None:
+    """A trigger has no field for a zone, so that stays in front of its rule."""
+    zones: set[str] = set()
+    for each in cron_triggers:
+        schedule = cron_schedule(each["cron"])
+        zone = schedule.timezone
+        each["cron"] = schedule.cron if zone == "UTC" else f"TZ={zone} {schedule.cron}"
+        zones.add(zone)
+    if len(zones) > 1:
+        raise invalid("the cron triggers of a function have one timezone: give each the same TZ=")
+
+
+def _check_triggers(definition: Message) -> None:
+    triggers = definition.get("triggers", ())
+    within("the number of triggers", len(triggers), 0, TRIGGERS_MAX)
+    for each in triggers:
+        if "event" in each:
+            event_name(each["event"], is_pattern="cron" not in each)
+        elif "cron" not in each:
+            raise invalid("a trigger needs an event or a cron rule")
+        if "expression" in each:
+            if "cron" in each:
+                raise invalid("a cron trigger has no event to filter: leave out its expression")
+            expressions.check(each["expression"], VARIABLES)
+    if len({each.get("event") for each in triggers if "cron" in each}) > 1:
+        raise invalid("the cron triggers of a function must name one event: use several functions")
+    _make_plain([each for each in triggers if "cron" in each])
+    if schedule := schedule_of(definition):
+        check_name(definition["id"].encode())
+        check_schedule(schedule)
+
+
+def status_of(definition: Message) -> str:
+    return str(definition.get("status", "active"))
+
+
+def is_active(definition: Message) -> bool:
+    return status_of(definition) == "active"
+
+
+def timeout_ms_of(definition: Message) -> int:
+    return int(definition.get("timeout_ms", _TIMEOUT_MS))
+
+
+def settings_of(definition: Message) -> Settings:
+    """The door counts attempts and computes pauses itself, so the state machine's only end a run
+    that kills its workers."""
+    return Settings(
+        attempts=definition["retry"]["max_attempts"] + LOSSES_MAX,
+        lease_ms=TAKE_LEASE_MS,
+        task_ms=timeout_ms_of(definition),
+        keep_ms=_KEEP_MS[definition.get("recording_retention", "7d")],
+    )
+
+
+def rules_of(definition: Message) -> Rules:
+    lanes: dict[str, Message] = {
+        name: definition[name]
+        for name in ("concurrency", "debounce", "throttle")
+        if name in definition
+    }
+    if "actor_key" in definition:
+        lanes["actor_key"] = {"key": definition["actor_key"]}
+    keys = {each.get("key") and path_into(name, each["key"]) for name, each in lanes.items()}
+    if len(keys) > 1:
+        raise invalid(f"{' and '.join(lanes)} have different keys: a function counts by one")
+    limit = within("the limit", lanes.get("concurrency", {}).get("limit", 0), 0, U32_MAX)
+    debounce, throttle = lanes.get("debounce", {}), lanes.get("throttle")
+    throttle_ms = 0
+    if throttle is not None:
+        period_ms = within("the period of throttle", throttle.get("period_ms", 0), 1, TTL_MS_MAX)
+        count = within("the limit of throttle", throttle.get("limit", 0), 1, period_ms)
+        throttle_ms = -(-period_ms // count)
+    return Rules(
+        key=next(iter(keys), None) or b"",
+        concurrency=1 if "actor_key" in lanes else limit,
+        debounce_ms=within("the period of debounce", debounce.get("period_ms", 0), 0, TTL_MS_MAX),
+        debounce_max_ms=within("max_wait_ms", debounce.get("max_wait_ms", 0), 0, TTL_MS_MAX),
+        throttle_ms=throttle_ms,
+        cancel_on=_cancellers(definition),
+        disabled=not is_active(definition),
+        release_paused=bool(lanes) and definition.get("pause_behavior") == "release",
+        # An endpoint has no workers that could be told apart.
+        sticky_ms=STICKY_MS if "actor_key" in lanes and not endpoint_of(definition) else 0,
+    )
+
+
+def _cancellers(definition: Message) -> tuple[CancelOn, ...]:
+    given = definition.get("cancel_on", ())
+    within("the number of cancel_on", len(given), 0, CANCEL_ON_MAX)
+    found = [
+        CancelOn(
+            event_name(each.get("event", "")).encode(),
+            path_into("match", each["match"]) if "match" in each else b"",
+        )
+        for each in given
+    ]
+    return tuple(dict.fromkeys(found))
+
+
+def trigger_of(definition: Message) -> Trigger | None:
+    given = [each for each in definition.get("triggers", ()) if "cron" not in each]
+    if not given or not is_active(definition):
+        return None
+    return Trigger(
+        tuple([each["event"] for each in given if "expression" not in each]),
+        cancel_on=tuple([each["event"] for each in definition.get("cancel_on", ())]),
+        with_head=True,
+        filtered=tuple(
+            [(each["event"], each["expression"]) for each in given if "expression" in each]
+        ),
+    )
+
+
+def schedule_of(definition: Message) -> Schedule | None:
+    given = [each for each in definition.get("triggers", ()) if "cron" in each]
+    if not given or not is_active(definition):
+        return None
+    head = {"name": given[0].get("event", "ironflow/cron"), "source": "cron"}
+    rules, zone = plain_rules(";".join([each["cron"] for each in given]))
+    return Schedule(rules, timezone=zone, input=input_of(head, {}))
+
+
+def endpoint_of(definition: Message) -> Endpoint | None:
+    if definition.get("preferred_mode") != "push":
+        return None
+    return Endpoint(definition["endpoint_url"], timeout_ms=definition.get("timeout_ms", 0))
+
+
+def about_of(definition: Message) -> bytes:
+    """A worker of an `App` that takes over the name withdraws what the other fields announce."""
+    triggers = definition.get("triggers", ())
+    causes = {
+        "on": sorted({each["event"] for each in triggers if "cron" not in each}),
+        "every": ";".join([each["cron"] for each in triggers if "cron" in each]),
+        "endpoint": definition["preferred_mode"] == "push",
+    }
+    return dump({name: value for name, value in causes.items() if value} | {"ironflow": definition})
+
+
+def definition_in(info: FunctionInfo) -> Message:
+    """A function that Ironflow has not defined gets one without a version."""
+    try:
+        found = json.loads(info.about)["ironflow"]
+    except (ValueError, TypeError, KeyError, RecursionError):
+        found = None
+    if isinstance(found, dict) and found.keys() >= {"id", "retry", "version"}:
+        return found
+    name = info.name.decode(errors="replace")
+    retry = _RETRY | {"max_attempts": min(info.settings.attempts, ATTEMPTS_MAX)}
+    return {"id": name, "name": name, "retry": retry, "preferred_mode": "pull"}
+
+
+async def read(gateway: Gateway, function: bytes) -> FunctionInfo | None:
+    """Also a deleted function, while it has runs."""
+    home = gateway.home(function)
+    page = await gateway.ask(FunctionList(gateway.namespace, home, function, limit=1), home)
+    return next((each for each in page.functions if each.name == function), None)
+
+
+async def recent(gateway: Gateway, function: bytes) -> Message:
+    """The definition of a function that has runs, as it was at most a second ago."""
+    known = _recent.setdefault(gateway, {})
+    if function not in known or monotonic() - known[function][0] > _FRESH_S:
+        info = await read(gateway, function)
+        if info is None:
+            return {"retry": _RETRY}
+        known[function] = monotonic(), definition_in(info)
+    return known[function][1]
+
+
+def forget(function: bytes) -> None:
+    for known in _recent.values():
+        known.pop(function, None)

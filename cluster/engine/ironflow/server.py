@@ -1,0 +1,158 @@
+"""Serves the API on a listening socket that the node lends, in the running event loop.
+
+It uses uvicorn's protocols without its `Server`, which takes the process's signals, wakes ten times
+a second, and closes the socket.
+"""
+
+import asyncio
+import resource
+import socket
+from collections.abc import Callable, Sequence
+from email.utils import formatdate
+from pathlib import Path
+from typing import Any
+
+from uvicorn.config import Config
+from uvicorn.server import ServerState
+
+from cluster.engine.auth import Porter
+from cluster.engine.ironflow.http.app import Api
+from cluster.engine.ironflow.http.connections import (
+    HEAD_S,
+    IDLE_S,
+    STALL_S,
+    HttpConnection,
+    WebSocketConnection,
+)
+from cluster.engine.ironflow.http.http_2 import ALPN, Http2Connection
+from cluster.engine.ironflow.routes import ROUTES
+from flo.functions._store.gateway import Gateway
+
+CONNECTIONS_MAX = 8_192
+"""Or half of the files that the process may open. Further ones wait in the backlog."""
+LOOK_S = 1.0
+FINISH_S = 0.3
+"""At a stop, calls get so long to finish, and the rest as long again to be cancelled."""
+_ACCEPTS_PER_TURN = 64
+_FRAME_BYTES_MAX = 64 << 10
+"""Of what a client sends on a WebSocket."""
+
+
+async def serve(
+    listener: socket.socket,
+    gateway_of: Callable[[bytes], Gateway],
+    porter: Porter,
+    origins: Sequence[str],
+    hosts: Sequence[str],
+    *,
+    folder: Path | None = None,
+) -> None:
+    """Runs until it is cancelled. The socket stays open."""
+    await Server(Api(ROUTES, gateway_of, porter, origins, hosts, folder=folder), listener).run()
+
+
+class Server:
+    def __init__(self, api: Api, listener: socket.socket) -> None:
+        self._api = api
+        self._listener = listener
+        self._loop = asyncio.get_running_loop()
+        self._state = ServerState()
+        self._config = Config(
+            api,
+            http=HttpConnection,
+            ws=WebSocketConnection,
+            ws_max_size=_FRAME_BYTES_MAX,
+            ws_per_message_deflate=False,
+            interface="asgi3",
+            lifespan="off",
+            log_config=None,
+            proxy_headers=False,
+            workers=1,
+            timeout_keep_alive=IDLE_S,
+        )
+        self._config.load()
+        if api.porter.tls is not None:
+            api.porter.tls.set_alpn_protocols(ALPN)
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        self._most = min(CONNECTIONS_MAX, files // 2) if files > 0 else CONNECTIONS_MAX
+        self._opening: set[asyncio.Task[Any]] = set()
+        self._stalled: dict[object, tuple[int, int]] = {}
+        """The unsent bytes of a connection, and for how many looks it has had as many or more."""
+
+    async def run(self) -> None:
+        try:
+            while True:
+                self._state.default_headers = [(b"date", formatdate(usegmt=True).encode())]
+                self._loop.add_reader(self._listener.fileno(), self._accept)
+                await asyncio.sleep(LOOK_S)
+                self._look()
+        finally:
+            self._loop.remove_reader(self._listener.fileno())
+            await self._stop()
+
+    def _accept(self) -> None:
+        for _ in range(_ACCEPTS_PER_TURN):
+            if len(self._state.connections) + len(self._opening) >= self._most:
+                break
+            try:
+                accepted, _address = self._listener.accept()
+            except (BlockingIOError, ConnectionError):
+                return
+            except OSError:
+                break
+            task = self._loop.create_task(self._open(accepted))
+            self._opening.add(task)
+            task.add_done_callback(self._opening.discard)
+        else:
+            return
+        self._loop.remove_reader(self._listener.fileno())  # Until the next look.
+
+    async def _open(self, accepted: socket.socket) -> None:
+        tls = self._api.porter.tls
+        try:
+            await self._loop.connect_accepted_socket(
+                lambda: HttpConnection(self._config, self._state, self._http_2),
+                accepted,
+                ssl=tls,
+                ssl_handshake_timeout=None if tls is None else HEAD_S,
+            )
+        except OSError:
+            accepted.close()
+
+    def _http_2(self) -> Http2Connection:
+        return Http2Connection(self._api, self._state)
+
+    def _look(self) -> None:
+        self._api.review()
+        before, self._stalled = self._stalled, {}
+        for connection in list(self._state.connections):
+            if unsent := connection.transport.get_write_buffer_size():
+                earlier, looks = before.get(connection, (0, 0))
+                self._stalled[connection] = unsent, looks + 1 if unsent >= earlier else 0
+                if looks >= STALL_S:
+                    connection.transport.abort()
+            if isinstance(connection, HttpConnection | Http2Connection):
+                connection.look()
+
+    async def _stop(self) -> None:
+        state = self._state
+        try:
+            if self._opening:
+                await asyncio.wait(self._opening, timeout=FINISH_S)
+            for connection in list(state.connections):
+                if not connection.transport.is_closing():
+                    connection.shutdown()
+            if state.tasks:
+                await asyncio.wait(state.tasks, timeout=FINISH_S)
+        finally:
+            for handshake in self._opening:
+                handshake.cancel()
+            for connection in list(state.connections):
+                connection.transport.abort()
+        await asyncio.sleep(0)  # The connections learn of it, and cancel their calls.
+        for tasks in (self._opening, state.tasks, self._api.tasks):
+            for task in tasks:
+                if not task.cancelling():
+                    task.cancel()
+            if tasks:
+                await asyncio.wait(tasks, timeout=FINISH_S)

@@ -1,0 +1,54 @@
+"""Between the messages of a stream and the jobs and reports of polling workers."""
+
+from cluster.engine.ironflow.calls import Message, invalid
+from cluster.engine.ironflow.runs import steps
+from cluster.engine.ironflow.values import dump, load, time_ms, time_text
+
+STEPS = {"step_completed": "completed", "step_failed": "failed"}
+ENDINGS = {"job_completed": "completed", "job_failed": "failed", "step_yielded": "yielded"}
+"""The kinds of message, with their status in a report."""
+
+
+def assignment(job: Message) -> Message:
+    event = {**job["event"], "timestamp": time_ms("timestamp", job["event"]["timestamp"])}
+    done = [
+        {**each, "error_json": dump(each["error"])} if "error" in each else each
+        for each in job["completed_steps"]
+    ]
+    return {**job, "event": event, "completed_steps": done}
+
+
+def step_of(kind: str, message: Message, name: str | None) -> Message:
+    step_id = message.get("step_id", "")
+    name = name or steps.name_in(steps.encoded(step_id)).decode()
+    return {"duration_ms": 0, **message, "id": step_id, "name": name, "status": STEPS[kind]}
+
+
+def compensations(message: Message) -> list[Message]:
+    """JavaScript's SDK also lists the steps that it has sent before."""
+    return [each for each in message.get("steps", ()) if each.get("type") == "compensate"]
+
+
+def report_of(kind: str, message: Message, now_ms: int) -> Message:
+    """Raises ApiError."""
+    if kind != "step_yielded":
+        return message
+    return {"yield": {"step_id": message.get("step_id"), **_yield(message, now_ms)}}
+
+
+def _yield(message: Message, now_ms: int) -> Message:
+    if "until" in message.get("sleep", ()):
+        return {"type": "sleep", "until": time_text(message["sleep"]["until"])}
+    if (wait := message.get("wait_event")) is not None:
+        wanted = {
+            "event": wait.get("event_name"),
+            "match": wait.get("match_expression"),
+            "match_value": wait.get("match_value"),
+            "timeout": max(1, wait["timeout"] - now_ms) if "timeout" in wait else None,
+        }
+        return {"type": "wait_for_event", "event_filter": wanted}
+    for kind in ("invoke_function", "invoke_function_async"):
+        if (call := message.get(kind)) is not None:
+            given = load(call.get("input_json") or b"null", "input_json")
+            return {**call, "type": kind, "input": given, "input_json": None}
+    raise invalid("a yield needs sleep.until, wait_event, invoke_function or invoke_function_async")

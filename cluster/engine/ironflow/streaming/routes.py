@@ -1,0 +1,26 @@
+"""Workers that take their jobs over one stream: the calls."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+
+from cluster.engine.ironflow.calls import ApiError, Call, Duplex, Message, Route, invalid
+from cluster.engine.ironflow.streaming.session import Session
+
+REGISTER_S = 30
+
+
+async def connect(call: Call, requests: AsyncIterator[Message]) -> AsyncGenerator[Message, None]:
+    try:
+        async with asyncio.timeout(REGISTER_S):
+            first = await anext(requests, Message())
+    except TimeoutError:
+        raise ApiError("deadline_exceeded", f"send register within {REGISTER_S} s") from None
+    if "register" not in first:
+        raise invalid("the first message of a worker must be register")
+    async with aclosing(Session(call, first["register"]).run(requests)) as replies:
+        async for reply in replies:
+            yield reply
+
+
+ROUTES: tuple[Route, ...] = (Duplex("WorkerService/Connect", connect),)

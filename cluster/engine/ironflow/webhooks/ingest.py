@@ -1,0 +1,117 @@
+"""Takes the post of a provider: checks its token and signature, and emits its event."""
+
+from functools import partial
+from hashlib import sha256
+
+from cluster.engine.filters import sifted
+from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply
+from cluster.engine.ironflow.errors import refusal_of
+from cluster.engine.ironflow.webhooks import deliveries, sources
+from cluster.engine.ironflow.webhooks.deliveries import HIDDEN, Recorder
+from cluster.engine.ironflow.webhooks.posts import Post
+from cluster.engine.ironflow.webhooks.signatures import MISMATCH
+from cluster.engine.ironflow.webhooks.sources import Source
+from flo.exceptions import FloError
+from flo.functions._store.event_records import new_event
+from flo.functions._store.gateway import Gateway
+from flo.functions.run_types import Emitted
+
+BODY_BYTES_MAX = 1 << 20
+
+_ID_BYTES_MAX = 200
+_STRANGER = "invalid ingest token"
+
+_REMEMBERED_MS = 4 * 86_400_000
+"""For the id of a delivery. Providers repeat one for up to three days."""
+
+
+async def ingest(call: Call) -> Reply:
+    gateway, source, token = await admit(call)
+    signed = post = Post.of(call.headers, call.body)
+    if token.encode() in call.body:  # GitHub's first post quotes the URL.
+        post = Post.of(call.headers, call.body.replace(token.encode(), HIDDEN.encode()))
+    fields = deliveries.shown(post, source.scheme)
+    record = partial(call.site.part(Recorder).record, gateway, source)
+    try:
+        fields["signature_key"] = await _verify(gateway, source, signed)
+        emitted = await _emit(gateway, source, post)
+    except (ApiError, FloError) as error:
+        refusal, status = refusal_of(error, "of a webhook"), deliveries.FAILED
+        if refusal.code == "unauthenticated":
+            fields["signature_key"], status = "invalid", deliveries.REJECTED
+        await record(status, {**fields, "error": refusal.message})
+        raise refusal from None
+    status = deliveries.DEDUPLICATED if emitted.existed else deliveries.ACCEPTED
+    await record(status, {**fields, "event_id": emitted.id})
+    answer: Message = {"status": status, "event_id": emitted.id}
+    if post.text_at("body:type") == "url_verification":  # Slack sends nothing else before this.
+        answer["challenge"] = post.text_at("body:challenge")
+    return Reply(answer)
+
+
+async def unread(call: Call, error: ApiError) -> None:
+    gateway, source, _ = await admit(call)
+    recorder = call.site.part(Recorder)
+    await recorder.record(gateway, source, deliveries.REJECTED, {"error": error.message})
+
+
+async def admit(call: Call) -> tuple[Gateway, Source, str]:
+    """The source, with its gateway and token. Raises ApiError."""
+    source_id = call.path["provider"]
+    namespace = sources.namespace_in(source_id)
+    if namespace is None:
+        raise sources.no_source(source_id)
+    gateway = call.site.gateway_of(namespace)
+    source = await sources.find(gateway, source_id)
+    bearer = call.headers.get("authorization", "").strip().rpartition(" ")[2]
+    token = call.query.get("token") or bearer
+    if not source.has_token(token):
+        recorder = call.site.part(Recorder)
+        await recorder.record(gateway, source, deliveries.REJECTED, {"error": _STRANGER})
+        message = f"{_STRANGER}: end the URL with ?token= and the source's present token"
+        raise ApiError("unauthenticated", message)
+    return gateway, source, token
+
+
+async def _verify(gateway: Gateway, source: Source, post: Post) -> str:
+    """Which secret has signed the post: "current", "prev" or "none". Raises ApiError."""
+    scheme, now_ms = source.scheme, gateway.now_ms()
+    objection = None
+    if source.secret:
+        secret = await sources.unseal(gateway, source, source.secret)
+        if secret is None:
+            raise sources.unreadable_secret()
+        if (objection := scheme.objection(post, secret, now_ms)) is None:
+            return "current"
+    if source.has_previous(now_ms) and objection in (None, MISMATCH):
+        secret = await sources.unseal(gateway, source, source.previous)
+        second = MISMATCH if secret is None else scheme.objection(post, secret, now_ms)
+        if second is None:
+            return "prev"
+        objection = objection and second
+    if objection is not None:
+        raise ApiError("unauthenticated", objection)
+    return "none"
+
+
+async def _emit(gateway: Gateway, source: Source, post: Post) -> Emitted:
+    """Raises ApiError and FloError."""
+    if post.flaw is not None:
+        raise post.flaw
+    scheme = source.scheme
+    name = ".".join(filter(None, (source.event_prefix.removesuffix("."), scheme.type_of(post))))
+    event = new_event(name, post.data, gateway.now_ms(), _key_of(source, scheme.id_of(post)))
+    event = event._replace(
+        source="webhook",
+        version=source.schema_version,
+        metadata={"webhook_source_id": source.id_in(gateway)},
+    )
+    return await gateway.events.emit(event, partial(sifted, post.data), _REMEMBERED_MS)
+
+
+def _key_of(source: Source, delivery_id: str) -> str | None:
+    if not delivery_id:
+        return None
+    if len(delivery_id.encode()) <= _ID_BYTES_MAX and delivery_id.isprintable():
+        return f"{source.key}:{delivery_id}"
+    return f"{source.key}#{sha256(delivery_id.encode()).hexdigest()}"

@@ -1,0 +1,85 @@
+"""What a provider has posted: its data, and the values that paths name in it."""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import NamedTuple
+from urllib.parse import parse_qs
+
+from cluster.engine.ironflow.calls import ApiError, invalid
+from cluster.engine.ironflow.values import load
+
+FORM_FIELDS_MAX = 1000
+HEADER_NAME = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"
+
+_FORM = "application/x-www-form-urlencoded"
+_PATH = re.compile(rf"header:{HEADER_NAME}|body:[^.]+(\.[^.]+)*")
+
+
+class Post(NamedTuple):
+    headers: Mapping[str, str]
+    """With names in lower case."""
+    body: bytes
+    data: object = None
+    flaw: ApiError | None = None
+    """Why the body has no data. A sender hears that only once its signature holds."""
+
+    @classmethod
+    def of(cls, headers: Mapping[str, str], body: bytes) -> "Post":
+        kind = headers.get("content-type", "").partition(";")[0].strip().lower()
+        try:
+            return cls(headers, body, _data_of(kind, body))
+        except ApiError as flaw:
+            return cls(headers, body, None, flaw)
+
+    def text_at(self, path: str) -> str:
+        """Empty unless there is text or a whole number."""
+        place, _, names = path.partition(":")
+        if place == "header":
+            return self.headers.get(names.lower(), "").strip()
+        value = self.data
+        for name in names.split("."):
+            if isinstance(value, list) and name.isascii() and name.isdigit():
+                value = value[int(name)] if int(name) < len(value) else None
+            else:
+                value = value.get(name) if isinstance(value, dict) else None
+        text = str(value) if type(value) in (str, int) else ""
+        return text.encode(errors="backslashreplace").decode()
+
+
+def check_path(what: str, path: str) -> None:
+    """Raises ApiError."""
+    if path and not _PATH.fullmatch(path):
+        raise invalid(f'{what} of {path!r:.80}: give one like "header:X-Event" or "body:data.id"')
+
+
+def _data_of(kind: str, body: bytes) -> object:
+    """The body decides before its type: providers label JSON as text, and curl as a form."""
+    first = body.lstrip()[:1]
+    if not first:
+        return {}
+    if first in (b"{", b"[") or kind.endswith(("/json", "+json")):
+        return load(body)
+    if kind == _FORM:
+        return _form(body)
+    raise ApiError(
+        "invalid_argument",
+        f"the body is neither JSON nor a form, and has the type {kind!r:.80}: let the provider send"
+        f" application/json or {_FORM}",
+        status=415,
+    )
+
+
+def _form(body: bytes) -> object:
+    try:
+        fields = parse_qs(
+            body.decode(), keep_blank_values=True, errors="strict", max_num_fields=FORM_FIELDS_MAX
+        )
+    except UnicodeDecodeError:
+        raise invalid("the form is no UTF-8: let the provider encode it as that") from None
+    except ValueError:
+        raise invalid(f"the form has more than {FORM_FIELDS_MAX} fields: send JSON") from None
+    if list(fields) == ["payload"] and len(fields["payload"]) == 1:  # As GitHub and Slack send it.
+        with suppress(ApiError):
+            return load(fields["payload"][0].encode())
+    return {name: values if values[1:] else values[0] for name, values in fields.items()}

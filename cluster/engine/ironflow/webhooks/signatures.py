@@ -1,0 +1,148 @@
+"""How a provider signs and names its posts, and the check of one post."""
+
+import hmac
+import re
+from base64 import b64decode, b64encode
+from contextlib import suppress
+from typing import NamedTuple
+
+from cluster.engine.ironflow.calls import Message, invalid
+from cluster.engine.ironflow.webhooks.posts import HEADER_NAME, Post, check_path
+
+TEXT_BYTES_MAX = 255
+MISMATCH = "signature mismatch"
+
+_ALGORITHMS = ("hmac-sha256", "hmac-sha1")
+_ENCODINGS = ("hex", "base64")
+_PLACE = re.compile(r"(\{\w*\})")
+_PLACES = ("{body}", "{ts}", "{id}")
+_UNIX_TIME = re.compile(r"[0-9]{1,10}|([0-9]{13})")
+
+
+class Scheme(NamedTuple):
+    """The fields of the message `WebhookVerifyConfig`."""
+
+    signature_header: str = ""
+    entry_separator: str = ""
+    kv_delimiter: str = ""
+    signature_key: str = ""
+    timestamp_header: str = ""
+    timestamp_key: str = ""
+    signing_template: str = "{body}"
+    encoding: str = "hex"
+    algorithm: str = "hmac-sha256"
+    tolerance_seconds: int = 0
+    event_name_path: str = ""
+    dedup_id_path: str = ""
+
+    @classmethod
+    def checked(cls, config: Message) -> "Scheme":
+        """Raises ApiError."""
+        for name, value in config.items():
+            if isinstance(value, str) and len(value.encode()) > TEXT_BYTES_MAX:
+                raise invalid(f"{name} of {len(value.encode())} bytes: at most {TEXT_BYTES_MAX}")
+        scheme = cls(**{name: value for name, value in config.items() if value})
+        algorithm = "hmac-" + scheme.algorithm.lower().removeprefix("hmac-")
+        if algorithm not in _ALGORITHMS:
+            raise invalid(f"the algorithm {scheme.algorithm!r}: give {' or '.join(_ALGORITHMS)}")
+        if scheme.encoding not in _ENCODINGS:
+            raise invalid(f"encoding of {scheme.encoding!r}: give {' or '.join(_ENCODINGS)}")
+        for header in (scheme.signature_header, scheme.timestamp_header):
+            if header and not re.fullmatch(HEADER_NAME, header):
+                raise invalid(f"{header!r} is no name of a header: give one like X-Signature")
+        if scheme.kv_delimiter and scheme.kv_delimiter == scheme.entry_separator:
+            raise invalid("kv_delimiter is the same as entry_separator: give two that differ")
+        check_path("event_name_path", scheme.event_name_path)
+        check_path("dedup_id_path", scheme.dedup_id_path)
+        _check_template(scheme)
+        return scheme._replace(algorithm=algorithm)
+
+    def type_of(self, post: Post) -> str:
+        """An event's name has no spaces, and GitLab's types have."""
+        return "_".join(post.text_at(self.event_name_path or "body:type").split())
+
+    def id_of(self, post: Post) -> str:
+        if self.dedup_id_path:
+            return post.text_at(self.dedup_id_path)
+        return post.text_at("body:id") or post.text_at("body:event_id")
+
+    def signatures_of(self, post: Post) -> list[str]:
+        if self.kv_delimiter:
+            return self._entries(post, self.signature_key)
+        label = self.algorithm.removeprefix("hmac-") + "="
+        return [each.removeprefix(label) for each in self._parts(post)]
+
+    def timestamp_of(self, post: Post) -> str:
+        if self.timestamp_header:
+            return post.text_at(f"header:{self.timestamp_header}")
+        return next(iter(self._entries(post, self.timestamp_key)), "") if self.timestamp_key else ""
+
+    def signed_text(self, post: Post) -> bytes:
+        values = post.body, self.timestamp_of(post).encode(), self.id_of(post).encode()
+        places = dict(zip(_PLACES, values, strict=True))
+        parts = _PLACE.split(self.signing_template)
+        return b"".join(places.get(part, part.encode()) for part in parts)
+
+    def computed(self, post: Post, secret: bytes) -> list[str]:
+        """The signatures that hold. Standard Webhooks decodes a `whsec_` secret, and others not."""
+        keys = [secret]
+        if self.encoding == "base64" and secret.startswith(b"whsec_"):
+            with suppress(ValueError):
+                keys.insert(0, b64decode(secret.removeprefix(b"whsec_"), validate=True) or secret)
+        text, name = self.signed_text(post), self.algorithm.removeprefix("hmac-")
+        digests = [hmac.digest(key, text, name) for key in keys]
+        return [e.hex() if self.encoding == "hex" else b64encode(e).decode() for e in digests]
+
+    def objection(self, post: Post, secret: bytes, now_ms: int) -> str | None:
+        """Why the post is not signed with this secret, if so."""
+        presented, stamp = self.signatures_of(post), self.timestamp_of(post)
+        if not presented:
+            return f"the header {self.signature_header} has no signature"
+        if "{ts}" in self.signing_template and not stamp:
+            return f"the header {self.timestamp_header or self.signature_header} has no timestamp"
+        if "{id}" in self.signing_template and not self.id_of(post):
+            return f"the post has no id at {self.dedup_id_path or 'body:id'}"
+        given = [(each.lower() if self.encoding == "hex" else each).encode() for each in presented]
+        right = [each.encode() for each in self.computed(post, secret)]
+        if not any(hmac.compare_digest(one, other) for one in right for other in given):
+            return MISMATCH
+        return self._lateness(stamp, now_ms) if self.tolerance_seconds else None
+
+    def _lateness(self, stamp: str, now_ms: int) -> str | None:
+        found = _UNIX_TIME.fullmatch(stamp)
+        if found is None:
+            return f"the timestamp {stamp!r:.40} is no unix time"
+        off_s = abs(now_ms - int(stamp) * (1 if found[1] else 1000)) // 1000
+        if off_s > self.tolerance_seconds:
+            return f"the timestamp is {off_s} s off: the tolerance is {self.tolerance_seconds} s"
+        return None
+
+    def _parts(self, post: Post) -> list[str]:
+        header = post.text_at(f"header:{self.signature_header}")
+        parts = header.split(self.entry_separator) if self.entry_separator else [header]
+        return [each.strip() for each in parts if each.strip()]
+
+    def _entries(self, post: Post, key: str) -> list[str]:
+        """The values with this key; all, without one."""
+        pairs = [each.partition(self.kv_delimiter) for each in self._parts(post)]
+        return [value.strip() for name, _, value in pairs if value and key in ("", name.strip())]
+
+
+def _check_template(scheme: Scheme) -> None:
+    places = _PLACE.findall(scheme.signing_template)
+    if "{body}" not in places or len(set(places) & set(_PLACES)) < len(places):
+        raise invalid(
+            f"signing_template of {scheme.signing_template!r}: it needs {{body}}, and may have"
+            " {ts} and {id}, each once"
+        )
+    if scheme.timestamp_key and not scheme.kv_delimiter:
+        raise invalid('timestamp_key needs a kv_delimiter, such as "="')
+    if "{ts}" in places and not (scheme.timestamp_header or scheme.timestamp_key):
+        raise invalid("signing_template has {ts}: give timestamp_header or timestamp_key")
+    if scheme.tolerance_seconds < 0:
+        raise invalid(f"tolerance_seconds of {scheme.tolerance_seconds}: give 0 for none, or more")
+    if scheme.tolerance_seconds and "{ts}" not in places:
+        raise invalid(
+            "tolerance_seconds needs {ts} in signing_template, as anybody can change a timestamp"
+            " that is not signed"
+        )

@@ -1,0 +1,138 @@
+"""Takes the engine's runs of one partition, and keeps their leases."""
+
+import asyncio
+import logging
+from contextlib import suppress
+from functools import partial
+
+from cluster.engine.handlers import GatewayOf, Handlers
+from cluster.engine.task import Turn
+from cluster.engine.work import Work
+from flo._rpc.retry_loop import EAGER_PAUSES, insist
+from flo.exceptions import FloError
+from flo.wire.messages.engine import EngineTake, EngineTask, EngineTasks
+from flo.wire.messages.engine_terms import ENGINE
+from flo.wire.messages.run import Lease, RunTouch
+from flo.wire.run_terms import Suspects
+
+HELD_MAX = 256
+HELD_BYTES_MAX = 16 << 20
+"""Both for each partition, so that one without a majority holds up no other."""
+_TAKE_MAX = 64
+"""Less than `HELD_MAX`, so that the next take is under way while a batch is decided."""
+_WAIT_MS = 5000
+"""Short, since the take of an engine that is blocked meanwhile still gets runs."""
+_REPORT_S = 5.0
+_LOOK_S = 0.25
+_TOUCHES_PER_LEASE = 6
+_TOUCH_EVERY_S_MAX = 2.0
+"""A renewal also tells the engine that a run was cancelled."""
+
+_logger = logging.getLogger("flo.engine")
+
+
+class Crew:
+    """It has no timer while it holds no run."""
+
+    def __init__(
+        self, partition: int, gateway_of: GatewayOf, handlers: Handlers, worker: bytes
+    ) -> None:
+        self._partition = partition
+        self._gateway_of = gateway_of
+        self._gateway = gateway_of(ENGINE)
+        self._handlers = handlers
+        self._worker = worker
+        self._loop = asyncio.get_running_loop()
+        self._bytes = 0
+        self._freed = asyncio.Event()
+        self._renewing: asyncio.Task[None] | None = None
+        self.held: dict[Turn, asyncio.Task[None]] = {}
+
+    async def take(self) -> None:
+        """Waits for room and for runs, and begins their tasks. Raises FloError."""
+        while len(self.held) >= HELD_MAX or self._bytes >= HELD_BYTES_MAX:
+            self._freed.clear()
+            await self._freed.wait()
+        limit = min(_TAKE_MAX, HELD_MAX - len(self.held))
+        for each in await self._ask(limit, Suspects.NONE, _WAIT_MS):
+            self._begin(each)
+
+    async def serve_suspect(self) -> bool:
+        """Serves one suspect to the end of its task; false if there is none. Raises FloError."""
+        # A take that may wait writes nothing to the log if it finds nothing.
+        found = await self._ask(1, Suspects.ONLY, 1)
+        if not found:
+            return False
+        turn = self._begin(found[0])
+        # A report that waits for a majority shall not hold up the suspects of other partitions.
+        while turn in self.held and not turn.is_reporting:
+            await asyncio.wait([self.held[turn]], timeout=_REPORT_S)
+        return True
+
+    def interrupt(self) -> list[asyncio.Task[None]]:
+        """Cancels its asyncio tasks, and returns them."""
+        tasks = [*self.held.values(), *([self._renewing] if self._renewing else [])]
+        for task in tasks:
+            task.cancel()
+        return tasks
+
+    async def release(self, turns: list[Turn]) -> None:
+        """Makes their runs ready again without counting an attempt."""
+        with suppress(FloError):  # Then their leases end.
+            await self._touch(turns, release=True)
+
+    async def _ask(self, limit: int, suspects: Suspects, wait_ms: int) -> tuple[EngineTask, ...]:
+        body = EngineTake(ENGINE, self._partition, self._worker, limit, suspects.value, wait_ms)
+        found: EngineTasks = await self._gateway.ask(body, self._partition, wait_ms)
+        return found.tasks
+
+    def _begin(self, taken: EngineTask) -> Turn:
+        work = Work(self._gateway_of(taken.namespace), taken.task, self._worker)
+        turn = Turn(work, self._loop.time())
+        size = turn.size
+        self._bytes += size
+        task = self.held[turn] = self._loop.create_task(turn.run(self._handlers), name="flo engine")
+        task.add_done_callback(partial(self._forget, turn, size))
+        if self._renewing is None or self._renewing.done():
+            self._renewing = self._loop.create_task(self._renew(), name="flo engine leases")
+        return turn
+
+    def _forget(self, turn: Turn, size: int, _task: object) -> None:
+        del self.held[turn]
+        self._bytes -= size
+        self._freed.set()
+
+    async def _renew(self) -> None:
+        while self.held:
+            await asyncio.sleep(_LOOK_S)
+            try:
+                lost = await insist(lambda: self._touch(self._due()), pauses=EAGER_PAUSES)
+            except FloError as error:
+                _logger.warning("leases were not renewed: %s", error)
+                continue
+            for turn in lost:
+                task = self.held.get(turn)
+                if task is not None and not (turn.is_reporting or task.cancelling()):
+                    _logger.warning("%s is interrupted: it has ended, or lost its lease", turn)
+                    task.cancel()
+
+    def _due(self) -> list[Turn]:
+        soon = self._loop.time() + _LOOK_S / 2
+        return [
+            turn
+            for turn in self.held
+            if soon - turn.renewed_at
+            >= min(turn.work.task.lease_ms / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
+        ]
+
+    async def _touch(self, turns: list[Turn], *, release: bool = False) -> list[Turn]:
+        """Returns those whose tasks are over."""
+        if not turns:
+            return []
+        leases = tuple(Lease(each.work.task.run, each.work.task.task) for each in turns)
+        body = RunTouch(ENGINE, self._partition, self._worker, leases, 0, release)
+        sent_at = self._loop.time()
+        touched = await self._gateway.write(body, self._partition)
+        for turn in turns:
+            turn.renewed_at = sent_at
+        return [turn for turn, reason in zip(turns, touched.reasons, strict=True) if reason]

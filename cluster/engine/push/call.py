@@ -1,0 +1,126 @@
+"""One task of a function with an endpoint: posts it, keeps its lease, and reports a failure."""
+
+import asyncio
+import json
+import logging
+import time
+from contextlib import suppress
+from functools import partial
+
+from cluster.engine.push.poster import CallError, Poster, shown
+from flo._rpc.retry_loop import insist
+from flo.exceptions import FloError
+from flo.functions._store import push as pushing
+from flo.functions._store.endpoints import FLO, Endpoint
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.secrets import reveal
+from flo.functions._store.values import cut, describe, text_of
+from flo.wire.messages.run import Lease, RunReport, Task
+from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.run_terms import TEXT_BYTES_MAX, Next
+
+FLO_TIMEOUT_MS = 900_000
+_FLO_GRACE_MS = 5000
+"""An endpoint of an `App` ends a task at its timeout itself, with the better error."""
+
+_logger = logging.getLogger("flo.engine")
+
+
+class Call:
+    def __init__(
+        self, poster: Poster, gateway: Gateway, endpoint: Endpoint, task: Task, worker: bytes
+    ) -> None:
+        self._poster = poster
+        self._gateway = gateway
+        self._endpoint = endpoint
+        self._task = task
+        self._worker = worker
+        self._lease = Lease(task.run, task.task)
+        self._is_posted = False
+        self._is_reporting = False
+
+    def __str__(self) -> str:
+        task, namespace = self._task, text_of(self._gateway.namespace)
+        return f"run {format_id(task.run)} of {text_of(task.function)!r} in {namespace!r}"
+
+    async def run(self) -> None:
+        over = partial(self._interrupt, asyncio.current_task())
+        keep = pushing.keep(self._gateway, self._lease, self._task.lease_ms, over)
+        keeping = asyncio.create_task(keep, name="flo pusher lease")
+        try:
+            await (self._post_notice() if self._endpoint.dialect == FLO else self._post_job())
+        except CallError as error:
+            await self._fail(self._text_of(error))
+        except Exception as error:
+            if not isinstance(error, FloError):
+                _logger.error("%s was not pushed", self, exc_info=error)
+            await self._fail(text_of(describe(error)))
+        finally:
+            keeping.cancel()
+
+    async def abandon(self) -> None:
+        """After a stop has cancelled `run`. An endpoint of an `App` goes on without the engine."""
+        if not (self._is_posted and self._endpoint.dialect == FLO):
+            await pushing.give_back(self._gateway, self._lease)
+
+    def _interrupt(self, running: asyncio.Task[None] | None) -> None:
+        if running is not None and not self._is_reporting:
+            running.cancel()
+
+    async def _key(self) -> str | None:
+        """Read for each call, so that a new key counts at once."""
+        found = await insist(partial(reveal, self._gateway, [pushing.SIGNING_KEY]))
+        return found.get(pushing.SIGNING_KEY)
+
+    async def _post_notice(self) -> None:
+        task, endpoint = self._task, self._endpoint
+        body = pushing.Notice(
+            text_of(self._gateway.namespace),
+            format_id(task.run),
+            task.task,
+            task.order,
+            task.step_count,
+            text_of(task.parent_function),
+        ).encode()
+        headers = {}
+        if key := await self._key():
+            headers[pushing.SIGNATURE_HEADER] = pushing.signature(key, body, int(time.time()))
+        timeout_ms = endpoint.timeout_ms + _FLO_GRACE_MS if endpoint.timeout_ms else FLO_TIMEOUT_MS
+        self._is_posted = True
+        answer = await self._poster.post(endpoint.url, body, headers, timeout_ms)
+        with suppress(ValueError, RecursionError, TypeError, KeyError):
+            if json.loads(answer)["task"] == task.task:
+                return
+        raise CallError("answered, but is no endpoint of an App: check the path of the URL")
+
+    async def _post_job(self) -> None:
+        from cluster.engine.push import ironflow  # The pusher has loaded it for this dialect.
+
+        gateway, endpoint = self._gateway, self._endpoint
+        if (job := await ironflow.job_of(gateway, self._task, self._worker)) is None:
+            return
+        body, timeout_ms = ironflow.request_of(job), endpoint.timeout_ms or ironflow.TIMEOUT_MS
+        headers = ironflow.signed(await self._key(), body, int(time.time()))
+        try:
+            answer = await self._poster.post(endpoint.url, body, headers, timeout_ms)
+            self._is_reporting = True
+            await ironflow.report(gateway, self._worker, job, ironflow.outcome_of(answer))
+        except CallError as error:
+            self._is_reporting = True
+            text = self._text_of(error)
+            _logger.warning("%s: %s", self, text)
+            # As a worker's failure, so that the function's rules of retry apply.
+            await ironflow.report(gateway, self._worker, job, ironflow.failure(text))
+
+    def _text_of(self, error: CallError) -> str:
+        return f"the endpoint {shown(self._endpoint.url)} {error}"
+
+    async def _fail(self, text: str) -> None:
+        """Without the task's number, as reports of it may have been sent. If the task is over, the
+        run has another holder or none, and this is refused."""
+        self._is_reporting = True
+        run, error = self._task.run, cut(text, TEXT_BYTES_MAX)
+        body = RunReport(self._gateway.namespace, run, 0, 1, self._worker, Next.AGAIN.value, error)
+        with suppress(FloError):
+            await insist(partial(self._gateway.write, body, slot_of_id(run)))
+            _logger.warning("%s: %s", self, text)

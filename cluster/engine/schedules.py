@@ -1,0 +1,101 @@
+"""Serves the run of a schedule: it starts the run of a due slot, and sleeps until the next.
+
+It awaits only the gateway, so a simulation can drive it.
+"""
+
+from typing import NamedTuple
+
+from cluster.engine.work import Work
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.schedules import Memo, Place, Stored, restart, run_of_slot, slots_of
+from flo.wire.messages.engine_terms import SCHEDULE
+from flo.wire.messages.run import FunctionList, Post, RunGet, RunReport, RunStart
+from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.run_terms import Next, RunState
+
+STRETCH_MS = 3_600_000
+"""The longest sleep, after which a corrected clock is noticed."""
+
+_SERIES_MAX = 32
+_AHEAD_MS = 500
+"""A partition whose time is further ahead than this counts as going at half speed."""
+
+
+class Decision(NamedTuple):
+    slot_ms: int | None
+    """The slot that is due."""
+    memo: Memo
+    wake_ms: int
+
+
+def decide(stored: Stored, memo: Memo, now_ms: int) -> Decision:
+    """What a schedule does at a time, which may be earlier than that of its last decision."""
+    floor_ms = min(memo.floor_ms if memo.since_ms == stored.since_ms else stored.since_ms, now_ms)
+    memo = memo._replace(since_ms=stored.since_ms, floor_ms=floor_ms)
+    if stored.paused:
+        return Decision(None, memo, now_ms + STRETCH_MS)
+    slots = slots_of(stored.schedule)
+    wake_ms = min(slots.after(now_ms) or now_ms + STRETCH_MS, now_ms + STRETCH_MS)
+    slot_ms = slots.latest(now_ms) or 0
+    if slot_ms <= floor_ms:
+        slot_ms = stored.owed_ms
+    # After the clock went back, slots that it had jumped over get their turn; old ones do not.
+    is_stale = bool(memo.done) and slot_ms < min(memo.done[-1][1], now_ms - 2 * STRETCH_MS)
+    if not 0 < slot_ms <= now_ms or is_stale or memo.has(slot_ms):
+        return Decision(None, memo, wake_ms)
+    done = _with_slot(memo.done, slot_ms, slots.latest(slot_ms - 1))
+    return Decision(slot_ms, memo._replace(done=done), wake_ms)
+
+
+def _with_slot(
+    done: tuple[tuple[int, int], ...], slot_ms: int, previous_ms: int | None
+) -> tuple[tuple[int, int], ...]:
+    series = [(first, slot_ms if last == previous_ms else last) for first, last in done]
+    if tuple(series) == done:
+        series = sorted([*series, (slot_ms, slot_ms)])
+    if len(series) > _SERIES_MAX:
+        # Closing the smallest gap repeats no slot, and keeps the gap that a wrong clock has made.
+        at = min(range(_SERIES_MAX), key=lambda at: series[at + 1][0] - series[at][1])
+        series[at : at + 2] = [(series[at][0], max(series[at][1], series[at + 1][1]))]
+    return tuple(series)
+
+
+async def serve(work: Work) -> RunReport:
+    gateway, task = work.gateway, work.task
+    function = task.function.removeprefix(SCHEDULE)
+    place = Place(gateway, function)
+    stored, _ = await place.read()
+    if stored is None:
+        return work.report(Next.CANCEL, output=b"the function has no schedule")
+    if task.run != place.run:
+        # It was imported from a cluster with another number of partitions.
+        successor = place.posts(exists=True, memo=task.memo)
+        return work.report(Next.CANCEL, output=b"another run serves the schedule", posts=successor)
+    run = await gateway.ask(RunGet(gateway.namespace, task.run), slot_of_id(task.run))
+    now_ms = gateway.now_ms()
+    slot_ms, memo, wake_ms = decide(stored, Memo.decode(task.memo or task.input), now_ms)
+    posts: tuple[Post, ...] = ()
+    if slot_ms is not None:
+        most = stored.schedule.max_concurrent
+        if most and await _unfinished(gateway, function) >= most:
+            memo = memo._replace(skipped=memo.skipped + 1)
+        else:
+            memo = memo._replace(last_ms=slot_ms)
+            run_id = run_of_slot(gateway, function, slot_ms)
+            posts = (RunStart(gateway.namespace, run_id, function, stored.schedule.input),)
+    if task.failures > 1:
+        # Only a step resets the count, and this run makes none: it would stay a suspect for good.
+        posts += restart(gateway.namespace, task.run, b"the schedule works again")
+    # The clock may have gone back since the decision.
+    sleep_ms = wake_ms - max(now_ms, gateway.now_ms())
+    if run.summary.taken_ms > now_ms + _AHEAD_MS:
+        sleep_ms = (sleep_ms + 1) // 2
+    amount = min(max(1, sleep_ms), STRETCH_MS)
+    return work.report(Next.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
+
+
+async def _unfinished(gateway: Gateway, function: bytes) -> int:
+    home = gateway.home(function)
+    page = await gateway.ask(FunctionList(gateway.namespace, home, function, limit=1), home)
+    found = [each for each in page.functions if each.name == function]
+    return sum(found[0].counts[: RunState.COMPLETED]) if found else 0

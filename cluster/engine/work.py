@@ -1,0 +1,26 @@
+"""What the engine hands to the code that serves one of its functions."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple, TypeAlias
+
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages.run import RunReport, Task
+from flo.wire.run_terms import Next
+
+
+class Work(NamedTuple):
+    """One task. The gateway is that of the run's namespace."""
+
+    gateway: Gateway
+    task: Task
+    worker: bytes
+
+    def report(self, then: Next, **fields: Any) -> RunReport:  # noqa: ANN401
+        """The only report of the task."""
+        run, task = self.task.run, self.task.task
+        return RunReport(self.gateway.namespace, run, task, 1, self.worker, int(then), **fields)
+
+
+Handler: TypeAlias = Callable[[Work], Awaitable[RunReport]]
+"""Decides a task. The engine renews the lease meanwhile, and sends the report. An exception is a
+failed attempt, unless it says that the cluster is unavailable."""

@@ -1,0 +1,214 @@
+"""Serves the runs of `@deploy`, which create, disable and enable workflows.
+
+Each change is one commit in the workflow's home. The schedule and the trigger then follow what is
+stored, so a task that is repeated, or overtaken by another, leaves the same behind.
+"""
+
+import asyncio
+import json
+from contextlib import suppress
+from hashlib import blake2b
+from typing import NamedTuple
+
+import msgpack  # type: ignore[import-untyped]
+
+from cluster.engine.work import Work
+from cluster.engine.workflows.definition import parse
+from cluster.engine.workflows.program import Program, unpack_program
+from flo.exceptions import ConflictError
+from flo.functions._store import system_keys as system
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.schedules import Schedule, set_schedule
+from flo.functions._store.triggers import StreamTrigger, may_follow, set_stream_trigger
+from flo.wire.messages import workflow_terms as terms
+from flo.wire.messages.engine import FunctionRule, SystemChange, SystemRead, SystemRows
+from flo.wire.messages.engine_terms import DEPLOY, ENGINE, system_key
+from flo.wire.messages.run import FunctionList, Functions, RunReport
+from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.workflow_terms import Deployment, Verb, Version, program_key
+from flo.wire.run_terms import Define, Next
+
+SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
+"""Those of every workflow. They concern the engine's tasks, not the actions."""
+_NOT_PERMITTED = (
+    b"the trigger follows a stream of another namespace: deploy the workflow with a key that may"
+    b" read there too"
+)
+
+
+class _Head(NamedTuple):
+    """The newest text of a workflow. Every change writes this key, and is guarded by it."""
+
+    newest: Version
+    digest: bytes
+    disabled: bool
+
+
+async def serve(work: Work) -> RunReport:
+    deployment = _deployment(work.task.input)
+    if deployment is None:
+        message = b"the input is no deployment: use `flo workflow create`"
+        return work.report(Next.COMPLETE, output=message, outcome=terms.REFUSED)
+    workflow = _Workflow(work.gateway, deployment.name)
+    shown = deployment.name.decode(errors="surrogateescape")
+    if deployment.verb == Verb.CREATE:
+        # The loop, which may be a node's, goes on while a large text is read.
+        program, stored, mistakes = await asyncio.to_thread(parse, deployment.source, shown)
+        if program is None:
+            line, column, text = mistakes[0]
+            text = f"line {line}, column {column}: {text}"
+            if len(mistakes) > 1:
+                text += f" (`flo workflow check` tells all {len(mistakes)} mistakes)"
+            output = text.encode(errors="backslashreplace")
+            return work.report(Next.COMPLETE, output=output, outcome=terms.REFUSED)
+        if not await workflow.permits(deployment.source, program):
+            return work.report(Next.COMPLETE, output=_NOT_PERMITTED, outcome=terms.REFUSED)
+        await workflow.create(deployment.source, program, stored)
+    elif not await workflow.switch(disabled=deployment.verb == Verb.DISABLE):
+        output = f"there is no workflow {shown!r}: see `flo workflow list-definitions`".encode()
+        return work.report(Next.COMPLETE, output=output, outcome=terms.UNKNOWN)
+    await workflow.set_starters()
+    return work.report(Next.COMPLETE, output=deployment.name)
+
+
+def _deployment(data: bytes) -> Deployment | None:
+    """Any client can start a run of this function, with any input."""
+    try:
+        verb, name, source = msgpack.unpackb(data)
+        if isinstance(name, bytes) and isinstance(source, bytes):
+            is_name = 0 < len(name) <= terms.WORKFLOW_NAME_BYTES_MAX and 0 not in name
+            return Deployment(Verb(verb), name, source) if is_name else None
+    except (ValueError, TypeError):
+        pass
+    return None
+
+
+class _Workflow:
+    def __init__(self, gateway: Gateway, name: bytes) -> None:
+        self._gateway = gateway
+        self._name = name
+        self._function = terms.function_name(name)
+        self._slot = gateway.home(self._function)
+        self._key = system_key(self._function, b"head")
+        self._permitted: tuple[bytes, bytes] | None = None
+        """The stream and its namespace, if this deployment has a permit for them."""
+
+    async def permits(self, source: bytes, program: Program) -> bool:
+        """Whether the author of a text may have its trigger."""
+        gateway, trigger = self._gateway, _trigger(program)
+        if trigger is None or await self._may_follow(trigger):
+            return True
+        key, slot = terms.permit_key(gateway.namespace, source), gateway.home(DEPLOY)
+        page: SystemRows = await gateway.ask(SystemRead(ENGINE, slot, key), slot)
+        if any(not row.value or trigger.namespace in row.value.split(b"\x00") for row in page.rows):
+            self._permitted = trigger[:2]
+        return self._permitted is not None
+
+    async def _may_follow(self, trigger: StreamTrigger) -> bool:
+        if not trigger.namespace or trigger[:2] == self._permitted:
+            return True
+        return await may_follow(self._gateway, self._function, trigger)
+
+    async def _set_trigger(self, program: Program, head: _Head) -> None:
+        """The stored program proves nothing: whoever writes in the namespace can replace it."""
+        trigger = _trigger(program, paused=head.disabled)
+        if trigger is None or await self._may_follow(trigger):
+            await set_stream_trigger(self._gateway, self._function, trigger)
+
+    async def create(self, source: bytes, program: Program, stored: bytes) -> None:
+        name, digest = self._name, blake2b(source, digest_size=16).digest()
+        while True:
+            old, guard = await self._head()
+            writes: tuple[SystemChange, ...] = ()
+            if old is not None and old.digest == digest:
+                if await self._is_defined():
+                    return
+                head = old
+            else:
+                serial = 1 if old is None else old.newest.serial + 1
+                now_ms = self._gateway.now_ms()
+                newest = Version(serial, program["version"], program["idempotency"], now_ms)
+                head, row = _Head(newest, digest, bool(old and old.disabled)), msgpack.packb(newest)
+                writes = (
+                    SystemChange(terms.source_key(name, serial), source),
+                    SystemChange(program_key(name, serial), stored),
+                    SystemChange(terms.serial_key(name, serial), row),
+                    SystemChange(terms.version_key(name, newest.version.encode()), row),
+                )
+            with suppress(ConflictError):
+                return await self._commit(head, guard, writes)
+
+    async def switch(self, *, disabled: bool) -> bool:
+        """Returns false if there is no such workflow."""
+        while True:
+            old, guard = await self._head()
+            if old is None or old.disabled == disabled:
+                return old is not None
+            head = old._replace(disabled=disabled)
+            if disabled and (program := await self._program(head)):
+                # First, since a start that the function refuses would use up its record.
+                await self._set_trigger(program, head)
+            with suppress(ConflictError):
+                await self._commit(head, guard, ())
+                return True
+
+    async def set_starters(self) -> None:
+        """Sets the schedule and the trigger, again if the workflow has changed meanwhile."""
+        gateway, followed = self._gateway, 0
+        while True:
+            head, guard = await self._head()
+            if head is None or guard == followed:
+                return
+            program = await self._program(head)
+            if program is None:
+                return
+            await set_schedule(gateway, self._function, _schedule(program, head))
+            await self._set_trigger(program, head)
+            followed = guard
+
+    async def _program(self, head: _Head) -> Program | None:
+        key = program_key(self._name, head.newest.serial)
+        row = await system.get(self._gateway, self._slot, key)
+        return None if row is None else (await asyncio.to_thread(unpack_program, row.value))[0]
+
+    async def _head(self) -> tuple[_Head | None, int]:
+        row = await system.get(self._gateway, self._slot, self._key)
+        if row is None:
+            return None, 0
+        newest, digest, disabled = msgpack.unpackb(row.value)
+        return _Head(Version(*newest), digest, disabled), row.version
+
+    async def _is_defined(self) -> bool:
+        """The function can be deleted like any other, and its keys stay."""
+        body = FunctionList(self._gateway.namespace, self._slot, self._function, limit=1)
+        page: Functions = await self._gateway.ask(body, self._slot)
+        return any(each.name == self._function and not each.deleted for each in page.functions)
+
+    async def _commit(self, head: _Head, guard: int, writes: tuple[SystemChange, ...]) -> None:
+        rule = FunctionRule(
+            self._gateway.namespace,
+            self._slot,
+            self._function,
+            Define.REPLACE.value,
+            SETTINGS,
+            json.dumps(head.newest._asdict()).encode(),
+            Rules(engine=True, version=head.newest.serial, disabled=head.disabled),
+        )
+        writes = (*writes, SystemChange(self._key, msgpack.packb(head)))
+        await system.commit(self._gateway, self._slot, {self._key: guard}, writes, (rule,))
+
+
+def _schedule(program: Program, head: _Head) -> Schedule | None:
+    fields = program["schedule"]
+    if fields is None:
+        return None
+    is_paused = fields["paused"] or head.disabled
+    return Schedule(**{**fields, "input": fields["input"].encode(), "paused": is_paused})
+
+
+def _trigger(program: Program, *, paused: bool = False) -> StreamTrigger | None:
+    fields = program["trigger"]
+    if fields is None:
+        return None
+    names = {name: fields[name].encode() for name in ("stream", "namespace", "group")}
+    return StreamTrigger(**{**fields, **names}, paused=paused)

@@ -1,0 +1,316 @@
+"""What nodes know of their cluster, in the form in which findings are looked for."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from cluster.findings.moves import LEAVING, Plan
+
+ENGINE_STARTING: Final = "starting"
+ENGINE_UP: Final = "up"
+ENGINE_DOWN: Final = "down"
+CONTROL_LED: Final = "led"
+CONTROL_UNLED: Final = "unled"
+
+
+class Replica(NamedTuple):
+    """One replica, by what its node told last."""
+
+    node: int
+    behind: int = 0
+    """Committed entries that it has not applied."""
+    takes_part: bool = True
+    learning: bool = False
+    disk_full: bool = False
+    broken: str | None = None
+    time_ahead_ms: int = 0
+    """By how much the partition's time is ahead of the clock of this node."""
+    time_ahead_by: int = 0
+    """The node whose clock was wrong; 0 if that is not known."""
+
+    @property
+    def votes(self) -> bool:
+        return self.takes_part and not self.learning and self.broken is None
+
+
+_WELL: Final = tuple(Replica(0))[1:]
+
+
+class Partition(NamedTuple):
+    """One partition. `leader` is 0 if no node knows one. All but `copies` are about its voters."""
+
+    number: int
+    leader: int
+    replicas: tuple[Replica, ...]
+    away: tuple[int, ...] = ()
+    """Nodes with a replica that nobody is connected to."""
+    untold: tuple[int, ...] = ()
+    """Nodes with a replica that are there, but have not told its state."""
+    cut: tuple[int, ...] = ()
+    """Nodes with a replica that run without a connection to the leader."""
+    lost: tuple[int, ...] = ()
+    """Nodes that run without the replica that votes: a new one does not stand for it."""
+    copies: tuple[Replica, ...] = ()
+    """Replicas that do not vote."""
+    level: int = 0
+    """The highest of its replicas; 0 if none has told it."""
+    furthest: int = 0
+    """The node with the longest log, of those that run with all their data."""
+
+    @property
+    def is_well(self) -> bool:
+        """Whether it has a leader, and every replica has told the defaults."""
+        if not self.leader or self.away or self.untold or self.cut or not self.replicas:
+            return False
+        return not self.lost and all(each[1:] == _WELL for each in self.all_replicas)
+
+    @property
+    def all_replicas(self) -> tuple[Replica, ...]:
+        return self.replicas + self.copies
+
+    @property
+    def being_repaired(self) -> tuple[int, ...]:
+        """Nodes that have lost a voter, and get a new copy."""
+        return tuple(sorted({*self.lost, *[each.node for each in self.replicas if each.learning]}))
+
+    @property
+    def size(self) -> int:
+        return len(self.replicas) + len(self.away) + len(self.untold) + len(self.lost)
+
+    @property
+    def majority(self) -> int:
+        return self.size // 2 + 1
+
+    @property
+    def has_leader(self) -> bool:
+        """Whether the leader is known and there. If no replica has told anything, a majority that
+        is there is taken to have one."""
+        if not self.replicas and len(self.untold) >= self.majority:
+            return True
+        stopped = {each.node for each in self.replicas if each.broken is not None}
+        return self.leader != 0 and self.leader not in stopped.union(self.away, self.lost)
+
+    @property
+    def unfit(self) -> tuple[int, ...]:
+        """Nodes with a replica on which the leader cannot count."""
+        silent = [each.node for each in self.replicas if not each.votes]
+        return tuple(sorted({*self.away, *self.cut, *self.lost, *silent}))
+
+    @property
+    def spare_voters(self) -> int:
+        """How many more replicas may fail; negative if too many have."""
+        return self.size - len(self.unfit) - self.majority
+
+
+def partition_of(
+    number: int,
+    leader: int,
+    voters: Sequence[int],
+    rows: Mapping[int, Mapping[str, Any]],
+    *,
+    there: Collection[int],
+    heard: Collection[int],
+    cut: Collection[int],
+) -> Partition:
+    """`rows` are those of the status document, by node. Of the nodes that are `there`, the `heard`
+    ones have told all their replicas; the `cut` ones have no connection to the leader."""
+    commit = max([row["commit_index"] for row in rows.values()], default=0)
+    told = [
+        Replica(
+            node,
+            behind=commit - row["applied_index"],
+            takes_part=row["takes_part"] is not False,
+            learning=row["learning"] is True,
+            disk_full=row["disk_full"] is True,
+            broken=row["broken"],
+            time_ahead_ms=row["time_ahead_ms"],
+            time_ahead_by=row["time_ahead_by"],
+        )
+        for node, row in sorted(rows.items())
+    ]
+    voting = {node for node in voters if node in rows and rows[node].get("votes") is not False}
+    others = sorted([node for node in voters if node not in voting])
+    whole = [each.node for each in told if each.votes]
+    levels = [row["level"] for row in rows.values() if type(row["level"]) is int]
+    return Partition(
+        number,
+        leader,
+        tuple([each for each in told if each.node in voting]),
+        away=tuple([node for node in others if node not in there]),
+        untold=tuple([node for node in others if node in there and node not in heard]),
+        cut=tuple([node for node in sorted(cut) if node in voters]),
+        lost=tuple([node for node in others if node in there and node in heard]),
+        copies=tuple([each for each in told if each.node not in voting]),
+        level=max(levels, default=0),
+        furthest=-max([(rows[node]["last_index"], -node) for node in whole], default=(0, 0))[1],
+    )
+
+
+class Busy(NamedTuple):
+    """A partition whose leader has been refusing work."""
+
+    partition: int = 0
+    done_per_s: int = 0
+    refused_per_s: int = 0
+    names: str = ""
+    """Keys, queues or streams that stand out among the refused requests."""
+
+
+class Stalled(NamedTuple):
+    """A snapshot that a leader does not get through to a follower."""
+
+    partition: int = 0
+    node: int = 0
+    sent_bytes: int = 0
+    size_bytes: int = 0
+    """0 if the leader has no snapshot to send."""
+
+
+class Vitals(NamedTuple):
+    """What a node has noticed of itself. With the defaults, nothing is wrong."""
+
+    data_dir: str = ""
+    device: str = ""
+    free_bytes: int = 0
+    state_bytes: int = 0
+    log_bytes: int = 0
+    snapshot_bytes: int = 0
+    full_in_s: int = 0
+    """When its disk is full at the present rate; 0 if the free space does not shrink steadily."""
+    slow_syncs_percent: int = 0
+    """0 unless syncs have been slow for minutes."""
+    lacked_boot_id: bool = False
+    """Whether it rebuilt a state at its start, since it could not tell if the machine restarted."""
+    log_too_long: bool = False
+    rests: bool = False
+    """Whether it was asked to lead nothing for now."""
+    missing: tuple[int, ...] = ()
+    """Nodes that it has no connection to."""
+    behind: tuple[int, ...] = ()
+    """Partitions in which it has not been level with the leader for long."""
+    busy: tuple[Busy, ...] = ()
+    stalled: tuple[Stalled, ...] = ()
+    engine: str = ""
+    """One of `ENGINE_STARTING`, `ENGINE_UP` and `ENGINE_DOWN`; empty while it has needed none."""
+    engine_restarts: int = 0
+    engine_failures: int = 0
+    """Ends of its engine since one last worked for a minute."""
+    engine_ending: str = ""
+    """How the latest of these came about."""
+    open_address: str = ""
+    """Where it serves other machines without a key, unless its operator has accepted that."""
+    open_network: str = ""
+    """Set if that is so because it trusts this network, which has every address."""
+    keys_in_clear: bool = False
+    """Whether it requires keys, and has no TLS."""
+    certificate_ends_ms: int = 0
+    """Of the certificate in force; 0 without TLS."""
+    certificate_left_s: int = 0
+    """Until then, by its own clock."""
+    certificate_problem: str = ""
+    """Why its files are not in force."""
+    lacks_keys: bool = False
+    """Whether another node has newer API keys, so that this one serves no data."""
+    learns_keys: bool = False
+    """Whether its replica of the control partition is new, and has to catch up."""
+    control_stopped: bool = False
+    """Whether its replica of the control partition has stopped."""
+    last_cut_ms: int = 0
+    """The time of the last cut that a backup has stored; 0 for none."""
+    last_cut_age_s: int = 0
+    """Since then, by its own clock."""
+    backup_every_ms: int = 0
+    """After how long the next one is expected; 0 for never."""
+    control: str = ""
+    """`CONTROL_LED` or `CONTROL_UNLED`; empty without a replica of the control partition."""
+    uncopied: tuple[int, ...] = ()
+    """Partitions that the plan gives it, while it gets no further with their copies."""
+    copy_problem: str = ""
+    """Why."""
+    legacy_secret: bool = False
+    """Whether releases up to 0.12.0 take another secret from its secret file."""
+    legacy_key: bool = False
+    """Whether they take another key from the file of its encryption key."""
+
+    def last_backup(self) -> dict[str, int | None] | None:
+        """For the status document."""
+        if not self.last_cut_ms:
+            return None
+        return {"at_ms": self.last_cut_ms, "every_ms": self.backup_every_ms or None}
+
+    def document(self) -> dict[str, object]:
+        """For reports and the status document."""
+        return {
+            **self._asdict(),
+            "missing": list(self.missing),
+            "behind": list(self.behind),
+            "uncopied": list(self.uncopied),
+            "busy": [each._asdict() for each in self.busy],
+            "stalled": [each._asdict() for each in self.stalled],
+        }
+
+
+class Node(NamedTuple):
+    """One node of the cluster."""
+
+    node: int
+    away: str | None = None
+    """Why it counts as unreachable; None if any node that answers is connected to it."""
+    version: str | None = None
+    ahead_ms: int = 0
+    """By how much its clock is ahead of that of the node that tells; negative if behind."""
+    apart: tuple[int, ...] = ()
+    """Nodes that run as well, to which it has no connection."""
+    vitals: Vitals = Vitals()
+    state: str = "active"
+    zone: str = ""
+
+
+class Known(NamedTuple):
+    """What one or several nodes know of their cluster at one moment."""
+
+    nodes: Sequence[Node]
+    partitions: Sequence[Partition]
+    releases_differ_s: float = 0.0
+    """For how long nodes of different releases have been seen."""
+    plan: Plan = Plan()
+
+    @property
+    def leaving(self) -> list[int]:
+        """The nodes that are being removed."""
+        return [each.node for each in self.nodes if each.state == LEAVING]
+
+
+def newest_cut(told: Iterable[Vitals]) -> Vitals:
+    """The vitals of the node that knows most about the last backup."""
+    # `flo backup forget` keeps the time of the cut. A clock that is ahead shall not make it late.
+    return max(
+        told,
+        key=lambda each: (each.last_cut_ms, not each.backup_every_ms, -each.last_cut_age_s),
+        default=Vitals(),
+    )
+
+
+def vitals_of(document: object) -> Vitals:
+    """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
+    form is passed over."""
+    told = _fields(document, Vitals())
+    for name in ("missing", "behind", "uncopied"):
+        told[name] = tuple(each for each in _items(told, name) if type(each) is int)
+    told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
+    told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))
+    return Vitals(**told)
+
+
+def _fields(document: object, defaults: "Vitals | Busy | Stalled") -> dict[str, Any]:
+    """The members of `document` that have the name and the type of a field."""
+    if not isinstance(document, dict):
+        return {}
+    return {
+        name: document[name]
+        for name, default in defaults._asdict().items()
+        if type(document.get(name)) is (list if type(default) is tuple else type(default))
+    }
+
+
+def _items(fields: dict[str, Any], name: str) -> list[Any]:
+    return list(fields.get(name, ()))

@@ -1,0 +1,55 @@
+"""What nodes tell each other once a second: the time, and where nodes can be reached.
+
+    [NEWS, unix milliseconds, [[node id, [peer address, ...]], ...]]
+
+A node whose address has changed tells the new one to those that it finds. They tell the others.
+"""
+
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.raft.messages import MalformedMessageError
+from cluster.util.addresses import Address, AddressError, parse_address
+
+if TYPE_CHECKING:
+    from cluster.control.topology import Topology
+    from cluster.raft.types import NodeId
+    from cluster.upkeep.clocks import PeerClocks
+    from cluster.util.clock import Clock
+
+NEWS: Final = 48
+
+
+class PeerNews:
+    def __init__(self, topology: "Topology", clocks: "PeerClocks", clock: "Clock") -> None:
+        self._topology = topology
+        self._clocks = clocks
+        self._clock = clock
+
+    def tell(self) -> list[object]:
+        """The message for every peer."""
+        topology = self._topology
+        known = {**topology.told_addresses, topology.node_id: topology.own_peer_addresses}
+        rows = [[node_id, [str(each) for each in known[node_id]]] for node_id in sorted(known)]
+        return [NEWS, self._clock.wall_ms(), rows]
+
+    def hear(self, teller: "NodeId", message: list[object]) -> None:
+        """Takes the message of a peer. Raises MalformedMessageError."""
+        match message:
+            case [_, int(wall_ms), list(rows), *_]:
+                self._clocks.heard(teller, wall_ms)
+                for row in cast("list[object]", rows):
+                    node_id, addresses = _row(row)
+                    self._topology.learn_peer_addresses(node_id, addresses, teller)
+            case _:
+                raise MalformedMessageError("news of an unknown form")
+
+
+def _row(row: object) -> "tuple[NodeId, tuple[Address, ...]]":
+    match row:
+        case [int(node_id), list(texts), *_]:
+            try:
+                return node_id, tuple(parse_address(str(text)) for text in texts)
+            except AddressError as error:
+                raise MalformedMessageError(str(error)) from error
+        case _:
+            raise MalformedMessageError("an address of an unknown form")

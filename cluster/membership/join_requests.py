@@ -1,0 +1,187 @@
+"""Answers nodes that ask to join: with a new id, or with that of the member that they replace."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+from typing import TYPE_CHECKING
+
+from cluster.control import changes
+from cluster.control.changes import ChangeRefused
+from cluster.control.document import LEAVING, NodeRecord
+from cluster.control.joining import REFUSED, WAIT, Welcome, applicant_of
+from cluster.levels import MEMBERS, release_of
+from cluster.membership.registry import Change
+from cluster.storage.sealed_files import DataDirectoryError
+from cluster.util.addresses import is_every_interface, is_this_machine
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from cluster.control.data_directory import DataDirectory
+    from cluster.control.document import Document
+    from cluster.control.joining import Applicant
+    from cluster.control.topology import Topology
+    from cluster.membership.registry import Changed, Registry
+    from cluster.peers.identity import Identity
+    from cluster.services.access import Access
+    from cluster.util.addresses import Address
+
+logger = logging.getLogger("flo.members")
+
+
+class Reception:
+    """`linked` are the connected nodes."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        directory: DataDirectory,
+        registry: Registry,
+        access: Access,
+        linked: Mapping[int, Identity],
+    ) -> None:
+        self._topology = topology
+        self._directory = directory
+        self._registry = registry
+        self._access = access
+        self._linked = linked
+
+    def receive(
+        self, guest: Identity, question: list[object], answer: Callable[[list[object]], None]
+    ) -> None:
+        """See `cluster.peers.guests.OnGuest`."""
+        try:
+            applicant = applicant_of(question)
+        except ValueError as error:
+            answer([REFUSED, str(error)])
+            return
+        objection = self._unreachable(applicant.address) or self._other_release(guest)
+        document = self._topology.document
+        has_joined = changes.id_of_joined(document, guest.incarnation) != 0
+        member = 0 if has_joined else self._member(document, applicant)
+        if objection:
+            answer([REFUSED, objection])
+        elif self._access.is_outdated:
+            answer([WAIT, f"node {self._topology.node_id} lacks the present API keys"])
+        elif member:
+            answer(self._replace(member, applicant))
+        else:
+            refusals: list[str] = []
+            edit = partial(self._join, applicant, guest.incarnation, refusals)
+            change = Change(edit, "node.join", str(applicant.address), applicant.zone)
+            self._registry.change(
+                change, partial(self._changed, guest.incarnation, refusals, answer)
+            )
+
+    def _unreachable(self, address: Address) -> str:
+        """Why the two nodes could not dial each other; empty if they can."""
+        own_id, own = self._topology.node_id, self._topology.own_peer_addresses[0]
+        again = f"restart node {own_id} with --peer-listen and an address that other nodes reach"
+        if is_every_interface(own.host):
+            return f"node {own_id} knows no address of its own, only {own}: {again}"
+        if is_this_machine(own.host) == is_this_machine(address.host):
+            return ""
+        if is_this_machine(own.host):
+            return f"node {own_id} has the loopback address {own}, this node {address}: {again}"
+        return (
+            f"this node has the loopback address {address}, node {own_id} has {own}: give --listen"
+            " or --peer-listen an address that the other nodes reach"
+        )
+
+    def _other_release(self, guest: Identity) -> str:
+        needed = max(MEMBERS, self._directory.level)
+        if guest.level < needed:
+            return f"the cluster is at level {needed}: run Flo {release_of(needed)} or newer here"
+        old = sorted([node for node, each in self._linked.items() if each.level < MEMBERS])
+        if old:
+            listed = " and node ".join(map(str, old))
+            return f"upgrade node {listed} to Flo {release_of(MEMBERS)} or newer first"
+        if self._topology.document.is_held and self._directory.level < MEMBERS:
+            return "the upgrade is held: end it with `flo cluster upgrade --now` first"
+        return ""
+
+    def _member(self, document: Document, applicant: Applicant) -> int:
+        """The member whose place the applicant asks for; 0 for none."""
+        if applicant.node_id:
+            return applicant.node_id if applicant.node_id in document.nodes else 0
+        for node, record in document.nodes.items():
+            if str(applicant.address) == (record.address or self._address_of(node)):
+                return node
+        return 0
+
+    def _address_of(self, node: int) -> str:
+        addresses = self._topology.told_addresses.get(node) or self._topology.addresses_of(node)
+        return str(addresses[0]) if addresses else ""
+
+    def _replace(self, node: int, applicant: Applicant) -> list[object]:
+        """It needs no majority: the new directory has no vote before leaders have added it."""
+        own_id, document = self._topology.node_id, self._topology.document
+        if node == own_id or node in self._linked:
+            remedy = "leave out --id" if applicant.node_id else "give this node its own address"
+            return [REFUSED, f"node {node} is running: stop it first, or {remedy}"]
+        if document.nodes[node].state == LEAVING:
+            return [WAIT, f"node {node}, whose place this node would take, is being removed"]
+        if self._directory.is_new:
+            return [WAIT, f"node {own_id} has met no other node of its cluster yet"]
+        logger.info("node %d gets a new data directory, at %s", node, applicant.address)
+        # Before the first change, only the settings of the founders have addresses.
+        nodes = {
+            at: each._replace(address=each.address or self._address_of(at))
+            for at, each in document.nodes.items()
+        }
+        return self._welcome(node, document._replace(nodes=nodes))
+
+    def _join(
+        self, applicant: Applicant, incarnation: str, refusals: list[str], document: Document
+    ) -> Document:
+        """Notes in `refusals` what asking again would not change."""
+        if changes.id_of_joined(document, incarnation):
+            return document
+        if self._member(document, applicant):
+            raise ChangeRefused(f"node {self._topology.node_id} has to learn the members first")
+        record = NodeRecord(
+            zone=applicant.zone, address=str(applicant.address), incarnation=incarnation
+        )
+        try:
+            _check_id(document, applicant.node_id)
+            present = {*self._linked, self._topology.node_id}
+            return changes.join(document, record, document.nodes.keys() - present)
+        except ChangeRefused as refused:
+            refusals.append(str(refused))
+            raise
+
+    def _changed(
+        self,
+        incarnation: str,
+        refusals: list[str],
+        answer: Callable[[list[object]], None],
+        outcome: Changed | Refusal,
+    ) -> None:
+        if isinstance(outcome, Refusal):
+            answer([REFUSED if refusals else WAIT, outcome.message])
+            return
+        try:
+            # Without this file the joined node would take this one for an emptied founder.
+            if self._directory.document is None:
+                self._directory.store_document(outcome.after)
+        except DataDirectoryError as error:
+            answer([WAIT, f"node {self._topology.node_id} cannot store its members: {error}"])
+        else:
+            answer(self._welcome(changes.id_of_joined(outcome.after, incarnation), outcome.after))
+
+    def _welcome(self, node: int, document: Document) -> list[object]:
+        founding = self._directory.founding
+        known = document._replace(cluster_id=founding.cluster_id)
+        return Welcome(node, founding, known, self._access.gate.table).to_message()
+
+
+def _check_id(document: Document, node_id: int) -> None:
+    if node_id in (0, document.next_id):
+        return
+    if document.is_removed(node_id):
+        problem = f"node {node_id} was removed, and ids are never used twice"
+    else:
+        problem = f"the cluster has no node {node_id}, and its next id is {document.next_id}"
+    raise ChangeRefused(f"{problem}: leave out --id")

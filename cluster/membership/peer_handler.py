@@ -1,0 +1,244 @@
+"""Decides which peers a node accepts, and dispatches their messages."""
+
+import logging
+from typing import TYPE_CHECKING, cast
+
+from cluster.control.admission import admit
+from cluster.control.data_directory import DataDirectory
+from cluster.control.places import Places
+from cluster.control.topology import CONTROL
+from cluster.levels import ACCESS as ACCESS_LEVEL
+from cluster.levels import MEMBERS, PULSES
+from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationNews
+from cluster.membership.gossip import NEWS, PeerNews
+from cluster.raft.configuration import FOUNDING
+from cluster.raft.messages import KINDS, PULSE, MalformedMessageError
+from cluster.raft.pulses import Pulses
+from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
+from cluster.routing.forwarding import FORWARD_KINDS
+from cluster.services.access import ACCESS
+from cluster.storage.sealed_files import DataDirectoryError
+from cluster.upkeep.clocks import PeerClocks
+from cluster.upkeep.reports import REPORT, Reports
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from cluster.control.topology import Topology
+    from cluster.control.upgrade import Upgrade
+    from cluster.peers.identity import Identity, Refused
+    from cluster.raft.types import NodeId
+    from cluster.routing.dispatch import Dispatcher
+    from cluster.routing.forwarding import Forwarding
+    from cluster.routing.partitions import LocalPartition
+    from cluster.services.access import Access
+    from cluster.util.clock import Clock
+
+logger = logging.getLogger("flo.node")
+
+
+def _unanswered(_node_id: "NodeId", _refused: "Refused") -> bool:
+    return False
+
+
+class NodePeerHandler:
+    """Implements the peer network's `PeerHandler`.
+
+    A founding replica takes part only once enough founders have accepted its node's incarnation:
+    until then, its disk might be a new one (`DataDirectory.may_vote`).
+    """
+
+    def __init__(
+        self,
+        directory: DataDirectory,
+        topology: "Topology",
+        clock: "Clock",
+        *,
+        takeover_wait_s: float = 10.0,
+    ) -> None:
+        self._places = Places(clock, takeover_wait_s)
+        self.configurations = ConfigurationNews(topology)
+        self.linked: dict[NodeId, Identity] = {}
+        """The connected nodes; some may have joined since this node's document of members."""
+        self.on_refusal: Callable[[NodeId, Refused], bool] = _unanswered
+        """Returns true if this node has drawn the consequence, so that no error is left."""
+        self._directory = directory
+        self._topology = topology
+        self._clock = clock
+        self.clocks = PeerClocks(clock)
+        self.news = PeerNews(topology, self.clocks, clock)
+        self.reports = Reports(clock)
+        self.pulses = Pulses()
+        self.broadcast = Broadcast(clock)
+        self._partitions: Mapping[int, LocalPartition] = {}
+        self._takes_part: set[int] = set()
+        self._forwarding: Forwarding
+        self._dispatcher: Dispatcher
+        self._request_turn: Callable[[int], None]
+        self._upgrade: Upgrade
+        self._access: Access | None = None
+        self._on_control: Callable[[], None] | None = None
+        self._verified: dict[NodeId, Identity] = {}
+
+    def attach(
+        self,
+        *,
+        partitions: "Mapping[int, LocalPartition]",
+        forwarding: "Forwarding",
+        dispatcher: "Dispatcher",
+        request_turn: "Callable[[int], None]",
+        upgrade: "Upgrade",
+        access: "Access | None" = None,
+        on_control: "Callable[[], None] | None" = None,
+    ) -> None:
+        """Sets the parts that can only be created after the network, which needs this handler.
+
+        `on_control` is called when a peer shows that the control partition exists.
+        """
+        self._access = access
+        self._on_control = on_control
+        self._partitions = partitions
+        self._forwarding = forwarding
+        self._dispatcher = dispatcher
+        self._request_turn = request_turn
+        self._upgrade = upgrade
+        self.find_who_takes_part()
+
+    def may_take_part(self, partition: int) -> bool:
+        return partition in self._takes_part
+
+    # --- PeerHandler ---
+
+    def verify(self, identity: "Identity") -> "Refused | None":
+        document = self._topology.document
+        refused = admit(self._directory, identity, document) or self._places.refuse(identity)
+        self._topology.cluster_id = self._directory.founding.cluster_id  # It may be the peer's now.
+        if refused is None:
+            self._upgrade.heard(identity.node_id, identity.level)
+            self._verified[identity.node_id] = identity
+            self.reports.knows(identity.node_id, identity.level)
+        return refused
+
+    def on_connected(self, node_id: "NodeId", client_address: str) -> None:
+        identity = self.linked[node_id] = self._verified[node_id]
+        self._places.connected(identity)
+        self._upgrade.is_awaited |= not identity.is_founder
+        try:
+            if identity.is_founder:
+                self._directory.record_met(node_id)
+        except DataDirectoryError as error:
+            # Recorded again at the next connection; until then this peer does not count.
+            logger.error("cannot record the identity of node %d: %s", node_id, error)
+        self._upgrade.connected(node_id)
+        self.reports.connected(node_id)
+        if identity.level >= PULSES:
+            self.pulses.connected(node_id)
+        self.broadcast.connected(node_id, identity.level)
+        if self._access is not None and identity.level >= ACCESS_LEVEL:
+            self._forwarding.unheard.add(node_id)
+            self._access.connected(node_id)
+        if identity.level >= MEMBERS:
+            self.configurations.connected(node_id)
+        self.find_who_takes_part()
+        self._topology.learn_address(node_id, client_address)
+        for number, partition in self._partitions.items():
+            partition.group.peer_connected(node_id)
+            if number in self._takes_part:
+                self._request_turn(number)
+        self._dispatcher.peer_changed()
+
+    def on_disconnected(self, node_id: "NodeId") -> None:
+        self.linked.pop(node_id, None)
+        self._places.disconnected(node_id)
+        self.configurations.disconnected(node_id)
+        self._upgrade.disconnected(node_id)
+        self.clocks.forget(node_id)
+        self.pulses.disconnected(node_id)
+        self.reports.disconnected(node_id)
+        self._forwarding.unheard.discard(node_id)
+        if self._access is not None:
+            self._access.disconnected(node_id)
+        for number, partition in self._partitions.items():
+            partition.group.peer_disconnected(node_id)
+            if number in self._takes_part:
+                # The replica that is first in rank campaigns now, not at the next tick.
+                partition.tick()
+                self._request_turn(number)
+        self._forwarding.peer_lost(node_id)
+        self.broadcast.disconnected(node_id)
+        self._dispatcher.peer_changed()
+
+    def on_refused(self, node_id: "NodeId", refused: "Refused") -> None:
+        if self.on_refusal(node_id, refused):
+            return
+        self.reports.refused_by.add(node_id)
+        logger.error("node %d refuses this node: %s", node_id, refused.message)
+
+    def on_messages(self, node_id: "NodeId", messages: "list[list[object]]") -> None:
+        self.pulses.heard(node_id, self._clock.monotonic())
+        for message in messages:
+            try:
+                self._take(node_id, message)
+            except MalformedMessageError as error:
+                logger.warning("node %d sent a bad message, dropped: %s", node_id, error)
+
+    # --- inside ---
+
+    def _take(self, node_id: "NodeId", message: list[object]) -> None:
+        kind = cast(int, message[0])  # The link has checked it.
+        if kind in KINDS:
+            self._step(node_id, message)
+            return
+        if kind == PULSE:
+            if self.pulses.receive(node_id, message):
+                self._dispatcher.hear_leader(node_id, self.pulses.peers[node_id].leads)
+            return
+        if kind in FORWARD_KINDS:
+            self._forwarding.receive(node_id, message)
+            return
+        if kind in (QUESTION, ANSWER):
+            self.broadcast.receive(node_id, message)
+            return
+        if kind == NEWS:
+            self.news.hear(node_id, message)
+            return
+        if kind == CONFIGURATIONS:
+            self.configurations.hear(message)
+            return
+        if kind == REPORT:
+            self.reports.receive(node_id, message)
+            return
+        if kind == ACCESS and self._access is not None:
+            self._access.hear(node_id, message)
+            if node_id in self._forwarding.unheard:
+                self._forwarding.unheard.discard(node_id)
+                self._dispatcher.peer_changed()
+            return
+        raise MalformedMessageError(f"message of kind {kind!r}")
+
+    def _step(self, node_id: "NodeId", message: list[object]) -> None:
+        number = message[1] if len(message) > 1 else None
+        if not isinstance(number, int):
+            raise MalformedMessageError(f"message of kind {message[0]!r} without a partition")
+        if number == CONTROL and self._on_control is not None:
+            self._on_control()
+        partition = self._partitions.get(number)
+        if (
+            partition is not None
+            and number in self._takes_part
+            and partition.step(node_id, message)
+        ):
+            self._request_turn(number)
+
+    def find_who_takes_part(self) -> None:
+        """Call it after a replica was added or deleted."""
+        self._takes_part &= self._partitions.keys()
+        for number, partition in self._partitions.items():
+            if number not in self._takes_part:
+                directory, founders = self._directory, self._topology.founding_groups[number]
+                has_own_id = partition.group.members.own.number != FOUNDING
+                is_known = has_own_id or not directory.is_founder
+                partition.takes_part = is_known or directory.may_vote(founders)
+                if partition.takes_part:
+                    self._takes_part.add(number)
+                    self._request_turn(number)

@@ -1,0 +1,211 @@
+"""Serves the requests about actions with those about functions and runs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, cast
+
+from cluster.gate import refusals
+from cluster.services.action_awaits import ActionAwaits
+from cluster.services.relay import translating, without_session
+from flo.wire.errors import ProtocolError
+from flo.wire.limits import cut_text
+from flo.wire.messages.action import (
+    ActionAwait,
+    ActionComplete,
+    ActionDelete,
+    ActionFail,
+    ActionInvoke,
+    ActionList,
+    ActionListRuns,
+    ActionPage,
+    ActionRegister,
+    ActionRuns,
+    ActionStatus,
+    ActionTouch,
+    Invoked,
+)
+from flo.wire.messages.core import Done
+from flo.wire.messages.run import (
+    FunctionDefine,
+    FunctionList,
+    Functions,
+    Lease,
+    RunDetails,
+    RunGet,
+    RunList,
+    RunPage,
+    RunReport,
+    RunTouch,
+    Touched,
+)
+from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.run_terms import Define, Next
+from flo.wire.runs import run_shapes as shapes
+from flo.wire.runs.action_runs import define_of, entry_of, excess_of, id_of, run_of, start_of
+from flo.wire.status import Ran, Reason, Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from random import Random
+
+    from cluster.gate.ask import Ask
+    from cluster.primitives.operation import Answer, DoneCallback
+    from cluster.services.relay import Blocked, Relay
+    from cluster.services.worker_calls import WorkerCalls
+    from flo.wire.messages.core import Body, Result
+    from flo.wire.shapes import Record
+
+_PAGE_MAX: Final = 256
+"""So many actions with the longest descriptions fit in an answer."""
+
+
+class _Plan:
+    """The one request that stands for that of a client, and what becomes of its result."""
+
+    __slots__ = ("body", "translate")
+
+    def __init__(self, shape: Record, body: Body, translate: Callable[[Result], Answer]) -> None:
+        """Raises `ProtocolError`."""
+        shape.read(body, "the request")
+        self.body = body
+        self.translate = translate
+
+
+class ActionCalls:
+    def __init__(self, relay: Relay, workers: WorkerCalls, rng: Random) -> None:
+        self._relay = relay
+        self._workers = workers
+        self._rng = rng
+
+    def handlers(self) -> dict[type[Body], Callable[[Ask, DoneCallback], Blocked | None]]:
+        """By the type of the request."""
+        return {
+            ActionRegister: _Planned(self._relay, self._register),
+            ActionDelete: _Planned(self._relay, self._delete),
+            ActionInvoke: _Planned(self._relay, self._invoke),
+            ActionStatus: _Planned(self._relay, _status),
+            ActionListRuns: _Planned(self._relay, self._list_runs),
+            ActionComplete: _Planned(self._relay, self._complete),
+            ActionFail: _Planned(self._relay, self._fail),
+            ActionTouch: _Planned(self._relay, _touch),
+            ActionList: self._list,
+            ActionAwait: ActionAwaits(self._relay, self._workers).run,
+        }
+
+    def _register(self, body: ActionRegister) -> _Plan:
+        slot = self._relay.slot_of(body.namespace, body.action)
+        return _Plan(shapes.DEFINE, define_of(body, slot), _done)
+
+    def _delete(self, body: ActionDelete) -> _Plan:
+        slot = self._relay.slot_of(body.namespace, body.action)
+        define = FunctionDefine(body.namespace, slot, body.action, int(Define.DELETE))
+        return _Plan(shapes.DEFINE, define, _done)
+
+    def _invoke(self, body: ActionInvoke) -> _Plan:
+        slot = self._relay.slot_of(body.namespace, body.action)
+        start = start_of(body, slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
+        invoked = Invoked(format_id(start.run).encode())
+        return _Plan(shapes.START, start, lambda _: invoked)
+
+    def _list_runs(self, body: ActionListRuns) -> _Plan:
+        def listed(page: Result) -> Answer:
+            runs = [run_of(RunDetails(each)) for each in cast(RunPage, page).runs]
+            return ActionRuns(body.action, tuple(runs))
+
+        slot = self._relay.slot_of(body.namespace, body.action)
+        return _Plan(
+            shapes.LIST, RunList(body.namespace, slot, body.action, limit=body.limit), listed
+        )
+
+    def _complete(self, body: ActionComplete) -> _Plan:
+        excess = excess_of(body)
+        if excess is None:
+            return self._report(body, Next.COMPLETE, body.result, Done())
+        refusal = Refusal(Reason.FIELD_TOO_LONG, Ran.NO, f"{excess}. The run has failed")
+        return self._report(body, Next.FAIL, excess.encode(), refusal)
+
+    def _fail(self, body: ActionFail) -> _Plan:
+        then = Next.AGAIN if body.retry else Next.FAIL
+        return self._report(body, then, cut_text(body.error), Done())
+
+    def _report(
+        self, body: ActionComplete | ActionFail, then: Next, output: bytes, answer: Answer
+    ) -> _Plan:
+        namespace, worker, failed = body.namespace, body.worker, then is not Next.COMPLETE
+
+        def reported(_result: Result) -> Answer:
+            self._workers.count((namespace, worker), failed=failed)
+            return answer
+
+        outcome = b"" if failed else cast(ActionComplete, body).outcome or b"success"
+        report = RunReport(namespace, id_of(body.run), 0, 0, worker, int(then), output, outcome)
+        return _Plan(shapes.REPORT, report, reported)
+
+    def _list(self, ask: Ask, done: DoneCallback) -> None:
+        body = cast(ActionList, ask.body)
+        count, limit = self._relay.partition_count, min(body.limit, _PAGE_MAX)
+        answers: list[Answer] = []
+
+        def listed(answer: Answer) -> None:
+            answers.append(answer)
+            if len(answers) == count:
+                done(_merged(answers, limit))
+
+        for partition in range(count):
+            request = FunctionList(body.namespace, partition, body.prefix, body.cursor, limit)
+            self._relay.send(request, ask.context, listed)
+
+
+class _Planned:
+    """The handler of requests that have a plan."""
+
+    def __init__(self, relay: Relay, plan_of: Callable[..., _Plan]) -> None:
+        self._relay = relay
+        self._plan_of = plan_of
+
+    def __call__(self, ask: Ask, done: DoneCallback) -> None:
+        try:
+            plan = self._plan_of(ask.body)
+        except ProtocolError as error:
+            done(error.refusal)
+            return
+        # A repeated invocation gets another id, so it must not get the first one's result.
+        context = without_session(ask.context) if type(ask.body) is ActionInvoke else ask.context
+        self._relay.send(plan.body, context, translating(plan.translate, done))
+
+
+def _done(_result: Result) -> Answer:
+    return Done()
+
+
+def _status(body: ActionStatus) -> _Plan:
+    get = RunGet(body.namespace, id_of(body.run), whole=True)
+    return _Plan(shapes.GET, get, lambda details: run_of(cast(RunDetails, details)))
+
+
+def _touch(body: ActionTouch) -> _Plan:
+    run = id_of(body.run)
+    touch = RunTouch(body.namespace, slot_of_id(run), body.worker, (Lease(run, 0),), body.extend_ms)
+    return _Plan(shapes.TOUCH, touch, _touched)
+
+
+def _touched(result: Result) -> Answer:
+    reasons = cast(Touched, result).reasons
+    if Reason.NOT_FOUND in reasons:
+        return refusals.NO_SUCH_RUN
+    return refusals.NOT_THE_HOLDER if any(reasons) else Done()
+
+
+def _merged(answers: list[Answer], limit: int) -> Answer:
+    """One page of the first functions of each partition."""
+    for answer in answers:
+        if isinstance(answer, Refusal):
+            return answer
+    pages = [cast(Functions, answer) for answer in answers]
+    # What a partition has left out may come right after its last name.
+    end = min([page.functions[-1].name for page in pages if page.more], default=None)
+    functions = [each for page in pages for each in page.functions]
+    found = {each.name: each for each in functions if not (each.deleted or each.rules.engine)}
+    names = sorted([name for name in found if end is None or name <= end])
+    entries = tuple([entry_of(found[name]) for name in names[:limit]])
+    return ActionPage(entries, names[limit - 1] if len(names) > limit else end)

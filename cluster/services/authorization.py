@@ -1,0 +1,78 @@
+"""Keeps a caller within its rights where the type and the namespace of a request do not tell
+enough: sessions, and the status document."""
+
+from __future__ import annotations
+
+import json
+import re
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from cluster.gate import refusals
+from cluster.levels import ACCESS
+from cluster.state.sessions import HIDDEN_ID
+from flo.wire.messages.access import READ, WRITE
+from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest, OpenSession, SessionOpened
+from flo.wire.status import Ran
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.gate.ask import Ask
+    from cluster.gate.callers import Caller
+    from cluster.primitives.operation import Answer, DoneCallback
+
+_WITHHELD: Final = "a key for all namespaces is told why"
+_NAMES: Final = re.compile(r"; the busiest names: .*", re.DOTALL)
+_CAUSE: Final = re.compile(r"(?<= has stopped: ).*", re.DOTALL)
+"""The parts of findings that may name keys, queues or streams."""
+
+
+class Confinement:
+    def __init__(self, level: Callable[[], int]) -> None:
+        """`level` returns the lowest one among this node's replicas."""
+        self._level = level
+
+    def admit(self, ask: Ask, caller: Caller, done: DoneCallback) -> DoneCallback | None:
+        """For a caller that may not write everywhere. Returns the callback for the request's
+        answer; None if it is answered already."""
+        answer = self._answer_about_session(ask, caller)
+        if answer is not None:
+            done(answer)
+            return None
+        if type(ask.body) is ClusterStatusRequest and caller.grant.everywhere < READ:
+            return partial(_tell_status, done)
+        return done
+
+    def _answer_about_session(self, ask: Ask, caller: Caller) -> Answer | None:
+        """Whoever knows the id of a session gets its stored results, and can raise its floor."""
+        if type(ask.body) is OpenSession and max(caller.grant.rights.values(), default=0) < WRITE:
+            # No partition keeps it. The client's write is then refused under its own name.
+            return SessionOpened(HIDDEN_ID)
+        session = None if ask.context is None else ask.context.session
+        if session and not session & HIDDEN_ID and self._level() >= ACCESS:
+            # It was counted, so it may be another's. The client opens a new one.
+            return refusals.session_unknown(Ran.NO)
+        return None
+
+
+def _tell_status(done: DoneCallback, answer: Answer) -> None:
+    if isinstance(answer, ClusterStatus):
+        answer = ClusterStatus(without_names(answer.document))
+    done(answer)
+
+
+def without_names(document: bytes) -> bytes:
+    """A status document without the texts that may name what a namespace holds."""
+    status: dict[str, Any] = json.loads(document)
+    for node in (status, *status.get("reports", ())):
+        for busy in node.get("vitals", {}).get("busy", ()):
+            busy["names"] = ""
+        for row in node.get("rows", ()):
+            at = node["columns"].index("broken")
+            row[at] = row[at] and _WITHHELD
+    for replica in status["partitions"]:
+        replica["broken"] = replica["broken"] and _WITHHELD
+    for finding in status.get("findings", ()):
+        finding["sentence"] = _CAUSE.sub(_WITHHELD, _NAMES.sub("", finding["sentence"]))
+    return json.dumps(status).encode()

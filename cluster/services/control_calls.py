@@ -1,0 +1,52 @@
+"""Sends requests to the control partition, which no client can name."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cluster.control.keys import NAMESPACE
+from cluster.control.topology import CONTROL
+from cluster.primitives.operation import to_answer
+from cluster.primitives.table import REQUESTS
+from cluster.services.multi_step import ask
+from cluster.services.relay import Relay
+from flo.wire.messages.engine import SystemRead, SystemRow, SystemRows
+from flo.wire.run_terms import ITEMS_MAX
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from cluster.gate.ask import Ask
+    from cluster.primitives.operation import DoneCallback
+    from cluster.routing.calls import Outcome
+    from cluster.routing.dispatch import Dispatcher
+    from cluster.services.multi_step import Script
+
+
+def control_relay(dispatcher: Dispatcher) -> Relay:
+    """A relay for `SystemRead` and `SystemCommit`."""
+
+    def run(asked: Ask, done: DoneCallback) -> None:
+        operation = REQUESTS[type(asked.body)]
+
+        def finished(outcome: Outcome) -> None:
+            done(outcome if isinstance(outcome, Refusal) else to_answer(operation, outcome))
+
+        args = operation.arguments(asked.body)
+        if operation.effect == "write":
+            dispatcher.write(CONTROL, operation.code, args, asked.context, finished)
+        else:
+            dispatcher.read(CONTROL, operation.code, args, asked.context, finished)
+
+    return Relay(run, 1, dispatcher.clock)
+
+
+def read_row(key: bytes) -> Script[SystemRow | None]:
+    page: SystemRows = yield from ask(SystemRead(NAMESPACE, 0, key))
+    return page.rows[0] if page.rows and page.rows[0].key == key else None
+
+
+def read_page(prefix: bytes, after: bytes, limit: int) -> Script[SystemRows]:
+    """`after` is a key without the prefix, or empty."""
+    request = SystemRead(NAMESPACE, 0, prefix, after and prefix + after, min(limit, ITEMS_MAX))
+    page: SystemRows = yield from ask(request)
+    return page

@@ -1,0 +1,132 @@
+"""Checks rows of an import before they are written to a log, and pages for older clients."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from cluster.gate import refusals
+from cluster.primitives.table import is_command
+from cluster.primitives.transfer.layouts import IMPORT_TYPES, first_fields, import_code
+from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
+from flo.wire.admin.export import unpack_rows
+from flo.wire.errors import ProtocolError
+from flo.wire.limits import (
+    VALUE_BYTES_MAX_DEFAULT,
+    check_key,
+    check_length,
+    check_name,
+    check_namespace,
+)
+from flo.wire.messages.engine_terms import TOPICS, home_of
+from flo.wire.messages.export import (
+    KNOWS_ALL,
+    KNOWS_ENGINE,
+    KNOWS_MEMBERS,
+    KNOWS_TYPES,
+    RUN_KINDS,
+    SECTIONS,
+    STREAMS,
+    Kind,
+    needs_types,
+)
+from flo.wire.messages.export_runs import needs_engine
+from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.routing import partition_of, partition_of_slot, stream_home
+
+if TYPE_CHECKING:
+    from cluster.config.node import Limits
+    from flo.wire.messages.export import ImportRows, Row
+    from flo.wire.status import Refusal
+
+_GROUP_KINDS = (Kind.GROUP, Kind.CONSUMER, Kind.PENDING)
+
+
+def refuse_import(request: ImportRows, partition_count: int, limits: Limits) -> Refusal | None:
+    """Refuses names and values that no client could have stored, and rows of another partition."""
+    partition, source, flags, rows = request
+    if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
+        return _refuse_runs(request, partition_count)
+    if not is_command((IMPORT_TYPES, 0, 0, 0, source, flags, rows)):
+        return refusals.malformed("a row is malformed, or a number too large")
+    for _, row in rows:
+        namespace, name = cast("tuple[bytes, bytes]", row[1:3])
+        try:
+            _check_row(first_fields(row), limits.value_bytes_max)
+            home = stream_home(name) if SECTIONS[cast(int, row[0])] == STREAMS else name
+            if partition_of(namespace, home, partition_count) != partition:
+                return refusals.lives_elsewhere(name, partition)
+        except ProtocolError as error:
+            text = f"{name.decode(errors='replace')!r}: {error.refusal.message}"
+            return error.refusal._replace(message=text)
+    return None
+
+
+def code_of_import(request: ImportRows) -> int:
+    """The command for a request that was not refused."""
+    rows = request.rows
+    return IMPORT_RUNS if rows and rows[0][1][0] in RUN_KINDS else import_code(rows)
+
+
+def refuse_page(packed: bytes, flags: int) -> Refusal | None:
+    """Refuses a page to a client that cannot read it: a backup must not lack anything silently."""
+    for row in () if flags == KNOWS_ALL else unpack_rows(packed):
+        if not flags & KNOWS_TYPES and needs_types(row):
+            return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
+        if row[0] == Kind.MEMBER and not flags & KNOWS_MEMBERS:
+            return _too_old(row, "sorted sets", "0.6.0")
+        if not flags & KNOWS_ENGINE and needs_engine(row):
+            return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
+    return None
+
+
+def _too_old(row: Row, what: str, release: str) -> Refusal:
+    namespace = cast(bytes, row[1]).decode(errors="replace")
+    return refusals.malformed(
+        f"namespace {namespace!r} has {what}, which this client cannot export: use Flo {release}"
+        " or newer, or export another namespace"
+    )
+
+
+def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
+    for _, row in request.rows:
+        try:
+            check_namespace(cast(bytes, row[1]))
+        except ProtocolError as error:
+            return error.refusal
+        if row[0] == Kind.SYSTEM:
+            namespace, key = cast("tuple[bytes, bytes]", row[1:3])
+            home = home_of(key)
+            if home is None or 0 in key:
+                return refusals.malformed("a system key is malformed")
+            if home and partition_of(namespace, home, partition_count) != request.partition:
+                return refusals.lives_elsewhere(home, request.partition)
+        elif row[0] != Kind.FUNCTION:
+            run = cast(bytes, row[4])
+            if partition_of_slot(slot_of_id(run), partition_count) != request.partition:
+                return refusals.lives_elsewhere(format_id(run).encode(), request.partition)
+    return None
+
+
+def _check_row(row: Row, value_bytes_max: int) -> None:
+    """Raises ProtocolError if a name or value is invalid."""
+    kind, namespace, name = cast("tuple[int, bytes, bytes]", row[:3])
+    check_namespace(namespace)
+    check_key(namespace, name)
+    refusal = refusals.reserved(name)
+    if not namespace:
+        refusal = refusals.malformed("the namespace is empty")
+    if refusal is not None:
+        raise ProtocolError(refusal, closes=False)
+    if kind == Kind.RECORD and stream_home(name) == TOPICS:
+        # Partitions announce runs there, with their outputs, whatever the limit is.
+        value_bytes_max = max(value_bytes_max, VALUE_BYTES_MAX_DEFAULT)
+    if kind in _GROUP_KINDS:
+        # Redis clients may give names that are not UTF-8.
+        check_name("group", cast(bytes, row[3]))
+        consumer = cast(bytes, row[4] if kind == Kind.CONSUMER else row[-1])
+        if consumer or kind == Kind.CONSUMER:
+            check_name("consumer", consumer)
+    elif type(row[-1]) is bytes:
+        check_length("value", row[-1], value_bytes_max)
+    if kind == Kind.FIELD:
+        check_length("field", cast(bytes, row[4]), value_bytes_max)

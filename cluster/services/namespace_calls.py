@@ -1,0 +1,87 @@
+"""Operations on namespaces: a client sends them to each partition."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from cluster.gate import refusals
+from cluster.primitives.kv.namespaces import NAMESPACE_LIST, NAMESPACE_SET
+from cluster.routing.calls import answering
+from cluster.routing.gather import Gather
+from flo.wire.limits import NAMESPACE_BYTES_MAX
+from flo.wire.messages import core as wire
+from flo.wire.messages.access import READ
+from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from cluster.gate.ask import Ask
+    from cluster.primitives.operation import DoneCallback
+    from cluster.primitives.view import Result
+    from cluster.routing.dispatch import Dispatcher
+    from cluster.util.byte_budget import Room
+
+
+class NamespaceCalls:
+    def __init__(self, dispatcher: Dispatcher, partition_count: int, room: Room) -> None:
+        self._room = room
+        self._dispatcher = dispatcher
+        self._partition_count = partition_count
+
+    def list(self, ask: Ask, done: DoneCallback) -> None:
+        """Lists the namespaces that have anything in one partition, and that the caller may
+        read."""
+        partition, limit, after = cast("NamespaceList", ask.body)
+        if not self._is_there(partition, done):
+            return
+        if ask.caller is not None and not ask.caller.grant.allows(READ, None):
+            names = sorted([name for name in ask.caller.grant.rights if name > after])
+            self._look_up(ask, tuple(names), done)
+        else:
+            finished = answering(_page, done)
+            self._dispatcher.read(partition, NAMESPACE_LIST, (after, limit), ask.context, finished)
+
+    def _look_up(self, ask: Ask, names: tuple[bytes, ...], done: DoneCallback) -> None:
+        """Reads the first entry from each name on, so the others' number has no influence."""
+        partition, limit, _ = cast("NamespaceList", ask.body)
+
+        def gathered(results: dict[int, tuple[object, ...]]) -> None:
+            pages = [_page(result) for result in results.values()]
+            found = sorted({each for page in pages for each in page.entries if each[0] in names})
+            done(NamespacePage(pages[0].default, tuple(found[:limit]), len(found) > limit))
+
+        # Even an empty page tells the default.
+        starts = [_before(name) for name in names] or [b""]
+        gather = Gather(len(starts), self._room, gathered, done)
+        for at, start in enumerate(starts):
+            self._dispatcher.read(
+                partition, NAMESPACE_LIST, (start, 1), ask.context, gather.slot(at)
+            )
+
+    def set(self, ask: Ask, done: DoneCallback) -> None:
+        """Changes the settings of a namespace in one partition."""
+        partition, namespace, history_bytes = cast("NamespaceSet", ask.body)
+        if self._is_there(partition, done):
+            args = (namespace, history_bytes)
+            finished = answering(lambda _: wire.Done(), done)
+            self._dispatcher.write(partition, NAMESPACE_SET, args, ask.context, finished)
+
+    def _is_there(self, partition: int, done: DoneCallback) -> bool:
+        if partition < self._partition_count:
+            return True
+        done(refusals.no_such_partition(partition, self._partition_count))
+        return False
+
+
+def _before(name: bytes) -> bytes:
+    """The last possible namespace before this one; none has a NUL."""
+    if name[-1] == 1:
+        return name[:-1]
+    return (name[:-1] + bytes([name[-1] - 1])).ljust(NAMESPACE_BYTES_MAX, b"\xff")
+
+
+def _page(result: Result) -> NamespacePage:
+    default, more = cast("int | None", result[1]), cast("bool", result[3])
+    entries = cast("Iterable[tuple[bytes, int | None]]", result[2])
+    return NamespacePage(default, tuple(NamespaceEntry(*each) for each in entries), more)

@@ -1,0 +1,362 @@
+"""Sends each request to where it runs: to one partition, to several, or on this node itself."""
+
+from random import Random
+from time import monotonic
+from typing import TYPE_CHECKING, Any, Protocol, cast
+
+from cluster.gate import refusals
+from cluster.gate.counts import DOORS, NOT_TIMED, OWN
+from cluster.gate.refusals import RESERVED_PREFIXES
+from cluster.primitives.kv.kept import COUNTER
+from cluster.primitives.kv.queries import MGET
+from cluster.primitives.table import READS, topics_of
+from cluster.primitives.transfer.export_queries import EXPORT
+from cluster.primitives.transfer.export_runs import EXPORT_RUNS
+from cluster.routing.calls import answering
+from cluster.routing.gather import Gather
+from cluster.routing.node_sessions import new_token
+from cluster.services.action_calls import ActionCalls
+from cluster.services.authorization import Confinement
+from cluster.services.import_calls import code_of_import, refuse_import, refuse_page
+from cluster.services.key_calls import KeyCalls
+from cluster.services.listings import Listings
+from cluster.services.namespace_calls import NamespaceCalls
+from cluster.services.relay import Blocked, Relay, ignore
+from cluster.services.routes import Answering, Counting, Homes, Route
+from cluster.services.scans import Scans
+from cluster.services.secret_calls import SecretCalls
+from cluster.services.transaction_calls import TransactionCalls
+from cluster.services.worker_calls import WorkerCalls
+from cluster.services.workflow_calls import WorkflowCalls
+from flo.wire.admin.export import pack_place, unpack_place
+from flo.wire.messages import core as wire
+from flo.wire.messages.access import WRITE, Auth
+from flo.wire.messages.export import (
+    KNOWS_ALL,
+    RUN_KINDS,
+    ExportPage,
+    ExportRead,
+    Imported,
+    ImportRows,
+)
+from flo.wire.messages.kv import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
+from flo.wire.messages.kv_watch import KvDeletePrefix, KvWatch
+from flo.wire.messages.node import NodeList, NodeListRequest
+from flo.wire.messages.queue import QueueList
+from flo.wire.messages.run import TxnCommitPosts
+from flo.wire.messages.secret import SecretOpen, SecretSeal
+from flo.wire.messages.stream import StreamList
+from flo.wire.messages.worker import (
+    WorkerDeregister,
+    WorkerDrain,
+    WorkerHeartbeat,
+    WorkerList,
+    WorkerRegister,
+)
+from flo.wire.registry import OP_OF_REQUEST
+from flo.wire.routing import partition_of, partition_of_slot
+from flo.wire.status import Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from concurrent.futures import Executor
+
+    from cluster.config.node import Limits
+    from cluster.control.keyring import Keyring
+    from cluster.gate.admission import Admission
+    from cluster.gate.ask import Ask
+    from cluster.primitives.operation import Arguments, DoneCallback
+    from cluster.primitives.view import Result
+    from cluster.routing.dispatch import Dispatcher
+    from cluster.services.access_calls import AccessCalls
+    from cluster.services.scan_cursors import ScanCursors
+
+
+class Describe(Protocol):
+    """Describes this node and the cluster to clients."""
+
+    def partition_table(self) -> wire.PartitionTable: ...
+
+    def node_list(self) -> NodeList: ...
+
+    def level(self) -> int: ...
+
+    def status(self, partition: int | None, *, digest: bool) -> bytes:
+        """A JSON document. With `digest`, it includes hashes of the partitions' contents."""
+        ...
+
+
+class Router:
+    """Runs requests. `done` is called once, possibly before `run` returns."""
+
+    def __init__(
+        self,
+        dispatcher: "Dispatcher",
+        *,
+        partition_count: int,
+        cursors: "ScanCursors",
+        describe: Describe,
+        rng: Random,
+        limits: "Limits",
+        admission: "Admission",
+        keyring: "Keyring",
+        disk: "Executor",
+        keys: "AccessCalls | None" = None,
+    ) -> None:
+        self._dispatcher = dispatcher
+        self._partition_count = partition_count
+        self._cursors = cursors
+        self._describe = describe
+        self._confinement = Confinement(describe.level)
+        self._rng = rng
+        self._limits = limits
+        self._answer_bytes_max: int = limits.answer_bytes_max
+        self.admission = admission
+        self._routes: dict[str, dict[type, Route]] = {door: {} for door in (*DOORS, OWN)}
+        self._homes = Homes(partition_count)
+        self._transactions = TransactionCalls(dispatcher, partition_count)
+        self._keys = keys
+        relay = Relay(self.run, partition_count, dispatcher.clock)
+        self.secrets = SecretCalls(relay, dispatcher.timeout_s, keyring, disk)
+        self._others = self._handlers(relay)
+        if keys is not None:
+            self._others.update(keys.handlers())
+
+    def _handlers(
+        self, relay: Relay
+    ) -> "dict[type, Callable[[Ask, DoneCallback], Blocked | None]]":
+        """For the requests that are not one call of one partition."""
+        dispatcher, partition_count = self._dispatcher, self._partition_count
+        cursors, limits, admission, rng = self._cursors, self._limits, self.admission, self._rng
+        listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
+        namespaces = NamespaceCalls(dispatcher, partition_count, admission.gathered)
+        keys = KeyCalls(dispatcher, partition_count, limits)
+        workers = WorkerCalls(relay, dispatcher)
+        dispatcher.on_tick.append(workers.tick)
+        return {
+            wire.Ping: self._ping,
+            Auth: _authenticate,
+            WorkerRegister: workers.register,
+            WorkerHeartbeat: workers.heartbeat,
+            WorkerDeregister: workers.deregister,
+            WorkerDrain: workers.drain,
+            WorkerList: workers.page,
+            **ActionCalls(relay, workers, rng).handlers(),
+            **WorkflowCalls(relay, dispatcher.timeout_s, rng).handlers(),
+            SecretSeal: self.secrets.seal,
+            SecretOpen: self.secrets.open,
+            wire.KvMget: self._mget,
+            wire.KvScan: Scans(
+                dispatcher, partition_count, cursors, limits, admission.gathered
+            ).scan,
+            QueueList: listings.queues,
+            StreamList: listings.streams,
+            wire.PartitionTableRequest: self._partition_table,
+            NodeListRequest: self._node_list,
+            wire.OpenSession: self._open_session,
+            TxnBegin: self._transactions.begin,
+            TxnCommit: self._transactions.commit,
+            TxnCommitPosts: self._transactions.commit,
+            TxnRollback: self._transactions.rollback,
+            wire.ClusterStatusRequest: self._cluster_status,
+            NamespaceList: namespaces.list,
+            NamespaceSet: namespaces.set,
+            ExportRead: self._export,
+            ImportRows: self._import,
+            KvDeletePrefix: keys.delete_prefix,
+            KvWatch: keys.watch,
+        }
+
+    def serve(self, request: type, handler: "Callable[[Ask, DoneCallback], None]") -> None:
+        """Adds the handler of a type of request."""
+        self._others[request] = handler
+
+    def run(self, ask: "Ask", done: "DoneCallback") -> Blocked | None:
+        """Runs the request and calls `done` with its answer.
+
+        Returns a call that may block for long, so that it can be cancelled when its client
+        disconnects.
+        """
+        request, door = type(ask.body), OWN if done is ignore else ask.asker.door
+        try:
+            route = self._routes[door][request]
+        except KeyError:
+            route = self._new_route(door, request)
+        if route.is_audited and self._keys is not None:
+            done = self._keys.audit.watching(ask, done)
+        if ask.caller is not None and ask.caller.grant.everywhere < WRITE:
+            confined = self._confinement.admit(ask, ask.caller, done)
+            if confined is None:
+                return None
+            done = confined
+        operation, tally = route.operation, route.tally
+        if operation is None:
+            began = NOT_TIMED if getattr(ask.body, "wait_ms", 0) else monotonic()
+            return self._others.get(request, _not_served)(ask, Counting(done, tally, began))
+        body: Any = ask.body  # `Placed`; a cast would be a call.
+        early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
+        refusal = early(body) if early is not None else None
+        if refusal is not None:
+            tally.count(refusal, monotonic())
+            done(refusal)
+            return None
+        txn = txn_of(body) if txn_of is not None else None
+        if txn is not None:
+            self._transactions.operate(ask, operation, txn, Counting(done, tally, monotonic()))
+            return None
+        wait_ms: int = wait_of(body) if wait_of is not None else 0
+        if wait_ms and operation.waiting is not None:
+            operation = READS[operation.waiting]
+        arguments, name_of = operation.arguments, operation.name
+        args = arguments(body)
+        if operation.bounded:
+            args = (*args, min(self._answer_bytes_max, ask.asker.answer_bytes_max))
+        elif operation.grows:
+            args = (*args, min(self._limits.value_bytes_max, ask.asker.value_bytes_max))
+        assert not wait_ms or topics_of(operation.code, args), f"{operation.code:#x} has no topics"
+        if operation.slot is None:
+            partition = self._homes.partition_of(body.namespace, name_of(body))
+        else:
+            partition = partition_of_slot(operation.slot(body), self._partition_count)
+        dispatcher, code, wait_s = self._dispatcher, operation.code, wait_ms / 1000
+        finished = Answering(operation, done, tally, NOT_TIMED if wait_ms else monotonic())
+        if operation.effect == "write":
+            call = dispatcher.write(partition, code, args, ask.context, finished, wait_s=wait_s)
+        else:
+            call = dispatcher.read(partition, code, args, ask.context, finished, wait_s=wait_s)
+        return call if wait_ms else None
+
+    def _new_route(self, door: str, request: type) -> Route:
+        route = Route(request, self.admission.counts.of_request(door, request))
+        self._routes.setdefault(door, {})[request] = route
+        return route
+
+    # --- several partitions in parallel: linearizable per key, but not across keys ---
+
+    def _mget(self, ask: "Ask", done: "DoneCallback") -> None:
+        body = cast(wire.KvMget, ask.body)
+        places: dict[int, list[int]] = {}
+        for place, key in enumerate(body.keys):
+            if not key.startswith(RESERVED_PREFIXES):
+                partition = partition_of(body.namespace, key, self._partition_count)
+                places.setdefault(partition, []).append(place)
+        entries = [wire.ValueEntry(key, False, 0, b"") for key in body.keys]
+        limits = self._limits
+        splits = ask.asker.splits_answers
+        most = limits.scan_page_bytes_max if splits else limits.answer_bytes_max
+        max_bytes = min(most, ask.asker.answer_bytes_max)
+
+        def gathered(results: "dict[int, tuple[object, ...]]") -> None:
+            unanswered: list[int] = []
+            for partition, result in results.items():
+                found = cast("Sequence[tuple[bool, int, bytes]]", result[1])
+                for place, (there, marked, value) in zip(places[partition], found, strict=False):
+                    version, counter = marked & ~COUNTER, marked >= COUNTER
+                    entry = wire.ValueEntry(body.keys[place], there, version, value, counter)
+                    entries[place] = entry
+                unanswered += places[partition][len(found) :]
+            end = _end_of_values(entries, min(unanswered, default=len(entries)), max_bytes)
+            if end == len(entries):
+                done(wire.Values(tuple(entries)))
+            elif splits:
+                done(wire.Values(tuple(entries[:end]), next_index=end))
+            else:
+                done(refusals.values_too_long(max_bytes))
+
+        gather = Gather(len(places), self.admission.gathered, gathered, done)
+        for partition, wanted in places.items():
+            args = (body.namespace, [body.keys[place] for place in wanted], max_bytes)
+            self._dispatcher.read(partition, MGET, args, ask.context, gather.slot(partition))
+        gather.start()
+
+    # --- on this node ---
+
+    def _ping(self, _ask: "Ask", done: "DoneCallback") -> None:
+        done(wire.Pong())
+
+    def _partition_table(self, _ask: "Ask", done: "DoneCallback") -> None:
+        done(self._describe.partition_table())
+
+    def _node_list(self, _ask: "Ask", done: "DoneCallback") -> None:
+        done(self._describe.node_list())
+
+    def _cluster_status(self, ask: "Ask", done: "DoneCallback") -> None:
+        body = cast(wire.ClusterStatusRequest, ask.body)
+        if body.partition is not None and body.partition >= self._partition_count:
+            done(self._no_such_partition(body.partition))
+            return
+        done(wire.ClusterStatus(self._describe.status(body.partition, digest=body.digest)))
+
+    def _open_session(self, ask: "Ask", done: "DoneCallback") -> None:
+        partition = cast(wire.OpenSession, ask.body).partition
+        if partition >= self._partition_count:
+            done(self._no_such_partition(partition))
+            return
+
+        def opened(result: "Result") -> wire.Result:
+            return wire.SessionOpened(cast(int, result[1]))
+
+        token = new_token(self._rng)
+        self._dispatcher.open_session(partition, token, ask.context, answering(opened, done))
+
+    def _export(self, ask: "Ask", done: "DoneCallback") -> None:
+        partition, max_bytes, namespace, prefix, after = cast(ExportRead, ask.body)
+        if partition >= self._partition_count:
+            done(self._no_such_partition(partition))
+            return
+
+        code = EXPORT_RUNS if after and after[0] in RUN_KINDS else EXPORT
+        knows = max_bytes & KNOWS_ALL
+
+        def exported(result: "Result") -> wire.Result | Refusal:
+            rows, last = cast("tuple[bytes, bytes | None]", result[1:])
+            refusal = refuse_page(rows, knows)
+            return refusal or ExportPage(rows, None if last is None else unpack_place(last))
+
+        most = self._limits.scan_page_bytes_max
+        max_bytes = min(max_bytes & ~knows or most, most)
+        args: Arguments = (namespace or b"", prefix, pack_place(after), max_bytes)
+        if code == EXPORT_RUNS:
+            args = (*args, partition, self._partition_count)
+        self._dispatcher.read(partition, code, args, ask.context, answering(exported, done))
+
+    def _import(self, ask: "Ask", done: "DoneCallback") -> None:
+        body = cast(ImportRows, ask.body)
+        if body.partition >= self._partition_count:
+            done(self._no_such_partition(body.partition))
+            return
+        refusal = refuse_import(body, self._partition_count, self._limits)
+        if refusal is not None:
+            done(refusal)
+            return
+
+        def imported(result: "Result") -> wire.Result:
+            outcomes, more = cast("tuple[bytes, int]", result[1:])
+            return Imported(outcomes, bool(more))
+
+        args = (body.source, body.flags, body.rows)
+        done_import = answering(imported, done)
+        code = code_of_import(body)
+        self._dispatcher.write(body.partition, code, args, ask.context, done_import)
+
+    def _no_such_partition(self, partition: int) -> Refusal:
+        return refusals.no_such_partition(partition, self._partition_count)
+
+
+def _authenticate(ask: "Ask", done: "DoneCallback") -> None:
+    refusal = None if ask.caller is None else ask.caller.present(cast(Auth, ask.body).key)
+    done(refusal or wire.Done())
+
+
+def _not_served(ask: "Ask", done: "DoneCallback") -> None:
+    done(refusals.not_served(OP_OF_REQUEST[type(ask.body)].name))
+
+
+def _end_of_values(entries: list[wire.ValueEntry], end: int, max_bytes: int) -> int:
+    """How many of the first `end` entries fit in one answer, at least one."""
+    size = 0
+    for place, entry in enumerate(entries[:end]):
+        size += len(entry.value)
+        if place and size > max_bytes:
+            return place
+    return end

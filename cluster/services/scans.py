@@ -1,0 +1,112 @@
+"""Scans keys over all partitions, merged in byte order."""
+
+from __future__ import annotations
+
+import heapq
+from typing import TYPE_CHECKING, cast
+
+from cluster.gate.refusals import malformed
+from cluster.primitives.kv.queries import SCAN
+from cluster.routing.gather import Gather
+from cluster.services.scan_cursors import CursorError, ScanCursors
+from flo.wire.messages import core as wire
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from cluster.config.node import Limits
+    from cluster.gate.ask import Ask
+    from cluster.primitives.operation import DoneCallback
+    from cluster.routing.dispatch import Dispatcher
+    from cluster.util.byte_budget import Room
+
+
+_LIMIT_DEFAULT = 100
+
+
+class Scans:
+    def __init__(
+        self,
+        dispatcher: Dispatcher,
+        partition_count: int,
+        cursors: ScanCursors,
+        limits: Limits,
+        room: Room,
+    ) -> None:
+        self._dispatcher = dispatcher
+        self._partition_count = partition_count
+        self._cursors = cursors
+        self._bytes_max = limits.scan_page_bytes_max
+        self._room = room
+
+    def scan(self, ask: Ask, done: DoneCallback) -> None:
+        """Answers with one page. While partitions return only expired keys, it asks them again, so
+        only the last page may be empty."""
+        body = cast(wire.KvScan, ask.body)
+        try:
+            after = self._cursors.resolve(body.namespace, body.cursor)
+        except CursorError as error:
+            done(malformed(str(error)))
+            return
+        limit = body.limit or _LIMIT_DEFAULT
+        bytes_max = min(self._bytes_max, ask.asker.answer_bytes_max)
+        asking = False
+        empty_up_to: bytes | None = after
+
+        def gathered(results: dict[int, tuple[object, ...]]) -> None:
+            nonlocal empty_up_to
+            entries, end = merge(list(results.values()), limit, bytes_max)
+            if entries or end is None:
+                most = ask.asker.cursor_bytes_max
+                cursor = None if end is None else self._cursors.make(body.namespace, end, most)
+                done(wire.Page(entries, cursor))
+                return
+            empty_up_to = end
+            if not asking:
+                ask_on()
+
+        def ask_on() -> None:
+            # Stale reads are answered synchronously: a loop avoids recursion.
+            nonlocal asking, empty_up_to
+            asking = True
+            while empty_up_to is not None:
+                start, empty_up_to = empty_up_to, None
+                gather = Gather(self._partition_count, self._room, gathered, done)
+                self._ask_all(ask, start, limit, gather)
+            asking = False
+
+        ask_on()
+
+    def _ask_all(self, ask: Ask, after: bytes, limit: int, gather: Gather) -> None:
+        body = cast(wire.KvScan, ask.body)
+        args = (body.namespace, body.prefix, after, limit, self._bytes_max, body.keys_only)
+        for partition in range(self._partition_count):
+            slot = gather.slot(partition)
+            self._dispatcher.read(partition, SCAN, args, ask.context, slot)
+        gather.start()
+
+
+def merge(
+    results: list[tuple[object, ...]], limit: int, max_bytes: int
+) -> tuple[tuple[wire.PageEntry, ...], bytes | None]:
+    """Merges one `(0, entries, end)` of each partition into a page in byte order. Also returns
+    where the page ends, if more may follow."""
+    pages = [cast("Iterable[tuple[bytes, bytes]]", result[1]) for result in results]
+    # A partition with more keys may have some right after its end, so the page must end at the
+    # lowest such end.
+    ends = [cast(bytes, result[2]) for result in results if result[2] is not None]
+    end = min(ends, default=None)
+    entries: list[wire.PageEntry] = []
+    size = 0
+    for key, value in heapq.merge(*pages, key=_key_of):
+        if end is not None and key > end:
+            break
+        if len(entries) == limit or (entries and size > max_bytes):
+            return tuple(entries), entries[-1].key
+        entries.append(wire.PageEntry(key, value))
+        size += len(key) + len(value)
+    return tuple(entries), end
+
+
+def _key_of(entry: tuple[bytes, bytes]) -> bytes:
+    return entry[0]

@@ -1,0 +1,67 @@
+"""The log of a node that runs as a process of its own: lines of text or JSON on stderr."""
+
+import json
+import logging
+import sys
+import time
+
+from flo._util.display import EscapingFormatter
+
+_TIME = "%Y-%m-%dT%H:%M:%S"
+_LEVELS = {
+    "flo": logging.INFO,
+    "cluster": logging.INFO,
+    # Each client, and each snapshot, would have a line.
+    "flo.gateway": logging.WARNING,
+    "flo.snapshot": logging.WARNING,
+}
+
+
+class _Lines(logging.StreamHandler):  # type: ignore[type-arg]  # the class takes none at run time
+    """Loses lines that cannot be written, as on a full disk; the node goes on."""
+
+    def handleError(self, record: logging.LogRecord) -> None:
+        if not isinstance(sys.exc_info()[1], OSError):
+            super().handleError(record)
+
+
+class _JsonLines(logging.Formatter):
+    """One object on each line, also for a message or a traceback of several."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        line: dict[str, object] = {
+            "time": f"{self.formatTime(record, _TIME)}.{int(record.msecs):03d}Z",
+            "level": record.levelname.lower(),
+            "logger": record.name,
+            "message": record.getMessage(),
+            **getattr(record, "fields", {}),
+        }
+        if record.exc_info:
+            line["exception"] = self.formatException(record.exc_info)
+        return json.dumps(line)
+
+
+def is_json() -> bool:
+    """Whether everything on stderr should be a line of the log."""
+    return any(isinstance(each.formatter, _JsonLines) for each in logging.getLogger().handlers)
+
+
+def log_to_stderr(*, as_json: bool = False) -> None:
+    """Sets up logging, unless this process has done so itself."""
+    root = logging.getLogger()
+    if root.handlers:
+        return
+    formatter: logging.Formatter = EscapingFormatter(
+        "%(asctime)s.%(msecs)03dZ %(levelname)s %(message)s", _TIME
+    )
+    if as_json:
+        formatter = _JsonLines()
+        logging.captureWarnings(True)
+    formatter.converter = time.gmtime
+    handler = _Lines(sys.stderr)
+    handler.setFormatter(formatter)
+    root.addHandler(handler)
+    for name, level in _LEVELS.items():
+        logging.getLogger(name).setLevel(level)
+    # The node's own client, which serves HTTP, would tell of connections that are none.
+    logging.getLogger("flo").addFilter(lambda record: not hasattr(record, "flo_event"))

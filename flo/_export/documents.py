@@ -1,0 +1,248 @@
+"""Converts exported rows to JSON documents and back.
+
+docs/export.md describes the documents, `flo.wire.messages.export` the rows.
+"""
+
+from typing import cast
+
+from flo._export.fields import (
+    U64_MAX,
+    Choice,
+    Deliveries,
+    Digest,
+    Document,
+    Field,
+    Headers,
+    Id,
+    Malformed,
+    Number,
+    Score,
+    Text,
+)
+from flo._export.runs import (
+    FUNCTION_FIELDS,
+    LATER_RULE_FIELDS,
+    RULE_FIELDS,
+    SYSTEM_FIELDS,
+    run_parts,
+)
+from flo.wire.limits import (
+    GROUP_DELIVERIES_MAX,
+    GROUP_NAME_BYTES_MAX,
+    GROUP_STANDBYS_MAX,
+    KEY_WITH_NAMESPACE_BYTES_MAX,
+    LEASE_MS_MAX,
+    NAMESPACE_BYTES_MAX,
+    QUEUE_ATTEMPTS_MAX,
+    STREAM_PARTITIONS_MAX,
+    TTL_MS_MAX,
+)
+from flo.wire.messages.export import (
+    ELEMENT_KINDS,
+    PLACE_FIELDS,
+    POSITION,
+    Kind,
+    Place,
+    Row,
+    member_digest,
+)
+from flo.wire.messages.export_runs import LAST_PART
+from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.run_ids import format_id
+
+_VALUE_BYTES_MAX = 1 << 31
+_SHOWN_BYTES_MAX = 60
+_U32_MAX = (1 << 32) - 1
+_I64_MAX = (1 << 63) - 1
+_NAMESPACE = Text("namespace", NAMESPACE_BYTES_MAX, is_name=True)
+_KEY, _QUEUE, _STREAM = (
+    Text(name, KEY_WITH_NAMESPACE_BYTES_MAX, is_name=True) for name in ("key", "queue", "stream")
+)
+_GROUP = Text("group", GROUP_NAME_BYTES_MAX, is_name=True)
+_VALUE, _PAYLOAD = Text("value", _VALUE_BYTES_MAX), Text("payload", _VALUE_BYTES_MAX)
+_MEMBER = Text("member", _VALUE_BYTES_MAX)
+
+_EXPIRES = Number("expires_at_ms", without=0, most=TTL_MS_MAX)
+_DELIVERIES = Deliveries("delivery_count")
+
+_NAMES: dict[Kind, str] = {
+    Kind.VERSION: "version",
+    Kind.KEY: "key",
+    Kind.MEMBER: "member",
+    Kind.FIELD: "field",
+    Kind.SET_MEMBER: "set_member",
+    Kind.ELEMENT: "element",
+    Kind.QUEUE: "queue",
+    Kind.MESSAGE: "message",
+    Kind.DEDUP: "dedup",
+    Kind.STREAM: "stream",
+    Kind.RECORD: "record",
+    Kind.GROUP: "group",
+    Kind.CONSUMER: "consumer",
+    Kind.PENDING: "pending",
+    Kind.FUNCTION: "function",
+    Kind.SYSTEM: "system",
+}
+
+_FIELDS: dict[Kind, tuple[Field, ...]] = {
+    Kind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
+    Kind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
+    Kind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, Score(), _MEMBER),
+    Kind.FIELD: (_NAMESPACE, _KEY, _EXPIRES, Text("field", _VALUE_BYTES_MAX), _VALUE),
+    Kind.SET_MEMBER: (_NAMESPACE, _KEY, _EXPIRES, _MEMBER),
+    Kind.ELEMENT: (
+        *(_NAMESPACE, _KEY, _EXPIRES),
+        *(Number("position", least=-_I64_MAX, most=_I64_MAX, without=0), _VALUE),
+    ),
+    Kind.QUEUE: (
+        *(_NAMESPACE, _QUEUE, Choice("delivery", "lease", "consume")),
+        Number("visibility_ms", least=1, most=LEASE_MS_MAX),
+        Number("max_attempts", least=1, most=QUEUE_ATTEMPTS_MAX),
+        Number("last_seq"),
+    ),
+    Kind.MESSAGE: (
+        *(_NAMESPACE, _QUEUE, Number("seq", least=1)),
+        Choice("state", "ready", "delayed", "leased", "dead"),
+        *(Number("until_ms", without=0), Number("death", without=0)),
+        *(_DELIVERIES, Number("priority", most=255)),
+        *(Number("enqueued_at_ms"), _PAYLOAD),
+    ),
+    Kind.DEDUP: (
+        *(_NAMESPACE, _QUEUE, Digest("key_hash", 16), Number("seq", least=1)),
+        Number("until_ms"),
+    ),
+    Kind.STREAM: (
+        *(_NAMESPACE, _STREAM, Number("partitions", without=0, most=STREAM_PARTITIONS_MAX)),
+        *(Number("maxlen", without=0, most=U64_MAX), Number("max_age_ms", without=0)),
+        *(Number("maxbytes", without=0, most=U64_MAX), Id("last_id")),
+    ),
+    Kind.RECORD: (
+        *(_NAMESPACE, _STREAM, Id("id"), Number("partition", most=STREAM_PARTITIONS_MAX - 1)),
+        *(Number("key_hash", without=0, most=_U32_MAX), Headers(), _PAYLOAD),
+    ),
+    Kind.GROUP: (
+        *(_NAMESPACE, _STREAM, _GROUP, Choice("mode", "shared", "exclusive", "key-shared")),
+        Number("ack_timeout_ms", most=LEASE_MS_MAX),
+        Number("max_deliver", most=GROUP_DELIVERIES_MAX),
+        Number("max_standbys", most=GROUP_STANDBYS_MAX),
+        *(Number("slots", least=1, most=0xFFFF), Id("cursor", is_cursor=True)),
+        *(Number("lease_until_ms", without=0), Text("holder", GROUP_NAME_BYTES_MAX, optional=True)),
+    ),
+    Kind.CONSUMER: (
+        *(_NAMESPACE, _STREAM, _GROUP, Text("consumer", GROUP_NAME_BYTES_MAX, is_name=True)),
+        Number("seen_ms", without=0),
+    ),
+    Kind.PENDING: (
+        *(_NAMESPACE, _STREAM, _GROUP, Id("id")),
+        Choice("state", "parked", "leased", "delayed", "due"),
+        *(
+            Number("due_ms", without=None, most=U64_MAX),
+            _DELIVERIES,
+        ),
+        Number("delivered_ms", without=0),
+        Text("consumer", GROUP_NAME_BYTES_MAX, optional=True),
+    ),
+    Kind.FUNCTION: FUNCTION_FIELDS,
+    Kind.SYSTEM: SYSTEM_FIELDS,
+}
+
+_PAUSES = (
+    Number("first_pause_ms", without=Retries().first_ms, most=_U32_MAX),
+    Number("longest_pause_ms", without=Retries().max_ms, most=_U32_MAX),
+)
+_IS_COUNTER = Number("is_counter", without=0, most=1)
+_EXCUSED = Deliveries("excused_count", without=0)
+_MORE_FIELDS: dict[Kind, tuple[Field, ...]] = {
+    Kind.VERSION: (_IS_COUNTER,),
+    Kind.KEY: (_IS_COUNTER,),
+    Kind.QUEUE: _PAUSES,
+    Kind.MESSAGE: (_EXCUSED, Digest("key_hash", 16, optional=True)),
+    Kind.DEDUP: (Number("until_delivered", without=0, most=1),),
+    Kind.STREAM: (Number("key_expires_at_ms", most=TTL_MS_MAX),),
+    Kind.GROUP: _PAUSES,
+    Kind.FUNCTION: RULE_FIELDS,
+    Kind.PENDING: (
+        *(_EXCUSED, Number("paused", without=0, most=1), Number("dead", without=0, most=1)),
+    ),
+}
+"""Fields at the end of a row, which it has only if one of them is no default."""
+_LATEST_FIELDS: dict[Kind, tuple[Field, ...]] = {Kind.FUNCTION: LATER_RULE_FIELDS}
+"""The same for fields behind these."""
+
+_KINDS = {name: kind for kind, name in _NAMES.items()}
+_BY_NUMBER = {
+    int(kind): (_NAMES[kind], (*fields, *_MORE_FIELDS.get(kind, ()), *_LATEST_FIELDS.get(kind, ())))
+    for kind, fields in _FIELDS.items()
+}
+_KNOWN = {
+    kind: frozenset(("type", *(name for field in _BY_NUMBER[kind][1] for name in field.names)))
+    for kind in _FIELDS
+}
+
+
+def to_document(row: Row) -> Document:
+    """Converts a row to a document."""
+    name, fields = _BY_NUMBER[cast(int, row[0])]
+    document: Document = {"type": name}
+    for field, value in zip(fields, row[1:], strict=False):
+        field.write(document, value)
+    return document
+
+
+def to_rows(document: Document) -> list[Row]:
+    """The parts of a run, or the one row of another document. Raises Malformed."""
+    return run_parts(document) if document.get("type") == "run" else [to_row(document)]
+
+
+def to_row(document: Document) -> Row:
+    """Converts a document to a row. Raises Malformed."""
+    name = document.get("type")
+    kind = _KINDS.get(name) if isinstance(name, str) else None
+    if kind is None:
+        raise Malformed(f"'type' is {name!r}: one of {', '.join(_KINDS)}, run expected")
+    unknown = document.keys() - _KNOWN[kind]
+    if unknown:
+        known = ", ".join(sorted(_KNOWN[kind]))
+        raise Malformed(f"{min(unknown)!r} is no field of a {name}, which has: {known}")
+    row = (int(kind), *(field.read(document) for field in _FIELDS[kind]))
+    more, latest = _MORE_FIELDS.get(kind, ()), _LATEST_FIELDS.get(kind, ())
+    if any(name in document for field in latest for name in field.names):
+        more += latest
+    if any(name in document for field in more for name in field.names):
+        row = (*row, *(field.read(document) for field in more))
+    most = KEY_WITH_NAMESPACE_BYTES_MAX
+    if sum(map(len, cast("tuple[bytes, bytes]", row[1:3]))) > most:
+        raise Malformed(f"namespace and name have more than {most} bytes together")
+    return row
+
+
+def place_of(row: Row) -> Place:
+    """The place of a row, after which a read continues."""
+    if row[0] == Kind.RUN_INPUT:
+        return int(Kind.RUN), *row[1:5], LAST_PART
+    if row[0] == Kind.ELEMENT:
+        return *row[:3], POSITION.pack(cast(int, row[4]) >= 0, row[4])
+    if row[0] in ELEMENT_KINDS:
+        return *row[:3], member_digest(_element_in(row))
+    return row[: PLACE_FIELDS[cast(int, row[0])]]
+
+
+def _element_in(row: Row) -> bytes:
+    return cast(bytes, row[4] if row[0] == Kind.FIELD else row[-1])
+
+
+def describe(row: Row) -> str:
+    """Describes a row in words: message seq 7 of queue 'mail'."""
+    if row[0] == Kind.RUN_INPUT:
+        return f"run {format_id(cast(bytes, row[4]))} of {describe((Kind.FUNCTION, *row[1:3]))}"
+    if row[0] in ELEMENT_KINDS:
+        noun = _BY_NUMBER[row[0]][0].removeprefix("set_")
+        element = _element_in(row)[:_SHOWN_BYTES_MAX].decode(errors="replace")
+        return f"{describe((Kind.KEY, *row[1:3]))} (for its {noun} {element!r})"
+    document = to_document(row)
+    kind, fields = _BY_NUMBER[cast(int, row[0])]
+    names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]
+    words = " of ".join(f"{name} {document.get(name, '...')!r}" for name in reversed(names))
+    namespace = document.get("namespace")
+    where = "" if namespace == "default" else f" in namespace {namespace!r}"
+    return (words if words.startswith(kind) else f"{kind} {words}") + where

@@ -1,0 +1,157 @@
+"""Exports all data of a cluster in one order, independent of its partitions.
+
+Each partition returns its rows in order, page by page. The next page is requested while the current
+one is used. The pages of all partitions are merged, and nothing else is kept.
+"""
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
+from typing import TypeAlias, cast
+
+from flo._export.documents import place_of, to_document, to_rows
+from flo._export.fields import Document, Malformed
+from flo._export.outbox import await_posts
+from flo._export.runs import run_document
+from flo._rpc.caller import Caller
+from flo._validation.names import encode_namespace, encode_prefix
+from flo.exceptions import ValidationError
+from flo.wire.admin.export import unpack_rows
+from flo.wire.messages.export import (
+    KNOWS_ALL,
+    RUN_KINDS,
+    RUNS,
+    SECTIONS,
+    ExportPage,
+    ExportRead,
+    Kind,
+    Place,
+    Row,
+)
+from flo.wire.messages.export_runs import BEFORE_FUNCTIONS
+
+_PAGES_BYTES = 16 << 20
+"""Budget for the pages of all partitions. A page with a single large value may exceed it."""
+
+_Order: TypeAlias = tuple[int, Row]
+
+
+async def export_objects(
+    caller: Caller, namespace: str | None, prefix: str | bytes, after: Mapping[str, object] | None
+) -> AsyncGenerator[Document, None]:
+    """Yields all objects after `after`, or from the start. Raises FloError."""
+    wanted = None if namespace is None else encode_namespace(namespace)
+    begins = encode_prefix(wanted or b"", prefix, "prefix")
+    try:
+        place = () if after is None else place_of(to_rows(dict(after))[-1])
+    except Malformed as error:
+        raise ValidationError(f"'after' is no exported object: {error}") from error
+    has_runs = await await_posts(caller)
+    if not place or place[0] not in RUN_KINDS:
+        async for row in read_rows(caller, wanted, begins, place):
+            yield to_document(row)
+        place = BEFORE_FUNCTIONS
+    if has_runs:
+        async with aclosing(read_rows(caller, wanted, begins, place)) as rows:
+            async for document in _functions_and_runs(rows):
+                yield document
+
+
+async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator[Document, None]:
+    """A document for each function and system key, in however many partitions it is, and one for
+    each run. A run that was removed before its last part was read is left out."""
+    named: Row = ()
+    parts: list[Row] = []
+    async for row in rows:
+        if named and row[:3] != named[:3]:
+            yield to_document(named)
+            named = ()
+        if row[0] == Kind.FUNCTION:
+            named = max(named, row)  # Prefers one that is marked as spread.
+        elif row[0] == Kind.SYSTEM:
+            named = min(named or row, row)  # Of the cursors of a stream, the one that is behind.
+        elif row[0] == Kind.RUN:
+            parts = [row]
+        else:
+            parts.append(row)
+            if row[0] == Kind.RUN_INPUT:
+                yield run_document(parts)
+    if named:
+        yield to_document(named)
+
+
+async def read_rows(
+    caller: Caller, namespace: bytes | None, prefix: bytes, after: Place
+) -> AsyncGenerator[Row, None]:
+    """Yields the rows after a place, of one namespace or of all (None). Raises FloError."""
+    count = caller.partition_count
+    max_bytes = _PAGES_BYTES // count | KNOWS_ALL
+    sources = [
+        _Source(caller, ExportRead(partition, max_bytes, namespace, prefix, after))
+        for partition in range(count)
+    ]
+    try:
+        while sources:
+            for source in sources:
+                if not source.rows:
+                    await source.fill()
+            # A partition may continue right after the end of its page, so yield no rows beyond the
+            # lowest end.
+            ends = [source.end for source in sources if source.end is not None]
+            end = min(ends, default=None)
+            rows = [row for source in sources for row in source.take(end)]
+            rows.sort(key=_order_of)
+            for row in rows:
+                yield row
+            sources = [source for source in sources if source.rows or source.end is not None]
+    finally:
+        await asyncio.gather(*(source.close() for source in sources))
+
+
+class _Source:
+    """The rows of one partition."""
+
+    def __init__(self, caller: Caller, read: ExportRead) -> None:
+        self.rows: list[Row] = []
+        self.end: _Order | None = None
+        """All rows that are still to come sort after this; None if there are none."""
+        self._caller = caller
+        self._read = read
+        self._coming: asyncio.Future[ExportPage] | None = self._ask()
+
+    async def fill(self) -> None:
+        """Adds the next page, if there is one, and requests the one after it."""
+        if self._coming is None:
+            return
+        page = await self._coming
+        self._coming = self.end = None
+        self.rows += unpack_rows(page.rows)
+        if page.next_after is not None:
+            self.end = _order_of(page.next_after)
+            self._read = self._read._replace(after=page.next_after)
+            self._coming = self._ask()
+
+    def take(self, end: _Order | None) -> list[Row]:
+        """Removes and returns the rows up to `end`."""
+        at = len(self.rows) if end is None else bisect_right(self.rows, end, key=_order_of)
+        taken, self.rows = self.rows[:at], self.rows[at:]
+        return taken
+
+    async def close(self) -> None:
+        """Cancels the request for the next page."""
+        if self._coming is not None:
+            self._coming.cancel()
+            await asyncio.wait((self._coming,))
+            if not self._coming.cancelled():
+                self._coming.exception()
+
+    def _ask(self) -> asyncio.Future[ExportPage]:
+        call = self._caller.call(self._read, partition=self._read.partition)
+        return cast("asyncio.Future[ExportPage]", asyncio.ensure_future(call))
+
+
+def _order_of(row: Place) -> _Order:
+    """Sorts by section, namespace and name. The runs of a function may be in several partitions."""
+    section = SECTIONS[cast(int, row[0])]
+    return section, row[1 : 5 if section == RUNS else 3]

@@ -1,0 +1,91 @@
+"""Presents the client's API key on each new connection, before anything else is sent."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from flo._rpc.connection import TcpConnector
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.transport import Channel, Connector, Lost, LostCallback, Reply
+from flo._util.api_keys import ROOT_PREFIX, RootKey
+from flo.exceptions import ValidationError
+from flo.wire.messages.access import KEY_BYTES_MAX, Auth
+from flo.wire.messages.core import CallContext
+from flo.wire.status import Reason, Refusal, Status
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+_AUTH_MS = 2000
+# A node tells an address that has sent many wrong keys to slow down; it serves right ones.
+_WRONG_KEY = (Status.UNAUTHORIZED, Status.RATE_LIMITED)
+
+
+class WrongKeyError(OSError):
+    """The node does not accept the key."""
+
+
+class NotYetError(OSError):
+    """The node cannot check the key at the moment."""
+
+
+class KeyConnector:
+    """Implements `Connector`: opens channels with another one, and presents a key on them."""
+
+    def __init__(self, connector: Connector, key: str) -> None:
+        self._connector = connector
+        keys = [key, *key.legacy] if isinstance(key, RootKey) else [key]
+        self._auths = [Auth(each.encode()) for each in keys]
+
+    async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
+        for auth in self._auths[:-1]:
+            with suppress(WrongKeyError, NotYetError):
+                return await self._connect(endpoint, on_lost, auth)
+        return await self._connect(endpoint, on_lost, self._auths[-1])
+
+    async def _connect(self, endpoint: Endpoint, on_lost: LostCallback, auth: Auth) -> Channel:
+        channel = await self._connector.connect(endpoint, on_lost)
+        try:
+            _check(await channel.send(auth, CallContext(deadline_ms=_AUTH_MS)))
+        except BaseException:
+            channel.close("its key was not accepted")
+            raise
+        return channel
+
+
+def connector_of(
+    given: Connector | None, key: str | None, tls: "SSLContext | None"
+) -> tuple[Connector, bool]:
+    """What opens a client's connections, and whether the client must stay at its endpoints: the key
+    of the cluster's secret never leaves this machine in the clear. Raises ValidationError."""
+    if given is not None and tls is not None:
+        raise ValidationError("tls has no effect on a connector of your own: give one of them")
+    stays = tls is None and key is not None and key.startswith(ROOT_PREFIX)
+    connector = TcpConnector(tls=tls, is_local=stays) if given is None else given
+    return connector if key is None else KeyConnector(connector, key), stays
+
+
+def checked_key(key: object) -> str | None:
+    """The key without surrounding white space. Raises ValidationError, which never shows it."""
+    if key is None or isinstance(key, RootKey):
+        return key
+    if not isinstance(key, str):
+        raise ValidationError(f"key: give the API key as a str, not as {type(key).__name__}")
+    key = key.strip()
+    if not key:
+        raise ValidationError("the API key is empty: give one of `flo key create`, or none at all")
+    if len(key) > KEY_BYTES_MAX:
+        raise ValidationError(f"the API key has {len(key)} characters: at most {KEY_BYTES_MAX}")
+    if not key.isascii() or not key.isprintable() or " " in key:
+        raise ValidationError(
+            "the API key has white space or other characters that no key has: give it as"
+            " `flo key create` printed it"
+        )
+    return key
+
+
+def _check(answer: Reply) -> None:
+    if isinstance(answer, Lost):
+        raise OSError(answer.message)
+    # A node of an earlier release knows no keys, and needs none.
+    if isinstance(answer, Refusal) and answer.reason is not Reason.UNKNOWN_OP:
+        raise (WrongKeyError if answer.status in _WRONG_KEY else NotYetError)(answer.message)

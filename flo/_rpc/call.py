@@ -1,0 +1,206 @@
+"""The state of one call, and its description in messages."""
+
+from math import ceil
+from typing import TYPE_CHECKING, Final, cast
+
+from flo._rpc.sessions import Session
+from flo._validation.names import decode_key
+from flo.exceptions import Outcome
+from flo.wire.messages.access import KeyCreate, KeyRemove, KeyRequire
+from flo.wire.messages.core import Body, CallContext, KvGet, KvMget
+from flo.wire.messages.group import GroupClaim, GroupInfo, GroupRead
+from flo.wire.messages.kv import KvHistory
+from flo.wire.messages.member import MembersChange
+from flo.wire.messages.queue import QueueDequeue, QueueEnqueue, QueueEnqueueBatch
+from flo.wire.registry import OP_OF_REQUEST
+
+if TYPE_CHECKING:
+    from flo._rpc.transport import Channel, Lost
+
+# The server should time out a little earlier than the client, as its refusal explains more.
+_ANSWER_MARGIN_MAX_MS = 200
+_KEY_SHOWN_MAX: Final = 80
+_NAMES: Final = ("key", "queue", "stream", "action", "workflow", "prefix")
+"""Fields of requests that name their subject."""
+
+_DETAILED: Final = frozenset(
+    (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, QueueDequeue)
+)
+"""Requests whose answers have fields that earlier clients do not read."""
+_REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire, MembersChange))
+"""Requests that change something, and need no session: a second copy changes nothing."""
+
+
+class Era:
+    """The time from opening a client until it is interrupted or closed, which ends all its
+    calls."""
+
+    __slots__ = ("ended",)
+
+    def __init__(self) -> None:
+        self.ended: Lost | None = None
+
+
+class Call:
+    __slots__ = (
+        "attempts",
+        "body",
+        "budget_s",
+        "channel",
+        "deadline",
+        "era",
+        "expires",
+        "is_write",
+        "may_have_run",
+        "partition",
+        "returns",
+        "sequence",
+        "session",
+        "stale",
+        "wait_s",
+    )
+
+    def __init__(
+        self,
+        body: Body,
+        partition: int | None,
+        deadline: float,
+        budget_s: float,
+        era: Era,
+        *,
+        is_write: bool,
+        stale: bool = False,
+        wait_s: float = 0.0,
+        returns: bool = False,
+        expires: bool = False,
+    ) -> None:
+        self.body = body
+        self.partition = partition
+        self.deadline = deadline
+        self.budget_s = budget_s
+        self.era = era
+        self.is_write = is_write
+        # An option may be None where it is a switch.
+        self.stale = bool(stale)
+        """Any replica may answer."""
+        self.wait_s = wait_s
+        """How long the node may block, from the start of the call; part of the budget."""
+        self.returns = returns
+        """What it delivers comes back when the connection ends."""
+        self.expires = expires
+        """It comes back soon after that, unless its leases were renewed."""
+        self.attempts = 0
+        self.channel: Channel | None = None
+        # Set for a write once it has a sequence number. Floor and sequence number stay the same for
+        # each retry, so that the node runs the write once.
+        self.session: Session | None = None
+        self.sequence = (0, 0)
+        self.may_have_run = False
+
+    @property
+    def outcome(self) -> Outcome:
+        """The outcome to report if the call ended now. A read changes nothing, so it is never
+        unknown."""
+        return "unknown" if self.may_have_run and self.changes else "not_applied"
+
+    @property
+    def changes(self) -> bool:
+        """Whether it changes something if it runs."""
+        return self.is_write or type(self.body) in _REPEATABLE
+
+    def enter(self, session: Session) -> None:
+        """Takes a sequence number in a session. The floor is read now, as it must not pass the
+        number."""
+        sequence = session.begin()
+        self.session = session
+        self.sequence = (sequence, session.floor)
+
+    def leave(self) -> None:
+        """Gives up the sequence number, so that the session's floor may rise."""
+        if self.session is not None:
+            self.session.end(self.sequence[0])
+            self.session = None
+
+    def request(self, remaining_s: float) -> Body:
+        """The body for this try: a retry blocks only for the rest of the wait."""
+        if not self.wait_s:
+            return self.body
+        # Every body that can block has the field. 0 would not block at all.
+        waiting = cast(KvGet, self.body)
+        left_ms = ceil(self._wait_left_s(remaining_s) * 1000)
+        return waiting._replace(wait_ms=max(1, min(waiting.wait_ms, left_ms)))
+
+    def context(self, remaining_s: float) -> CallContext:
+        """Session, deadline and consistency, which are sent with each try."""
+        remaining_ms = int(remaining_s * 1000)
+        # The margin is not taken from the blocking time, as its end is a regular answer.
+        own_ms = int((remaining_s - self._wait_left_s(remaining_s)) * 1000)
+        margin_ms = min(own_ms // 10, _ANSWER_MARGIN_MAX_MS)
+        deadline_ms = max(1, remaining_ms - margin_ms)
+        session = self.session
+        if session is None:
+            context = CallContext(None, None, None, self.stale, deadline_ms, self._detailed)
+            if self.returns or self.expires:
+                return context._replace(returns=self.returns, expires=self.expires)
+            return context
+        sequence, floor = self.sequence
+        return CallContext(session.session_id, sequence, floor, False, deadline_ms, self._detailed)
+
+    @property
+    def _detailed(self) -> bool:
+        """Whether the answer may say more than earlier clients understand."""
+        body = self.body
+        if isinstance(body, QueueEnqueue):
+            return body.dedup_key is not None
+        if isinstance(body, QueueEnqueueBatch):
+            return any(item.dedup_key is not None for item in body.items)
+        return type(body) in _DETAILED
+
+    def _wait_left_s(self, remaining_s: float) -> float:
+        spent_s = self.budget_s - remaining_s
+        return max(0.0, self.wait_s - spent_s)
+
+    @property
+    def operation(self) -> str:
+        """The name of the operation, such as "kv.put"."""
+        return OP_OF_REQUEST[type(self.body)].name
+
+    @property
+    def namespace(self) -> str | None:
+        """The namespace of the request, if it has one."""
+        namespace: bytes | None = getattr(self.body, "namespace", None)
+        return None if namespace is None else namespace.decode(errors="replace")
+
+    @property
+    def endpoint(self) -> str | None:
+        """The node of the latest try."""
+        return None if self.channel is None else str(self.channel.endpoint)
+
+    def __str__(self) -> str:
+        """Describes the call for messages: `kv.put of 'order:7' in namespace 'shop'`."""
+        about = ""
+        if isinstance(self.body, KvMget):
+            about = f" of {len(self.body.keys)} keys"
+        else:
+            name = next((each for each in _NAMES if hasattr(self.body, each)), None)
+            if name is not None and (name != "workflow" or getattr(self.body, name)):
+                about = f" of {_shown(getattr(self.body, name))}"
+            group: bytes | None = getattr(self.body, "group", None)
+            if group is not None:
+                about += f" by group {_shown(group)}"
+        namespace = self.namespace
+        if namespace not in (None, "default"):
+            about += f" in namespace {namespace!r}"
+        return self.operation + about
+
+    def effort(self) -> str:
+        """Describes the tries: partition, number, last node and time."""
+        where = "" if self.partition is None else f"partition {self.partition}, "
+        last = "" if self.channel is None else f" last at {self.channel.endpoint},"
+        tries = "1 try" if self.attempts == 1 else f"{self.attempts} tries"
+        return f"{where}{tries},{last} within {max(1, round(self.budget_s * 1000))} ms"
+
+
+def _shown(key: bytes) -> str:
+    text = decode_key(key)
+    return repr(text if len(text) <= _KEY_SHOWN_MAX else text[:_KEY_SHOWN_MAX] + "...")

@@ -1,0 +1,384 @@
+"""Runs one request: routing, deadline, retries, and writes exactly once."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from threading import get_ident
+from time import time_ns
+from typing import Final, TypeVar, cast
+
+from flo._rpc import errors as failures
+from flo._rpc.call import Call, Era
+from flo._rpc.call_events import CallWatch
+from flo._rpc.deadlines import Deadlines
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.held_leases import Kept
+from flo._rpc.loop_guard import Home
+from flo._rpc.observer import CallRetried, Reporter
+from flo._rpc.router import Router
+from flo._rpc.sessions import Session, Sessions
+from flo._rpc.transport import Channel, Expired, Lost, Moved, Reply
+from flo._util.concurrency_limit import Slots
+from flo._validation.checks import number_of
+from flo.argument_types import Duration
+from flo.exceptions import (
+    FloError,
+    NotConnectedError,
+    UnauthorizedError,
+    UnexpectedEofError,
+    ValidationError,
+)
+from flo.retry import RetryPolicy
+from flo.wire.messages.core import (
+    Body,
+    CallContext,
+    OpenSession,
+    PartitionTable,
+    PartitionTableRequest,
+    Result,
+    SessionOpened,
+)
+from flo.wire.messages.deliveries import TAKES, report
+from flo.wire.messages.outcomes import Outcome
+from flo.wire.status import Ran, Reason, Refusal
+
+# One day, also used for any longer timeout.
+TIMEOUT_MS_MAX = 86_400_000
+# With less time left, another try cannot succeed.
+_TRY_MIN_S = 0.02
+_MOVE_MIN_S = 0.1
+_GIVE_BACK_MS = 10_000
+# A node times out at most this share of a call's time before the client (see `Call.context`), plus
+# a small margin.
+_LEADER_WAIT_SHARE = 0.15
+
+_FAILED: Final = (Refusal, Lost, Expired)
+
+_T = TypeVar("_T")
+
+
+class Caller:
+    """Makes calls. Beyond `in_flight_max`, further calls queue in order of arrival.
+
+    `watch` is notified of every call of the program; None costs nothing.
+    """
+
+    def __init__(
+        self,
+        router: Router,
+        reporter: Reporter,
+        *,
+        timeout_ms: Duration,
+        retry: RetryPolicy,
+        in_flight_max: int,
+        watch: CallWatch | None = None,
+    ) -> None:
+        self._router = router
+        self._reporter = reporter
+        self._timeout_s = timeout_s(timeout_ms)
+        self._retry = retry
+        self._in_flight_max = in_flight_max
+        self._watch = watch
+        self.slots = Slots(in_flight_max)
+        self.home = Home()
+        self.kept = Kept()
+        self.interruptions = 0
+        self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
+        """The time that functions see; an embedded node sets its own clock here."""
+        self._loop = self.home.loop
+        self._deadlines: Deadlines[Call] = Deadlines(self._loop)
+        self.sessions = Sessions(self._open_session)
+        self._era = Era()
+        self._for_one_node: set[Call] = set()
+
+    def partition_of(self, namespace: bytes, key: bytes) -> int:
+        """The partition of a key."""
+        return self._router.partition_of(namespace, key)
+
+    @property
+    def partition_count(self) -> int:
+        """Number of partitions in the cluster."""
+        return self._router.partition_count
+
+    def close(self) -> None:
+        """Ends running calls with NotConnectedError, unless their answer has arrived."""
+        self._era.ended = Lost(NotConnectedError, "the client was closed")
+        self._deadlines.close()
+
+    def interrupt(self) -> None:
+        """Ends running calls when their connection closes; new ones are allowed."""
+        self.interruptions += 1
+        self._era.ended = Lost(UnexpectedEofError, "interrupted by the program")
+        self._era = Era()
+
+    def move_from(self, silent: Channel) -> None:
+        """Makes the calls on a channel try again, except those that would fail instead."""
+        self._move(silent, "has fallen silent", lambda _call: True)
+
+    def move_blocked_from(self, draining: Channel) -> None:
+        """The same for blocked calls that change nothing, or whose late answer is given back. The
+        other calls end soon, or must get their answer from this node."""
+        if draining.unanswered:
+            self._move(draining, "is draining", _may_block_elsewhere)
+
+    def _move(self, channel: Channel, why: str, is_meant: Callable[[Call], bool]) -> None:
+        moved = Moved(UnexpectedEofError, f"{channel.endpoint} {why}")
+        soon = self._loop.time() + _MOVE_MIN_S
+        for reply, call in self._deadlines.unanswered():
+            may_retry = call.attempts < self._retry.max_attempts and call.deadline > soon
+            is_bound = call in self._for_one_node
+            if call.channel is channel and may_retry and not is_bound and is_meant(call):
+                reply.set_result(moved)
+
+    def call(
+        self,
+        body: Body,
+        *,
+        partition: int | None = None,
+        is_write: bool = False,
+        timeout_ms: Duration | None = None,
+        wait_ms: int = 0,
+        stale: bool = False,
+        returns: bool = False,
+        expires: bool = False,
+    ) -> Coroutine[None, None, Result]:
+        """Returns the result. `wait_ms`, the time that the server may block, is added to the
+        timeout.
+
+        A `stale` read goes to any node in turn, and any replica may answer it. With `returns`, what
+        a waiting request delivers comes back as soon as the connection ends; with `expires`, 30 s
+        after that, unless its leases were renewed.
+
+        Raises FloError for every outcome but success.
+        """
+        if get_ident() != self.home.thread or not self._loop.is_running():
+            self.home.check()
+        wait_s = wait_ms / 1000
+        budget_s = wait_s + (self._timeout_s if timeout_ms is None else timeout_s(timeout_ms))
+        call = Call(
+            body,
+            partition,
+            self._loop.time() + budget_s,
+            budget_s,
+            self._era,
+            is_write=is_write,
+            stale=stale,
+            wait_s=wait_s,
+            returns=returns,
+            expires=expires,
+        )
+        if self._watch is None:
+            return self._run(call)
+        return self._watch.watch(call, self._run(call))
+
+    def call_node(
+        self, endpoint: Endpoint, body: Body, *, timeout_ms: Duration | None = None
+    ) -> Coroutine[None, None, Result]:
+        """Returns the result of one particular node, without retries. Raises FloError."""
+        self.home.check()
+        call = self._plain_call(body, timeout_ms)
+        work = self._run_at(endpoint, call)
+        return work if self._watch is None else self._watch.watch(call, work)
+
+    async def partition_table(self, timeout_ms: Duration | None = None) -> PartitionTable:
+        """Fetches the partition table from any node, without notifying `watch`. Raises FloError."""
+        call = self._plain_call(PartitionTableRequest(), timeout_ms)
+        return cast(PartitionTable, await self._run(call))
+
+    def _plain_call(self, body: Body, timeout_ms: Duration | None) -> Call:
+        """A read without a partition."""
+        budget_s = self._timeout_s if timeout_ms is None else timeout_s(timeout_ms)
+        deadline = self._loop.time() + budget_s
+        return Call(body, None, deadline, budget_s, self._era, is_write=False)
+
+    async def _run_at(self, endpoint: Endpoint, call: Call) -> Result:
+        channel = await self._within(
+            call, self._router.pool.open(endpoint), lambda: f"no connection to {endpoint}"
+        )
+        self._for_one_node.add(call)
+        try:
+            reply = await self._attempt(call, channel)
+        finally:
+            self._for_one_node.remove(call)
+        if isinstance(reply, _FAILED):
+            raise self._error(call, reply)
+        return reply
+
+    async def _open_session(self, partition: int, deadline: float) -> int:
+        # A retry may leave an unused session, which expires. So this request itself needs no
+        # session.
+        budget_s = deadline - self._loop.time()
+        body = OpenSession(partition)
+        call = Call(body, partition, deadline, budget_s, self._era, is_write=False)
+        while True:
+            reply = await self._attempt(call)
+            if not isinstance(reply, _FAILED):
+                return cast(SessionOpened, reply).session
+            await self._recover(call, reply)
+
+    async def _run(self, call: Call) -> Result:
+        if not self.slots.take():
+            await self._wait_for_slot(call)
+        try:
+            while True:
+                reply = await self._attempt(call)
+                if not isinstance(reply, _FAILED):
+                    return reply
+                await self._recover(call, reply)
+        finally:
+            call.leave()
+            self.slots.release()
+
+    async def _attempt(self, call: Call, channel: Channel | None = None) -> Reply:
+        """Sends the request, on `channel` if given, and waits for the outcome."""
+        if call.era.ended is not None:
+            raise failures.ended_error(call, call.era.ended)
+        call.attempts += 1
+        if call.is_write and call.session is None:
+            session = self.sessions.current(cast(int, call.partition))
+            call.enter(await self._new_session(call) if session is None else session)
+        if channel is None:
+            if call.attempts == 1:
+                channel = self._router.channel(call.partition)
+            else:
+                channel = self._router.other_channel(call.partition, call.channel)
+            if channel is None or channel.congested:
+                channel = await self._within(
+                    call, self._usable_channel(call), self._unreachable_message
+                )
+        call.channel = channel
+        remaining_s = call.deadline - self._loop.time()
+        reply = channel.send(call.request(remaining_s), call.context(remaining_s))
+        waiting = self._deadlines.add(reply, call.deadline, call)
+        try:
+            return await reply
+        except asyncio.CancelledError:
+            if reply.done() and not reply.cancelled():
+                self._give_back(call.body, reply.result(), channel)
+            raise
+        finally:
+            del waiting[reply]
+
+    def _give_back(self, body: Body, reply: Reply, channel: Channel) -> None:
+        """Returns what was delivered in the moment in which the caller was cancelled."""
+        unseen = report(body, reply, Outcome.UNSEEN)
+        if unseen is not None:
+            channel.send(unseen, CallContext(deadline_ms=_GIVE_BACK_MS))
+
+    async def _recover(self, call: Call, reply: Refusal | Lost | Expired) -> None:
+        """Returns after a pause if the call should be retried; otherwise raises its error."""
+        if isinstance(reply, Expired):
+            raise self._error(call, reply)
+        if isinstance(reply, Lost):
+            call.may_have_run = True
+            if call.era.ended is not None:
+                raise self._error(call, reply)
+            self._router.refresh()
+        elif reply.reason is Reason.SESSION_UNKNOWN:
+            self._forget_session(call, reply)
+        elif not failures.may_try_again(reply):
+            raise self._error(call, reply)
+        else:
+            call.may_have_run = call.may_have_run or reply.ran is not Ran.NO
+            if failures.is_stale_route(reply):
+                self._router.refresh()
+        remaining_s = call.deadline - self._loop.time()
+        least_s = _TRY_MIN_S
+        if isinstance(reply, Refusal) and reply.reason is Reason.LEADER_UNKNOWN:
+            # The node has already waited for a leader for most of the time, so its answer is final.
+            least_s = max(least_s, (call.budget_s - call.wait_s) * _LEADER_WAIT_SHARE)
+            # It may be cut off, and be the only node that this client is connected to.
+            self._router.pool.connect_all()
+        if call.attempts >= self._retry.max_attempts or remaining_s < least_s:
+            raise self._error(call, reply)
+        pause_s = min(self._retry.pause_s(call.attempts), remaining_s / 2)
+        self._reporter.report(
+            CallRetried(
+                call.operation,
+                call.partition,
+                call.endpoint,
+                call.attempts,
+                pause_s * 1000,
+                reply.message,
+            )
+        )
+        await asyncio.sleep(pause_s)
+
+    def _forget_session(self, call: Call, refusal: Refusal) -> None:
+        """Discards an unknown session. Raises an error if the write may have run in it."""
+        if call.session is None or call.partition is None:
+            raise self._error(call, refusal)
+        self.sessions.discard(call.partition, call.session)
+        if call.may_have_run or refusal.ran is not Ran.NO:
+            raise self._error(call, refusal)
+        call.leave()
+
+    def _error(self, call: Call, reply: Refusal | Lost | Expired) -> FloError:
+        if isinstance(reply, Refusal):
+            return failures.refusal_error(call, reply)
+        call.may_have_run = True
+        if isinstance(reply, Expired):
+            return failures.timeout_error(call)
+        if call.era.ended is not None:
+            return failures.ended_error(call, call.era.ended)
+        return failures.lost_error(call, reply)
+
+    async def _new_session(self, call: Call) -> Session:
+        partition = call.partition
+        assert partition is not None, "a write has a key, and so a partition"
+        return await self._within(
+            call,
+            self.sessions.obtain(partition, call.deadline),
+            lambda: "no session could be opened",
+        )
+
+    async def _usable_channel(self, call: Call) -> Channel:
+        while True:
+            channel = self._router.other_channel(call.partition, call.channel)
+            if channel is None:
+                try:
+                    await self._router.pool.wait_ready()
+                except UnauthorizedError as refused:
+                    raise failures.key_error(call, refused) from None
+            elif channel.congested:
+                await channel.writable()
+            else:
+                return channel
+            if call.era.ended is not None:
+                raise failures.ended_error(call, call.era.ended)
+
+    def _unreachable_message(self) -> str:
+        pool = self._router.pool
+        if pool.connected:
+            return "the node took no request for the whole time: it is overloaded"
+        return f"no node could be reached: {pool.describe_failures()}"
+
+    async def _within(self, call: Call, work: Awaitable[_T], message: Callable[[], str]) -> _T:
+        """Returns the result of `work`. Raises ConnectionFailedError if the call times out
+        first."""
+        try:
+            async with asyncio.timeout_at(call.deadline):
+                return await work
+        except TimeoutError as error:
+            if isinstance(error, FloError):
+                raise
+            raise failures.unreachable_error(call, message()) from None
+
+    async def _wait_for_slot(self, call: Call) -> None:
+        try:
+            async with asyncio.timeout_at(call.deadline):
+                await self.slots.wait()
+        except TimeoutError:
+            raise failures.slots_error(call, self._in_flight_max) from None
+
+
+def _may_block_elsewhere(call: Call) -> bool:
+    return call.wait_s > 0 and (type(call.body) in TAKES or not call.changes)
+
+
+def timeout_s(timeout_ms: Duration) -> float:
+    """Converts a timeout from milliseconds to seconds. Raises ValidationError."""
+    if not isinstance(timeout_ms, int | float):
+        timeout_ms = number_of("timeout_ms", timeout_ms)
+    if not timeout_ms > 0:
+        raise ValidationError(f"timeout_ms of {timeout_ms}: it must be more than 0")
+    return min(timeout_ms, TIMEOUT_MS_MAX) / 1000

@@ -1,0 +1,178 @@
+"""Everything that a client has only while it is open: connections, background tasks, its
+`Caller`."""
+
+import asyncio
+from dataclasses import dataclass
+
+from flo._rpc.call_events import CallWatch
+from flo._rpc.caller import Caller, timeout_s
+from flo._rpc.discovery import Roster
+from flo._rpc.endpoints import Endpoint
+from flo._rpc.failover import Detours
+from flo._rpc.health import ClientHealth
+from flo._rpc.observer import ClientObserver, Reporter
+from flo._rpc.pool import Pool
+from flo._rpc.router import Router
+from flo._rpc.tracing import find_tracer
+from flo._rpc.transport import Connector
+from flo._util.tasks import TaskOwner
+from flo.argument_types import Duration
+from flo.exceptions import ConnectionFailedError, NotConnectedError, ProtocolError
+from flo.retry import RetryPolicy
+from flo.wire.messages.core import PartitionTable
+
+ASK_NEXT_AFTER_S = 0.25
+"""How long the first node has for the partition table until another one is asked too."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinkSettings:
+    """Settings that stay the same when a client is closed and opened again."""
+
+    endpoints: tuple[Endpoint, ...]
+    timeout_ms: Duration
+    retry: RetryPolicy
+    in_flight_max: int
+    connector: Connector
+    observer: ClientObserver | None
+    tracing: bool | None
+    stays: bool = False
+    """Whether it connects to the `endpoints` alone."""
+
+
+class Link:
+    """The connection to one cluster. Open and close it in the event loop that uses it."""
+
+    def __init__(self, settings: LinkSettings) -> None:
+        self._settings = settings
+        self._tasks = TaskOwner()
+        reporter = Reporter(settings.observer)
+        tracer = find_tracer(settings.tracing)
+        watched = settings.observer is not None or tracer is not None
+        self._router = Router(self._forget_sessions)
+        self.pool = Pool(
+            settings.endpoints,
+            settings.connector,
+            self._tasks,
+            self._router.changed,
+            reporter=reporter,
+            stays=settings.stays,
+        )
+        self._router.attach(self.pool)
+        self.caller = Caller(
+            self._router,
+            reporter,
+            timeout_ms=settings.timeout_ms,
+            retry=settings.retry,
+            in_flight_max=settings.in_flight_max,
+            watch=CallWatch(reporter, tracer) if watched else None,
+        )
+
+    @property
+    def gone(self) -> bool:
+        """Whether it can no longer be used or closed: its loop has ended, or this is a fork."""
+        return self.caller.home.gone
+
+    @property
+    def connected(self) -> bool:
+        """Whether any node is connected."""
+        return self.pool.connected and not self.gone
+
+    async def open(self, wait_s: float | None) -> None:
+        """Connects and fetches the partition table. Without `wait_s`, it tries each endpoint once.
+
+        Raises ConnectionFailedError, or the node's refusal; nothing is left open then.
+        """
+        await self._tasks.start()
+        try:
+            await self._open(wait_s)
+        except BaseException:
+            await self.close()
+            raise
+
+    async def close(self) -> None:
+        """Closes all connections and tasks; running calls end with NotConnectedError."""
+        self.caller.close()
+        await self._tasks.close()
+        await self.pool.close()
+
+    def interrupt(self) -> None:
+        """Closes all connections and ends running calls, but stays open."""
+        self.caller.home.check()
+        self.caller.interrupt()
+        self.pool.interrupt()
+
+    async def wait_connected(self, within_s: float) -> None:
+        """Returns when a node is connected.
+
+        Raises ConnectionFailedError after a timeout, and NotConnectedError if the client is closed.
+        """
+        self.caller.home.check()
+        try:
+            async with asyncio.timeout(within_s):
+                await self.pool.wait_ready()
+                # Interrupting or closing the client also wakes this task.
+                while not self.pool.connected:
+                    if not self._tasks.is_open:
+                        raise NotConnectedError("the client was closed")
+                    await self.pool.wait_ready()
+        except TimeoutError:
+            raise ConnectionFailedError(
+                f"no node could be reached in {within_s:g} s: {self.pool.describe_failures()}."
+                " Check the addresses, and that the nodes run"
+            ) from None
+
+    def health(self) -> ClientHealth:
+        """The current state of connections and calls."""
+        slots = self.caller.slots
+        return ClientHealth(
+            nodes=self.pool.health(self.caller.home.loop.time()),
+            partitions=self._router.partition_count,
+            leaders_known=self._router.leaders_known,
+            calls_in_flight=self._settings.in_flight_max - slots.free,
+            calls_waiting=slots.waiting,
+        )
+
+    async def _open(self, wait_s: float | None) -> None:
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + timeout_s(self._settings.timeout_ms)
+        if wait_s is None:
+            await self.pool.connect_first(deadline - loop.time())
+        else:
+            await self.wait_connected(wait_s)
+            deadline = loop.time() + timeout_s(self._settings.timeout_ms)
+        self._router.learn(await self._first_table(deadline))
+        if not self._router.partition_count:
+            raise ProtocolError("the node knows no partitions: is it a node of a founded cluster?")
+        self.pool.start()
+        detours = Detours(self._router, self._tasks, self.caller.move_from)
+        self._tasks.spawn(detours.watch(), "flo detours")
+        roster = Roster(self._router, self.caller.move_blocked_from)
+        self._tasks.spawn(roster.watch(), "flo list of nodes")
+        self._tasks.spawn(
+            self._router.keep_fresh(self.caller.partition_table), "flo partition table"
+        )
+
+    async def _first_table(self, deadline: float) -> PartitionTable:
+        """Asks one node after the other, with growing pauses, until one answers: a frozen node
+        accepts connections too."""
+        loop = asyncio.get_running_loop()
+        asking: list[asyncio.Task[PartitionTable]] = []
+        pause_s = ASK_NEXT_AFTER_S
+        try:
+            while True:
+                left_ms = max(1.0, (deadline - loop.time()) * 1000)
+                asking.append(asyncio.create_task(self.caller.partition_table(left_ms)))
+                done, _ = await asyncio.wait(
+                    asking, timeout=pause_s, return_when=asyncio.FIRST_COMPLETED
+                )
+                if done:
+                    return done.pop().result()
+                pause_s *= 2
+        finally:
+            for each in asking:
+                each.cancel()
+            await asyncio.gather(*asking, return_exceptions=True)
+
+    def _forget_sessions(self) -> None:
+        self.caller.sessions.discard_all()

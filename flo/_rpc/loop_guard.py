@@ -1,0 +1,58 @@
+"""The event loop, thread and process in which a client was opened, and must be used."""
+
+import asyncio
+from threading import get_ident
+from weakref import WeakSet
+
+from flo._util.system import after_fork
+from flo.exceptions import WrongLoopError
+
+
+class Home:
+    """The running loop, its thread and this process.
+
+    `check` is for rare calls. Frequent ones compare `thread` themselves, and check that `loop` is
+    running: a loop that runs in this thread must be the caller's.
+    """
+
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        # Set to 0 after a fork, which no thread has as its id, so one comparison detects both
+        # errors.
+        self.thread = get_ident()
+        _homes.add(self)
+
+    @property
+    def gone(self) -> bool:
+        """Whether the client can no longer be used or closed."""
+        return not self.thread or self.loop.is_closed()
+
+    def check(self) -> None:
+        """Raises WrongLoopError in another loop, thread or process."""
+        if not self.thread:
+            raise WrongLoopError(
+                "this process was forked after the client was opened, and shares its connections"
+                " with the parent: make and open a client after the fork"
+            )
+        if self.thread != get_ident():
+            raise WrongLoopError(
+                "the client was opened in another thread: make a client for this one, or hand the"
+                " call over with asyncio.run_coroutine_threadsafe"
+            )
+        if not self.loop.is_running():
+            raise WrongLoopError(
+                "the client was opened in another event loop, as by an earlier asyncio.run: make"
+                " and open a client in this one, or keep one loop for the whole program"
+            )
+
+
+_homes: WeakSet[Home] = WeakSet()
+
+
+def _forked() -> None:
+    for home in _homes:
+        home.thread = 0
+    _homes.clear()
+
+
+after_fork(_forked)

@@ -1,0 +1,57 @@
+"""Checks the arguments of key-value operations before they are sent."""
+
+from flo._validation.checks import block_ms_of, ms_of, whole
+from flo.argument_types import Duration
+from flo.exceptions import ValidationError
+from flo.types import Condition, PutOptions
+from flo.wire.limits import TTL_MS_MAX
+from flo.wire.messages.core import KvPut
+
+_CONDITIONS = tuple(Condition)
+
+
+def put_with(namespace: bytes, key: bytes, value: bytes, options: PutOptions) -> KvPut:
+    """The request of a put with options."""
+    ttl_ms = None if options.ttl_ms is None else ttl_of(options.ttl_ms)
+    # Otherwise a mistyped condition, such as "if_absent", would be no condition at all.
+    if options.condition not in _CONDITIONS:
+        raise ValidationError(f"condition of {options.condition!r}: give a Condition")
+    return KvPut(
+        namespace,
+        key,
+        value,
+        ttl_ms or None,
+        options.condition == Condition.IF_ABSENT,
+        options.condition == Condition.IF_PRESENT,
+        cas_of(options.cas_version),
+    )
+
+
+def ttl_of(ttl_ms: Duration) -> int:
+    """Checks a time to live."""
+    ms = ms_of("ttl_ms", ttl_ms)
+    if not 0 <= ms <= TTL_MS_MAX:
+        raise ValidationError(f"ttl_ms of {ms}: 0 to {TTL_MS_MAX}")
+    return ms
+
+
+def cas_of(version: int | None) -> int | None:
+    """Checks the version that a key must have."""
+    if version is not None and not 0 <= version < 1 << 64:
+        raise ValidationError(
+            f"cas_version of {version}: give the version that a get or a write returned, or 0"
+        )
+    return version
+
+
+def delta_of(delta: int) -> int:
+    """Checks the amount to add to a counter."""
+    whole("delta", delta)
+    if not -(1 << 63) <= delta < 1 << 63:
+        raise ValidationError(f"delta of {delta}: it must fit 64 bits")
+    return delta
+
+
+def wait_ms_of(wait_ms: Duration) -> int:
+    """Checks how long a get may block."""
+    return block_ms_of(wait_ms, "wait_ms")

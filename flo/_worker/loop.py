@@ -1,0 +1,210 @@
+"""The engine of workers: takes work from its lines, and runs a handler for each piece."""
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from time import perf_counter
+from typing import NamedTuple
+
+from flo._rpc.held_leases import Kept
+from flo._rpc.observer import Reporter
+from flo._rpc.retry_loop import PAUSES
+from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
+from flo._worker.inflight import Hand, Line, Source, lease_lost
+from flo._worker.prefetch import Pace
+from flo.exceptions import FloError, LeaseLostError, ValidationError
+from flo.wire.messages.outcomes import Outcome
+from flo.worker_types import DeliveryContext
+
+PATIENCE_S = 5.0
+"""What was taken ahead, and could not begin for so long, goes back to others."""
+LEAVE_S = 5.0
+"""How long a worker that has ended may take for its last reports."""
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Measures(NamedTuple):
+    """How much a crew does at once, takes at a time, and how many seconds a handler may take."""
+
+    concurrency: int
+    batch_size: int
+    limit_s: float
+
+
+class Crew:
+    """One run of a worker."""
+
+    def __init__(
+        self,
+        handler: Callable[[DeliveryContext], Awaitable[None]],
+        sources: Mapping[str, Source],
+        measures: Measures,
+        *,
+        kept: Kept,
+        reporter: Reporter,
+    ) -> None:
+        """`sources` are by the name that the log has for their work."""
+        self._handler = handler
+        self._measures = measures
+        self._kept = kept
+        self._reporter = reporter
+        self._lines = [Line(name, source, self._begin) for name, source in sources.items()]
+        self._pollers: list[asyncio.Task[None]] = []
+        self._tasks: asyncio.TaskGroup | None = None
+        self._owner: asyncio.Task[object] | None = None
+        """The task of `run`. The worker cancels all handlers only if this is cancelled too."""
+        self._cancelled_before = 0
+        self._ready: deque[Hand] = deque()
+        self._running: dict[Hand, float] = {}
+        self._pace = Pace()
+        self._news = asyncio.Event()
+        self._failure: FloError | None = None
+        self._misuse: ValidationError | None = None
+        """The handler cannot be awaited, so that nothing is handled any more."""
+
+    async def run(self) -> FloError | None:
+        """Returns after `stop`, when the running handlers have ended, or with a permanent error."""
+        self._owner = asyncio.current_task()
+        self._cancelled_before = self._owner.cancelling() if self._owner else 0
+        for line in self._lines:
+            self._kept.add(line)
+        try:
+            async with asyncio.TaskGroup() as self._tasks:
+                self._pollers = [
+                    self._tasks.create_task(self._poll(line), name=line.name)
+                    for line in self._lines
+                ]
+            return self._failure
+        finally:
+            self._tasks = None
+            for line in self._lines:
+                self._kept.discard(line)
+            await asyncio.gather(*(line.leave(LEAVE_S) for line in self._lines))
+
+    def stop(self) -> None:
+        """Takes nothing more, and gives back what was not begun."""
+        for poller in self._pollers:
+            poller.cancel()
+        self._ready.clear()
+        for line in self._lines:
+            line.unload()
+
+    def is_handler(self, task: "asyncio.Task[object] | None") -> bool:
+        """Whether this is the task of a running handler."""
+        return any(hand.task is task for hand in self._running)
+
+    async def _poll(self, line: Line) -> None:
+        failures = 0
+        has_begun = False
+        while True:
+            try:
+                if not has_begun:
+                    await line.source.begin()
+                    has_begun = True
+                await line.take(await self._room(line))
+                failures = 0
+                continue
+            except FloError as error:
+                if not error.retryable:
+                    _logger.error("%s: stopped working: %s", line.name, error)
+                    self._failure = self._failure or error
+                    break
+                has_begun = False
+                failures += 1
+                pause_s = PAUSES.pause_s(failures)
+                _logger.warning("%s: the next try in %.2f s: %s", line.name, pause_s, error)
+            await asyncio.sleep(pause_s)
+        self.stop()
+
+    async def _room(self, line: Line) -> int:
+        """How much to take: no more than can begin soon. Waits until that is something."""
+        while (room := self._room_now(line)) < 1:
+            self._news.clear()
+            try:
+                async with asyncio.timeout(PATIENCE_S):
+                    await self._news.wait()
+            except TimeoutError:
+                for each in self._lines:
+                    each.unload(PATIENCE_S)
+        return min(room, self._measures.batch_size)
+
+    def _room_now(self, line: Line) -> int:
+        concurrency, batch_size, _ = self._measures
+        ahead = 0
+        if line.source.takes_ahead:
+            began_s = next(iter(self._running.values()), None)
+            so_far_s = 0.0 if began_s is None else perf_counter() - began_s
+            ahead = min(self._pace.ahead(concurrency, so_far_s), batch_size)
+        ready = sum(not hand.is_over for hand in self._ready)
+        room = concurrency + ahead - len(self._running) - ready
+        # Of an exclusive group, more waits than runs.
+        most = 2 * concurrency + batch_size - len(line.hands)
+        share = -(-room // len(self._lines))
+        return min(share, most)
+
+    def _begin(self, hand: Hand) -> None:
+        self._ready.append(hand)
+        self._start_ready()
+
+    def _start_ready(self) -> None:
+        while self._ready and len(self._running) < self._measures.concurrency:
+            hand = self._ready.popleft()
+            if hand.is_over:
+                hand.line.skip(hand)
+            elif self._tasks is not None:
+                self._running[hand] = perf_counter()
+                name = f"{hand.line.name} {hand.key}"
+                hand.task = self._tasks.create_task(self._handle(hand), name=name)
+
+    async def _handle(self, hand: Hand) -> None:
+        began_s = self._running[hand]
+        try:
+            error = await self._run_handler(hand)
+        finally:
+            del self._running[hand]
+            self._news.set()
+        took_s = perf_counter() - began_s
+        self._pace.note(took_s)
+        line = hand.line
+        if error is not None and error is self._misuse:
+            line.settle(hand, Outcome.UNSEEN)
+            return
+        if isinstance(error, LeaseLostError):
+            _logger.warning("%s: %s", line.name, error)
+        elif error is not None:
+            _logger.error("%s: %s failed", line.name, hand, exc_info=error)
+        self._reporter.report(line.source.event(hand.key, took_s * 1000, error))
+        line.finish(hand, error)
+        self._start_ready()
+
+    async def _run_handler(self, hand: Hand) -> Exception | None:
+        if self._misuse is not None:
+            return self._misuse
+        limit_s = self._measures.limit_s
+        try:
+            _, error, is_late = await run_handler(partial(self._handler, hand.context), limit_s)
+        except asyncio.CancelledError as cancellation:
+            # The worker ends, the lease was lost, or the program has cancelled the handler's task.
+            if self._owner is None or self._owner.cancelling() > self._cancelled_before:
+                raise
+            return lease_lost(hand) if hand.is_lost else cancelled("the handler", cancellation)
+        if isinstance(error, NotAsyncError):
+            return self._refuse_handler(hand.line)
+        if error is not None:  # An error of the program: its delivery is repeated.
+            return TimeoutError(too_long(limit_s)) if is_late else error
+        return lease_lost(hand) if hand.is_lost else None
+
+    def _refuse_handler(self, line: Line) -> ValidationError:
+        """Ends the worker: with each message it would do the work, and then fail."""
+        name = getattr(self._handler, "__qualname__", repr(self._handler))
+        self._misuse = ValidationError(
+            f"the handler {name} is no async function: begin it with `async def`, and call blocking"
+            " code in it with `await asyncio.to_thread(...)`"
+        )
+        _logger.error("%s: stopped working: %s", line.name, self._misuse)
+        self._failure = self._failure or self._misuse
+        self.stop()
+        return self._misuse

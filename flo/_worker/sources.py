@@ -1,0 +1,146 @@
+"""Where workers take their work from: a queue, or a stream as a consumer of a group."""
+
+import asyncio
+from collections import deque
+from collections.abc import Container, Sequence
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+from flo._rpc.observer import ClientEvent, MessageHandled, RecordHandled
+from flo._worker.acks import Key, Report
+from flo._worker.inflight import Taken
+from flo._worker.leases import LEASE_MS
+from flo.queue_types import Delivery, DequeueOptions
+from flo.stream_types import FIRST_ID, StreamGroupReadOptions, StreamID, StreamRecord
+from flo.wire.limits import QUEUE_COUNT_MAX
+from flo.wire.messages.outcomes import Outcome
+from flo.worker_types import QueueContext, QueueWorkerOptions, StreamContext, StreamWorkerOptions
+
+if TYPE_CHECKING:
+    from flo.client import FloClient
+
+RECOVER_INTERVAL_S = 30.0
+"""How often a worker looks for records that were delivered to it, or to a dead worker, and lost."""
+
+
+class QueueSource:
+    """Implements `Source` for a queue."""
+
+    is_leased = True
+
+    def __init__(self, client: "FloClient", config: QueueWorkerOptions) -> None:
+        self._client = client
+        self._config = config
+        self.desk = client.queue._desk(config.queue, None)
+        self.takes_ahead = True
+
+    async def begin(self) -> None:
+        info = await self._client.queue.info(self._config.queue)
+        self.takes_ahead = info.delivery is not Delivery.CONSUME
+
+    async def take(self, count: int, _in_hand: Container[Key]) -> Sequence[Taken]:
+        queue, namespace = self._config.queue, self._client.namespace
+        options = DequeueOptions(block_ms=self._config.block_ms, visibility_ms=LEASE_MS)
+        found = await self._client.queue._take(
+            queue,
+            min(count, QUEUE_COUNT_MAX),
+            options,
+            returns=self._config.return_on_disconnect,
+        )
+        return [
+            Taken(message.seq, QueueContext(message, namespace, queue))
+            for message in found.messages
+        ]
+
+    async def leave(self, _in_hand: Container[Key]) -> None:
+        pass
+
+    def event(self, key: Key, duration_ms: float, error: Exception | None) -> ClientEvent:
+        assert isinstance(key, int)
+        return MessageHandled(self._config.queue, key, duration_ms, error)
+
+
+class StreamSource:
+    """Implements `Source` for one stream of a worker."""
+
+    # The group's own timeout counts until the first renewal.
+    is_leased = False
+    takes_ahead = True
+
+    def __init__(self, client: "FloClient", config: StreamWorkerOptions, stream: str) -> None:
+        self._client = client
+        self._config = config
+        self._place = (stream, config.group, config.consumer)
+        self.desk = client.stream._group_desk(*self._place, None)
+        self._is_member = False
+        self._recovered_at_s = 0.0
+        self._missed: deque[list[StreamID]] = deque()
+        """What was delivered to this consumer and is not in hand, in runs without such between."""
+        self._idle_from: StreamID | None = None
+        """Where to go on with taking over from others."""
+
+    async def begin(self) -> None:
+        await self._client.stream.group_join(*self._place)
+        self._is_member = True
+        self._recovered_at_s = 0.0
+
+    async def take(self, count: int, in_hand: Container[Key]) -> Sequence[Taken]:
+        now = asyncio.get_running_loop().time()
+        if not self._recovered_at_s or now - self._recovered_at_s > RECOVER_INTERVAL_S:
+            if self._config.redeliver_pending_on_reconnect:
+                self._missed = deque(await self._find_missed(in_hand))
+            self._idle_from = FIRST_ID if self._config.claim_min_idle_ms else None
+            self._recovered_at_s = now
+        if self._missed:
+            return await self._claim_missed(count)
+        if self._idle_from is not None:
+            return await self._claim_idle(self._idle_from, count)
+        options = StreamGroupReadOptions(count=count, block_ms=self._config.block_ms)
+        returns = self._config.return_on_disconnect
+        # If this worker died before its first renewal, the group's timeout would count.
+        found = await self._client.stream._group_take(
+            self._place, options, returns=returns, expires=not returns
+        )
+        return self._taken(found.records)
+
+    async def leave(self, in_hand: Container[Key]) -> None:
+        if not self._is_member:
+            return
+        self._is_member = False
+        missed = [each for run in await self._find_missed(in_hand) for each in run]
+        if missed:
+            await self.desk.report([Report(each, Outcome.UNSEEN) for each in missed])
+        await self._client.stream.group_leave(*self._place)
+
+    def event(self, key: Key, duration_ms: float, error: Exception | None) -> ClientEvent:
+        assert isinstance(key, StreamID)
+        stream, group, _ = self._place
+        return RecordHandled(stream, group, key, duration_ms, error)
+
+    async def _find_missed(self, in_hand: Container[Key]) -> list[list[StreamID]]:
+        pending = await self._client.stream.group_pending(*self._place)
+        runs = groupby((entry.id for entry in pending), in_hand.__contains__)
+        return [list(run) for is_in_hand, run in runs if not is_in_hand]
+
+    async def _claim_missed(self, count: int) -> list[Taken]:
+        """Asks for these once more, and for nothing that is in hand."""
+        run = self._missed[0]
+        some = min(count, len(run))
+        claimed = await self._client.stream.group_claim(*self._place, 0, run[0], some)
+        del run[:some]
+        if not run:
+            self._missed.popleft()
+        return self._taken(claimed.records)
+
+    async def _claim_idle(self, start: StreamID, count: int) -> list[Taken]:
+        min_idle_ms = self._config.claim_min_idle_ms
+        claimed = await self._client.stream.group_claim(*self._place, min_idle_ms, start, count)
+        self._idle_from = None if claimed.done else claimed.next_cursor
+        return self._taken(claimed.records)
+
+    def _taken(self, records: list[StreamRecord]) -> list[Taken]:
+        namespace = self._client.namespace
+        return [
+            Taken(each.id, StreamContext(each, namespace, *self._place), each.lane)
+            for each in records
+        ]

@@ -1,0 +1,313 @@
+"""`flo cluster remove`, `set`, `drain`, `rebalance`, `upgrade` and `wait`."""
+
+import re
+from collections.abc import Callable
+from typing import NamedTuple, TypeVar
+
+import click
+
+from flo.cli.cluster import calls as cluster_calls
+from flo.cli.cluster import steps as cluster_steps
+from flo.cli.cluster.wait import Follower, Goal, follow
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.output import EXIT_FAILED, EXIT_OK
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
+from flo.client import FloClient
+from flo.wire.messages import member as wire
+from flo.wire.messages.member import MembersChange, MembersChanged
+
+_C = TypeVar("_C", bound=Callable[..., object])
+_NODE = click.IntRange(1, wire.NODE_ID_MAX)
+_ZONE_SETTING = re.compile(r"node\.([0-9]{1,9})\.zone")
+_SETTINGS_BYTES_MAX = 4000
+
+
+class Words(NamedTuple):
+    """What a command prints when the cluster has taken it, and after `--wait`."""
+
+    taken: str
+    reached: str = "the plan is reached"
+
+
+def _change_options(command: _C) -> _C:
+    wait = "Return when it is done; --timeout limits the wait, if it is given."
+    command = click.option("--wait", is_flag=True, help=wait)(command)
+    return click.option("--dry-run", is_flag=True, help="Show the steps; change nothing.")(command)
+
+
+@click.command("remove")
+@click.argument("node", type=_NODE)
+@_change_options
+@global_options
+@pass_settings
+def remove(settings: Settings, node: int, *, dry_run: bool, wait: bool) -> None:
+    """Remove a node for good, running or dead.
+
+    Its replicas move to other nodes; then it exits, and its id is never used again. This is refused
+    if fewer nodes than replicas would be left. --wait returns when the node is gone.
+
+    \b
+    JSON: {"changed", "dry_run", "reached", "notes": [texts],
+      "steps": [{"partition", "voters", "learners", "planned", "planned_voters", "add", "drop"}]}
+
+    \b
+    Example: flo cluster remove 3 --wait
+    """
+    order = MembersChange(wire.REMOVE, node, is_dry=dry_run)
+    words = Words(f"node {node} is leaving", f"node {node} is removed")
+    _run(settings, order, words, Goal(gone=node) if wait else None)
+
+
+@click.command("set")
+@click.argument("pairs", metavar="NAME=VALUE...", nargs=-1, required=True)
+@_change_options
+@global_options
+@pass_settings
+def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wait: bool) -> None:
+    """Change the number of replicas, or zones.
+
+    replication=N gives each partition N replicas, 1 to 9; of an even number, one keeps a copy and
+    does not vote. node.ID.zone=ZONE puts a node into a zone, or into none if ZONE is empty. Several
+    settings make one plan, which moves less than one after the other.
+
+    \b
+    JSON: {"changed", "dry_run", "reached", "notes": [texts],
+      "steps": [{"partition", "voters", "learners", "planned", "planned_voters", "add", "drop"}]}
+
+    \b
+    Example: flo cluster set replication=3 node.3.zone=b --dry-run
+    """
+    order = _read_settings(pairs)._replace(is_dry=dry_run)
+    _run(settings, order, Words(f"set {' '.join(pairs)}"), Goal(plan=True) if wait else None)
+
+
+@click.command("drain")
+@click.argument("node", type=_NODE)
+@click.option("--undo", is_flag=True, help="Let the node lead again.")
+@_change_options
+@global_options
+@pass_settings
+def drain(settings: Settings, node: int, *, undo: bool, dry_run: bool, wait: bool) -> None:
+    """Move leaders and clients away from a node.
+
+    The node keeps its replicas and its votes, and stays drained over restarts, until --undo.
+    --wait returns when it leads nothing; with --undo, when it leads its partitions again.
+
+    \b
+    JSON: {"changed", "dry_run", "reached", "notes": [texts],
+      "steps": [{"partition", "voters", "learners", "planned", "planned_voters", "add", "drop"}]}
+
+    \b
+    Example: flo cluster drain 2 --wait
+    """
+    order = MembersChange(wire.UNDRAIN if undo else wire.DRAIN, node, is_dry=dry_run)
+    words, goal = Words(f"node {node} is draining", f"node {node} leads nothing"), Goal(idle=node)
+    if undo:
+        words, goal = Words(f"node {node} is active", "the leaders are back"), Goal(leaders=True)
+    _run(settings, order, words, goal if wait else None)
+
+
+@click.command("rebalance")
+@_change_options
+@global_options
+@pass_settings
+def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
+    """Spread replicas and leaders evenly over zones and nodes.
+
+    Every other change does that as well, so this is needed only after one that was made while a
+    node was away. --wait returns when replicas and leaders are in place.
+
+    \b
+    JSON: {"changed", "dry_run", "reached", "notes": [texts],
+      "steps": [{"partition", "voters", "learners", "planned", "planned_voters", "add", "drop"}]}
+
+    \b
+    Example: flo cluster rebalance --dry-run
+    """
+    order, goal = MembersChange(wire.REBALANCE, is_dry=dry_run), Goal(plan=True, leaders=True)
+    _run(settings, order, Words("there is a new plan"), goal if wait else None)
+
+
+@click.command("upgrade")
+@click.option("--now", is_flag=True, help="Raise the level without the waiting time.")
+@click.option("--force", is_flag=True, help="With --now: pass over nodes that are away.")
+@click.option("--hold", is_flag=True, help="Keep the level until --resume or --now.")
+@click.option("--resume", is_flag=True, help="End --hold.")
+@_change_options
+@global_options
+@pass_settings
+def upgrade(settings: Settings, /, **flags: bool) -> None:
+    """Show the level of the cluster, raise it, or hold it.
+
+    The level rises by itself when all nodes have run a new release for an hour; from then on, the
+    former release cannot open the data. Without options, this tells the level and what it waits
+    for. --wait returns when all partitions have the newest level.
+
+    \b
+    JSON: {"level", "newest_level", "held", "waits_for": text or null,
+      "nodes": [{"id", "connected", "level"}]}
+    With --now, --hold or --resume: {"changed", "dry_run", "reached", "notes": [texts], "steps": []}
+
+    \b
+    Example: flo cluster upgrade --now --wait
+    """
+    chosen = [name for name in ("now", "hold", "resume") if flags[name]]
+    if len(chosen) > 1:
+        raise click.UsageError(f"--{chosen[0]} and --{chosen[1]} exclude each other: give one")
+    if flags["force"] and not flags["now"]:
+        raise click.UsageError("--force is for --now: give both")
+    if flags["dry_run"] and not chosen:
+        raise click.UsageError("--dry-run is for --now, --hold or --resume: give one of them")
+    goal = Goal(level=True) if flags["wait"] else None
+    if not chosen:
+        with_client(settings, lambda client: _show_level(client, settings, goal))
+    action, taken = {
+        "now": (wire.FORCE_UPGRADE if flags["force"] else wire.UPGRADE, "the level is raised now"),
+        "hold": (wire.HOLD, "the level is held"),
+        "resume": (wire.RESUME, "the level is not held"),
+    }[chosen[0]]
+    words = Words(taken, "all partitions have the newest level")
+    if flags["hold"] and goal is not None:
+        words, goal = Words(taken, "the hold is in force"), Goal()
+    _run(settings, MembersChange(action, is_dry=flags["dry_run"]), words, goal)
+
+
+@click.command("wait")
+@click.option("--leaders", is_flag=True, help="Also wait until the preferred leaders lead.")
+@global_options
+@pass_settings
+def wait_command(settings: Settings, *, leaders: bool) -> None:
+    """Wait until the cluster has reached its plan.
+
+    It returns when all replicas are in place and all removals have ended. It waits for ever,
+    unless --timeout is given; then the exit code is 3. Ending it stops nothing in the cluster.
+
+    \b
+    JSON: {"reached", "nodes": [ids]}
+    Progress, on stderr: {"progress": {"done", "total", "waits_for"}}
+
+    \b
+    Example: flo cluster wait --timeout 10m
+    """
+
+    async def work(client: FloClient) -> int:
+        follower = Follower(client, Goal(plan=True, leaders=leaders, level=True))
+        if not await follow(settings, follower) or follower.state is None:
+            return EXIT_FAILED
+        nodes = [each.node for each in follower.state.nodes]
+        text = f"the plan is reached, with {cluster_steps.counted(len(nodes), 'node')}"
+        output.print_result({"reached": True, "nodes": nodes}, text, settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+COMMANDS = (remove, set_command, drain, rebalance, upgrade, wait_command)
+
+
+def _read_settings(pairs: tuple[str, ...]) -> MembersChange:
+    """Raises UsageError."""
+    values: dict[int, str] = {}
+    for pair in pairs:
+        name, is_pair, value = pair.partition("=")
+        of_zone = _ZONE_SETTING.fullmatch(name)
+        if not is_pair or (name != "replication" and of_zone is None):
+            raise click.UsageError(
+                f"{pair[:80]!r} is no setting: give replication=N or node.ID.zone=ZONE"
+            )
+        node = 0 if of_zone is None else int(of_zone[1])
+        if of_zone is not None and not 1 <= node <= wire.NODE_ID_MAX:
+            raise click.UsageError(f"{name}: a node id is 1 to {wire.NODE_ID_MAX}")
+        if node in values:
+            raise click.UsageError(f"{name} is given twice: give it once")
+        values[node] = value
+    replication = values.pop(0, None)
+    if replication not in (None, *map(str, range(1, wire.REPLICATION_MAX + 1))):
+        raise click.UsageError(
+            f"replication must be 1 to {wire.REPLICATION_MAX}, not {str(replication)[:80]!r}"
+        )
+    for problem in filter(None, map(wire.zone_problem, values.values())):
+        raise click.UsageError(problem)
+    zones = tuple((node, zone.encode()) for node, zone in values.items())
+    if len(zones) > wire.NODES_MAX or sum(len(z) + 7 for _, z in zones) > _SETTINGS_BYTES_MAX:
+        raise click.UsageError(
+            f"one command sets up to {wire.NODES_MAX} zones of {_SETTINGS_BYTES_MAX} bytes in all:"
+            " split it"
+        )
+    return MembersChange(wire.SET, 0, int(replication or 0), zones)
+
+
+def _run(settings: Settings, order: MembersChange, words: Words, goal: Goal | None) -> None:
+    if order.is_dry and goal is not None:
+        raise click.UsageError("--dry-run changes nothing that --wait could follow: give one")
+    is_text = settings.output_format != "json"
+
+    async def work(client: FloClient) -> int:
+        follower = Follower(client, goal or Goal())
+        if goal is not None:
+            # It learns the other nodes while the one that it talks to is surely there.
+            follower.state = await cluster_calls.read(client)
+        changed = await cluster_calls.change(client, order)
+        if is_text:
+            _print_change(changed, words, is_dry=order.is_dry)
+        if goal is not None and not await follow(settings, follower):
+            return EXIT_FAILED
+        if not is_text:
+            document = {
+                "changed": changed.is_changed,
+                "dry_run": order.is_dry,
+                "reached": goal is not None,
+                "notes": list(changed.notes),
+                "steps": [cluster_steps.step_json(step) for step in changed.steps],
+            }
+            output.print_json(document)
+        elif goal is not None:
+            echo(words.reached)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _print_change(changed: MembersChanged, words: Words, *, is_dry: bool) -> None:
+    if is_dry and changed.steps:
+        cluster_steps.print_steps(changed.steps)
+        echo()
+    summary = cluster_steps.summary(changed.steps)
+    if not changed.is_changed:
+        echo("nothing to change")
+    elif is_dry:
+        echo(f"dry run: {summary or 'the cluster would take this, and no data would move'}")
+    else:
+        echo(f"{words.taken}: {summary}" if summary else words.taken)
+    for note in changed.notes:
+        echo(f"note: {note}")
+
+
+async def _show_level(client: FloClient, settings: Settings, goal: Goal | None) -> int:
+    if goal is not None and not await follow(settings, Follower(client, goal)):
+        return EXIT_FAILED
+    state = await cluster_calls.read(client)
+    if settings.output_format == "json":
+        nodes = [
+            {"id": each.node, "connected": each.is_connected, "level": each.level or None}
+            for each in state.nodes
+        ]
+        levels = {"level": state.level, "newest_level": state.newest_level, "held": state.is_held}
+        output.print_json({**levels, "waits_for": state.waits_for or None, "nodes": nodes})
+        return EXIT_OK
+    is_newest = state.level >= max(each.level for each in state.nodes)
+    echo(f"level {state.level}{', the newest that the nodes know' * is_newest}")
+    if state.waits_for:
+        echo(f"next: {state.waits_for}")
+    if state.is_held:
+        echo("the level is held: end that with --resume or --now")
+    if not is_newest:
+        echo()
+        rows = [
+            (each.node, "connected" if each.is_connected else "away", each.level or "-")
+            for each in state.nodes
+        ]
+        output.print_table(("NODE", "STATE", "KNOWS LEVEL"), rows, align=(">", "<", ">"))
+    return EXIT_OK

@@ -1,0 +1,169 @@
+"""How a command gets in: its API key or the cluster's secret, and TLS."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from flo._rpc.auth import checked_key
+from flo._rpc.endpoints import asks_for_tls, parse_endpoints
+from flo._util.api_keys import ROOT_PREFIX, looks_like_key, root_key_of_file
+from flo._util.happy_eyeballs import own_addresses
+from flo._util.key_files import FILE_BYTES_MAX, SECRET_LENGTH_MIN, read_lines
+from flo.cli.config.client import KEY_ENVIRONMENT
+from flo.cli.config.errors import ConfigurationError
+from flo.cli.config.load import Configuration
+from flo.exceptions import InvalidEndpointError, ValidationError
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+KEY_FLAG, KEY_FILE_FLAG, SECRET_FLAG = "--key", "--key-file", "--secret-file"
+SECRET_ENVIRONMENT = "FLO_SECRET_FILE"
+_STAYS_HERE = (
+    "the cluster's secret is not sent to another machine without TLS, and {host} is not this one:"
+    " run the command on a node's machine with its address, or give --tls or an API key"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """PEM files; without `ca` the system's authorities are trusted."""
+
+    ca: str | None
+    certificate: str | None
+    key: str | None
+
+    def context(self) -> "SSLContext":
+        """Raises ConfigurationError."""
+        import ssl
+
+        try:
+            context = ssl.create_default_context(cafile=self.ca)
+        except OSError as error:
+            why = "it has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
+            raise ConfigurationError(f"cannot use --tls-ca {self.ca}: {why}") from error
+        try:
+            if self.certificate is not None:
+                # Without a password, OpenSSL would ask for one on the terminal.
+                context.load_cert_chain(self.certificate, self.key, password="")
+        except OSError as error:
+            why = error.strerror
+            if isinstance(error, ssl.SSLError):
+                why = "a PEM certificate and its private key without a password are needed"
+            files = f"--tls-cert {self.certificate}" + f" with --tls-key {self.key}" * bool(
+                self.key
+            )
+            raise ConfigurationError(f"cannot use {files}: {why}") from error
+        return context
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    key: str | None = field(default=None, repr=False)
+    tls: TlsFiles | None = None
+    unused_secret: str = ""
+    """Why the file in FLO_SECRET_FILE gives no key."""
+
+    @property
+    def must_stay(self) -> bool:
+        """Whether the key must not leave this machine."""
+        return self.tls is None and (self.key or "").startswith(ROOT_PREFIX)
+
+
+def credentials_of(
+    chosen: Configuration, flags: Mapping[str, str], environment: Mapping[str, str]
+) -> Credentials:
+    """`flags` are the values of --key and --secret-file. Raises ConfigurationError."""
+    host = str(chosen["client.host"].value)
+    tls = _tls_files(chosen, host)
+    key_file, source = chosen["client.key_file"]
+    named = [*flags, source] if source == KEY_FILE_FLAG else list(flags)
+    if len(named) > 1:
+        raise ConfigurationError(f"{' and '.join(named)} each give a key: leave all but one out")
+    if KEY_FLAG in flags:
+        return Credentials(_checked(flags[KEY_FLAG], KEY_FLAG), tls)
+    if SECRET_FLAG in flags:
+        return Credentials(_secret_key(flags[SECRET_FLAG], SECRET_FLAG, host, tls), tls)
+    if not named and environment.get(KEY_ENVIRONMENT):
+        return Credentials(_checked(environment[KEY_ENVIRONMENT], KEY_ENVIRONMENT), tls)
+    if key_file is not None:
+        return Credentials(_key_in_file(str(key_file), source), tls)
+    if not environment.get(SECRET_ENVIRONMENT):
+        return Credentials(None, tls)
+    try:
+        key = _secret_key(environment[SECRET_ENVIRONMENT], SECRET_ENVIRONMENT, host, tls)
+    except ConfigurationError as error:
+        # The variable is set for a node, and an open cluster needs no key.
+        return Credentials(None, tls, error.message)
+    return Credentials(key, tls)
+
+
+def key_of_secret_file(path: str, source: str) -> str:
+    """The key with all rights. Raises ConfigurationError, which names the `source` of the path."""
+    secret = _read(path, source).strip()
+    if len(secret) < SECRET_LENGTH_MIN:
+        raise ConfigurationError(
+            f"{path} is no cluster's secret: it has fewer than {SECRET_LENGTH_MIN} bytes [{source}]"
+        )
+    return root_key_of_file(secret)
+
+
+def _key_in_file(path: str, source: str) -> str | None:
+    keys, comments = read_lines(_read(path, source))
+    if len(keys) > 1:
+        raise ConfigurationError(
+            f"{path} has {len(keys)} lines that are no comments: keep the one with the API key, and"
+            f" begin the others with # [{source}]"
+        )
+    text = b" ".join(keys or comments).decode(errors="replace")
+    if not keys and " " in text:
+        raise ConfigurationError(
+            f"{path} has only comments: put the API key on a line of its own [{source}]"
+        )
+    return _checked(text, f"{source}: {path}")
+
+
+def _secret_key(path: str, source: str, host: str, tls: TlsFiles | None) -> str:
+    key = key_of_secret_file(path, source)
+    if tls is None and _is_elsewhere(host):
+        raise ConfigurationError(f"{_STAYS_HERE.format(host=host)} [{source}]")
+    return key
+
+
+def _is_elsewhere(host: str) -> bool:
+    try:
+        endpoints = parse_endpoints(host)
+    except InvalidEndpointError:
+        return False  # The client tells of it.
+    return not any(own_addresses(each.host) for each in endpoints)
+
+
+def _tls_files(chosen: Configuration, host: str) -> TlsFiles | None:
+    values = [chosen[f"client.tls_{name}"].value for name in ("ca", "cert", "key")]
+    ca, certificate, key = (None if each is None else str(each) for each in values)
+    if key is not None and certificate is None:
+        source = chosen["client.tls_key"].source
+        raise ConfigurationError(f"a private key needs its certificate: give --tls-cert [{source}]")
+    if chosen["client.tls"].value or ca or certificate or asks_for_tls(host):
+        return TlsFiles(ca, certificate, key)
+    return None
+
+
+def _checked(key: str, source: str) -> str | None:
+    try:
+        return checked_key(key)
+    except ValidationError as error:
+        raise ConfigurationError(f"{error} [{source}]") from error
+
+
+def _read(path: str, source: str) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            content = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        # A key in the place of its file must not get into a log.
+        shown = "the file" if looks_like_key(path) else path
+        raise ConfigurationError(f"cannot read {shown}: {error.strerror} [{source}]") from None
+    if len(content.strip()) > FILE_BYTES_MAX:
+        raise ConfigurationError(f"{path} is longer than {FILE_BYTES_MAX} bytes [{source}]")
+    return content

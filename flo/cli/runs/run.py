@@ -1,0 +1,310 @@
+"""`flo run`: the runs of functions and actions."""
+
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Unpack
+
+import click
+
+from flo._util.display import escaped
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_NO, EXIT_OK
+from flo.cli.common.parameters import file_option, number_option
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
+from flo.cli.runs.run_history import print_history, read_moment
+from flo.cli.runs.run_inputs import StartOptions, input_of, raw_option, start_options
+from flo.cli.runs.run_reports import (
+    find_run,
+    follow_option,
+    list_runs,
+    print_end,
+    run_argument,
+    runs_limit_option,
+    show_run,
+    state_option,
+)
+from flo.client import FloClient
+from flo.functions.run import Run
+from flo.wire.run_terms import STEPS_MAX
+
+
+@click.group("run", cls=Group)
+def run_group() -> None:
+    """Start, inspect and control runs of functions and actions.
+
+    \b
+    Example: flo run ls --state failed
+    """
+
+
+@run_group.command("start")
+@click.argument("function")
+@click.argument("value", metavar="[INPUT]", required=False)
+@start_options
+@global_options
+@pass_settings
+def start(
+    settings: Settings, function: str, value: str | None, **options: Unpack[StartOptions]
+) -> None:
+    """Start a run of FUNCTION, and print its id.
+
+    INPUT is JSON; - reads stdin. With --wait the exit code is 1 unless the run completes.
+
+    \b
+    JSON: {"id", "existed"}; with --wait as of flo run show
+
+    \b
+    Example: flo run start greet '"Ada"' --wait
+    """
+    data = input_of(value, options["file"], raw=options["raw"])
+
+    async def work(client: FloClient) -> int:
+        run = await client.start(
+            function,
+            data,
+            key=options["key"],
+            delay=f"{options['delay']}ms",
+            priority=options["priority"],
+            labels=options["labels"],
+        )
+        if run.existed and settings.output_format == "text":
+            echo("flo: a run with this key exists, so no other was started", err=True)
+        if options["wait"]:
+            return await print_end(client, settings, run.id)
+        output.print_result({"id": run.id, "existed": run.existed}, run.id, settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@run_group.command("ls")
+@click.argument("function", required=False)
+@state_option
+@runs_limit_option
+@global_options
+@pass_settings
+def ls(settings: Settings, function: str | None, states: tuple[str, ...], limit: int) -> None:
+    """List the runs of FUNCTION, or all, newest first.
+
+    \b
+    JSON: {"runs": [{"id", "function", "state", "paused", "version", "priority", "attempt",
+      "failures", "worker", "created_ms", "taken_ms", "ended_ms", "due_ms", "step_count", "waits",
+      "messages"}], "more"}
+
+    \b
+    Example: flo run ls checkout --state failed
+    """
+    with_client(settings, lambda client: list_runs(client, settings, function, states, limit))
+
+
+@run_group.command("show")
+@run_argument
+@follow_option
+@global_options
+@pass_settings
+def show(settings: Settings, run_id: str, *, follow: bool) -> None:
+    """Show a run: what it waits for, its steps, errors and times.
+
+    With --follow the exit code is 1 unless the run completes.
+
+    \b
+    JSON: {"why", "input", "output", "outcome", "error", "labels", "parent", "steps", "notes"} and
+      the fields of flo run ls; with --follow on a line for each change
+
+    \b
+    Example: flo run show r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    with_client(settings, lambda client: show_run(client, settings, run_id, follow=follow))
+
+
+@run_group.command("history")
+@run_argument
+@click.option(
+    "--at",
+    metavar="TIME",
+    callback=read_moment,
+    help="Show the run as it was then: '2026-03-01 14:05:09.250', '14:05' or '2h ago'; local"
+    " unless it has a zone. Digits alone are unix milliseconds.",
+)
+@global_options
+@pass_settings
+def history(settings: Settings, run_id: str, at: int | None) -> None:
+    """List what has happened to a run, oldest first.
+
+    \b
+    JSON: {"entries": [{"at_ms", "type", "summary", "significant", "step", "name", "output",
+      "former", "reason", "by"}]}; with --at as of flo run show
+
+    \b
+    Example: flo run history r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    with_client(settings, lambda client: print_history(client, settings, run_id, at))
+
+
+@run_group.command("patch")
+@run_argument
+@click.argument("step")
+@click.argument("value", required=False)
+@click.option("--reason", default="", help="The run's history keeps it.")
+@file_option
+@raw_option
+@global_options
+@pass_settings
+def patch(
+    settings: Settings,
+    run_id: str,
+    step: str,
+    value: str | None,
+    *,
+    reason: str,
+    file: Path | None,
+    raw: bool,
+) -> None:
+    """Make STEP, a number or a name, a success with the output VALUE.
+
+    VALUE is JSON; - reads stdin. The exit code is 1 while a worker holds the run: pause it first.
+    The run goes on with the value after flo run resume or flo run retry.
+
+    \b
+    JSON: {"id", "patched"}
+
+    \b
+    Example: flo run patch r0a3g1k7c5m2e8d4q6b9f0h1j2s charge true --reason 'paid by phone'
+    """
+    if value is None and file is None:
+        raise click.UsageError("give the step's new output as VALUE, or with --file")
+    data = input_of(value, file, raw=raw, name="VALUE")
+    wanted = int(step) if step.isascii() and step.isdigit() and len(step) < 10 else step
+
+    async def work(client: FloClient) -> int:
+        await (await find_run(client, run_id)).patch(wanted, data, reason)
+        text = f"patched step {escaped(step)}"
+        output.print_result({"id": run_id, "patched": wanted}, text, settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@run_group.command("send")
+@run_argument
+@click.argument("name")
+@click.argument("value", required=False)
+@file_option
+@raw_option
+@global_options
+@pass_settings
+def send(
+    settings: Settings, run_id: str, name: str, value: str | None, *, file: Path | None, raw: bool
+) -> None:
+    """Send a run the message NAME; exit code 1 when it has ended.
+
+    VALUE is JSON; - reads stdin. The run keeps the message until it receives one of this name.
+
+    \b
+    JSON: {"id", "sent"}
+
+    \b
+    Example: flo run send r0a3g1k7c5m2e8d4q6b9f0h1j2s approval true
+    """
+    data = input_of(value, file, raw=raw, name="VALUE")
+
+    async def work(client: FloClient) -> int:
+        await (await find_run(client, run_id)).send(name, data)
+        text = f"sent {escaped(name)}"
+        output.print_result({"id": run_id, "sent": name}, text, settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@run_group.command("cancel")
+@run_argument
+@click.option("--reason", default="", help="The run keeps it as its error.")
+@global_options
+@pass_settings
+def cancel(settings: Settings, run_id: str, reason: str) -> None:
+    """Cancel a run; exit code 1 when it has ended before.
+
+    Runs that only this one waits for end too.
+
+    \b
+    JSON: {"id", "changed"}
+
+    \b
+    Example: flo run cancel r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    _order(settings, run_id, lambda run: run.cancel(reason), "cancelled", "has ended already")
+
+
+@run_group.command("retry")
+@run_argument
+@number_option("--from-step", "N", "Also repeat the steps from N on.", least=0, most=STEPS_MAX)
+@global_options
+@pass_settings
+def retry(settings: Settings, run_id: str, from_step: int | None) -> None:
+    """Run an ended run again; steps that succeeded stay.
+
+    A failed step also stays if the code has gone on to a successful one: --from-step repeats it.
+
+    A completed run needs --from-step. flo run show has the numbers of the steps.
+
+    \b
+    JSON: {"id", "changed"}
+
+    \b
+    Example: flo run retry r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    _order(settings, run_id, lambda run: run.retry(from_step), "retried", "has not ended")
+
+
+@run_group.command("pause")
+@run_argument
+@global_options
+@pass_settings
+def pause(settings: Settings, run_id: str) -> None:
+    """Let no worker take a run; its waits go on.
+
+    \b
+    JSON: {"id", "changed"}
+
+    \b
+    Example: flo run pause r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    _order(settings, run_id, Run.pause, "paused", "is paused already, or has ended")
+
+
+@run_group.command("resume")
+@run_argument
+@global_options
+@pass_settings
+def resume(settings: Settings, run_id: str) -> None:
+    """End the pause of a run.
+
+    \b
+    JSON: {"id", "changed"}
+
+    \b
+    Example: flo run resume r0a3g1k7c5m2e8d4q6b9f0h1j2s
+    """
+    _order(settings, run_id, Run.resume, "resumed", "is not paused")
+
+
+def _order(
+    settings: Settings,
+    run_id: str,
+    give: Callable[[Run[object]], Awaitable[bool]],
+    done: str,
+    why_not: str,
+) -> None:
+    async def work(client: FloClient) -> int:
+        changed = await give(await find_run(client, run_id))
+        if changed or settings.output_format == "json":
+            output.print_result({"id": run_id, "changed": changed}, done, settings.output_format)
+        else:
+            echo(f"flo: run {run_id} {why_not}", err=True)
+        return EXIT_OK if changed else EXIT_NO
+
+    with_client(settings, work)

@@ -1,0 +1,132 @@
+"""Reads the inputs, messages and labels of runs."""
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import NoReturn, TypedDict, TypeVar
+
+import click
+
+from flo.cli.common.data import value_of
+from flo.cli.common.parameters import duration_option, file_option
+from flo.cli.common.settings import idempotency_option
+from flo.wire.limits import TTL_MS_MAX, U8_MAX
+from flo.wire.run_terms import DEFAULT_PRIORITY
+
+_C = TypeVar("_C", bound=Callable[..., object])
+_OR_RAW = "or give --raw to send the bytes unchanged"
+
+
+class StartOptions(TypedDict):
+    """What `start_options` passes to a command."""
+
+    file: Path | None
+    raw: bool
+    key: str | None
+    delay: int
+    priority: int
+    labels: dict[str, object]
+    wait: bool
+
+
+raw_option = click.option("--raw", is_flag=True, help="Send the bytes unchanged, JSON or not.")
+
+
+def label_option(text: str) -> Callable[[_C], _C]:
+    return click.option(
+        "--label",
+        "--labels",
+        "labels",
+        metavar="K=V",
+        multiple=True,
+        callback=_labels,
+        help=f"{text} May be repeated, or be a JSON object.",
+    )
+
+
+def start_options(command: _C) -> _C:
+    """Adds the options of the commands that start a run."""
+    options: list[Callable[[_C], _C]] = [
+        file_option,
+        raw_option,
+        idempotency_option("--idempotency-key", text="The same key is the same run."),
+        duration_option("--delay", "Begin after this time.", least=0, most=TTL_MS_MAX, default=0),
+        click.option(
+            "--priority",
+            metavar="N",
+            type=click.IntRange(0, U8_MAX),
+            default=DEFAULT_PRIORITY,
+            show_default=True,
+            help="The highest is taken first.",
+        ),
+        label_option("Only for a worker with this label."),
+        click.option("--wait", is_flag=True, help="Wait for the end, and print the result."),
+    ]
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
+def input_of(
+    value: str | None, file: Path | None, *, raw: bool | None, name: str = "INPUT"
+) -> bytes:
+    """JSON as UTF-8, from the argument, stdin or the file; empty without any. Raises UsageError.
+
+    `raw` is None for a command without that option.
+    """
+    if value is None and file is None:
+        return b""
+    data = value_of(value, file, name, is_parsed=not raw)
+    if raw:
+        return data
+    source = name if file is None else click.format_filename(file)
+    or_raw = "" if raw is None else f", {_OR_RAW}"
+    encoding = json.detect_encoding(data)
+    try:
+        text = data.decode(encoding)
+        if not text.strip():
+            raise click.UsageError(f"{source} is empty: write JSON{or_raw}")
+        _parse(text)
+    except UnicodeDecodeError as error:
+        raise click.UsageError(
+            f"{source} is not valid {error.encoding.upper()} at byte {error.start}: save it as"
+            f" UTF-8{or_raw}"
+        ) from None
+    except RecursionError:
+        raise click.UsageError(f"{source} is nested too deeply: flatten it{or_raw}") from None
+    except ValueError as error:
+        raise click.UsageError(
+            f"{source} is not JSON: {error}. Write one value, with text in double quotes as in"
+            f" '\"Ada\"'{or_raw}"
+        ) from None
+    # Not encoded again, which would round numbers.
+    return text.strip().replace("\r\n", "\n").encode()
+
+
+def _parse(text: str) -> object:
+    def refuse(constant: str) -> NoReturn:
+        raise ValueError(f"JSON has no {constant}")
+
+    return json.loads(text, parse_constant=refuse)
+
+
+def _json_or_text(text: str) -> object:
+    try:
+        return _parse(text)
+    except (ValueError, RecursionError):
+        return text
+
+
+def _labels(
+    _ctx: click.Context, _param: click.Parameter, values: tuple[str, ...]
+) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for each in values:
+        key, equals, value = each.partition("=")
+        if isinstance(several := _json_or_text(each), dict):
+            found |= several
+        elif key and equals:
+            found[key] = _json_or_text(value)
+        else:
+            raise click.BadParameter(f"{each!r} is not a label: write KEY=VALUE, as gpu=true")
+    return found

@@ -1,0 +1,112 @@
+"""Reads and prints runs, for `flo run` and `flo action` alike."""
+
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from dataclasses import asdict
+
+import click
+
+from flo._util.display import escaped, relative, span
+from flo.cli.common import output
+from flo.cli.common.output import EXIT_NO, EXIT_OK
+from flo.cli.common.parameters import number_option
+from flo.cli.common.settings import Settings
+from flo.cli.common.terminal import echo, echo_unescaped
+from flo.cli.runs import run_print
+from flo.client import FloClient
+from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError
+from flo.functions._history.reasons import read_reasons
+from flo.functions.run import Run
+from flo.functions.run_types import STATES, RunDetails, RunInfo
+from flo.functions.runs import LIST_MAX
+
+_QUIET_S = 2
+"""After this time `--wait` tells a terminal what it waits for."""
+
+run_argument = click.argument("run_id", metavar="RUN")
+follow_option = click.option("--follow", "-f", is_flag=True, help="Print changes until it ends.")
+state_option = click.option(
+    "--state",
+    "states",
+    multiple=True,
+    type=click.Choice(STATES),
+    help="Only runs in this state. May be repeated.",
+)
+runs_limit_option = number_option(
+    "--limit", "N", "Maximum number to print. [100]", most=LIST_MAX - 1, default=100
+)
+
+
+async def list_runs(
+    client: FloClient, settings: Settings, function: str | None, states: Sequence[str], limit: int
+) -> int:
+    found = await client.runs.list(function, states=states, limit=limit + 1)
+    runs, more = found[:limit], len(found) > limit
+    if settings.output_format == "json":
+        output.print_json({"runs": [asdict(each) for each in runs], "more": more})
+    else:
+        header = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS")
+        output.print_rows(header, map(_row, runs), run_print.COLOURS)
+        output.print_more(limit, "runs", more=more)
+    return EXIT_OK
+
+
+def _row(run: RunInfo) -> tuple[object, ...]:
+    took = span(run.ended_ms - run.created_ms) if run.ended_ms else "-"
+    state = run_print.state_of(run)
+    return run.id, run.function, state, relative(run.created_ms), took, run.step_count
+
+
+async def find_run(client: FloClient, run_id: str) -> Run[object]:
+    """The run with this id, or the run of a workflow with this name."""
+    with suppress(NotFoundError):
+        run_id = await client.workflow.id_of(run_id)
+    return client.runs.get(run_id)
+
+
+async def show_run(client: FloClient, settings: Settings, run_id: str, *, follow: bool) -> int:
+    before: RunDetails | None = None
+    async with aclosing((await find_run(client, run_id)).follow()) as changes:
+        async for run in changes:
+            why = await read_reasons(client, run)
+            if settings.output_format == "json":
+                output.print_json(run_print.fields(run, why))
+            elif before is None:
+                run_print.print_run(run, why)
+            else:
+                run_print.print_changes(before, run, why)
+            if not follow or run.status.state == "completed":
+                return EXIT_OK
+            before = run
+    return EXIT_NO
+
+
+async def print_end(client: FloClient, settings: Settings, run_id: str) -> int:
+    """Waits for the end of a run, and prints its result or error."""
+    run = await _ended(client, run_id)
+    if settings.output_format == "json":
+        output.print_json(run_print.fields(run, []))
+    elif run.output is None:
+        failure = RunFailedError(run_id, run.status.state, run.error or "no reason was given")
+        echo(f"flo: {failure}", err=True)
+    elif output.is_terminal("stdout"):
+        echo_unescaped(escaped(run.output, keep="\n\t"))
+    else:
+        output.print_raw(run.output)
+    return EXIT_NO if run.output is None else EXIT_OK
+
+
+async def _ended(client: FloClient, run_id: str) -> RunDetails:
+    handle = client.runs.get(run_id)
+    timeout = _QUIET_S if output.is_terminal("stderr") else None
+    while True:
+        with suppress(RunFailedError, RequestTimeoutError):
+            await handle.result(timeout)
+        run = await handle.details()
+        if run.status.ended:
+            return run
+        if timeout is not None:
+            why = await read_reasons(client, run)
+            for line in (f"waiting for {run_id}, which goes on after Ctrl-C", *why):
+                echo(f"flo: {line}", err=True)
+        timeout = None

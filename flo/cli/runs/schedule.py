@@ -1,0 +1,181 @@
+"""`flo schedule`: the schedules of functions and workflows."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict
+
+import click
+
+from flo._util.display import moment
+from flo._util.durations import UNITS_MS
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_NO, EXIT_OK
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
+from flo.cli.runs.run_reports import print_end
+from flo.client import FloClient
+from flo.functions.schedule_types import ScheduleInfo
+from flo.functions.schedules import ScheduleOperations
+
+_HEADER = ("FUNCTION", "RULE", "ZONE", "STATE", "NEXT", "LAST")
+_COLOURS = {"active": "green", "paused": "yellow"}
+
+
+@click.group("schedule", cls=Group)
+def schedule_group() -> None:
+    """List, pause and run the schedules of functions and workflows.
+
+    A function gets its schedule from every= in its code, a workflow from schedule: in its
+    definition. Here a workflow is named @workflow/NAME.
+
+    \b
+    Example: flo schedule ls
+    """
+
+
+@schedule_group.command("ls")
+@global_options
+@pass_settings
+def ls(settings: Settings) -> None:
+    """List the schedules, with their next and last slots.
+
+    \b
+    JSON: {"schedules": [{"function", "cron", "interval_ms", "timezone", "max_concurrent",
+      "paused", "next_ms", "last_ms", "last_run", "skipped"}]}
+
+    \b
+    Example: flo schedule ls
+    """
+
+    async def work(client: FloClient) -> int:
+        found = await client.schedules.list()
+        if settings.output_format == "json":
+            output.print_json({"schedules": [asdict(each) for each in found]})
+        elif found:
+            output.print_rows(_HEADER, map(_row, found), _COLOURS)
+        elif output.is_terminal("stdout"):
+            echo("flo: there are no schedules in this namespace", err=True)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _row(schedule: ScheduleInfo) -> tuple[str, ...]:
+    return (
+        schedule.function,
+        schedule.cron or f"every {_exactly(schedule.interval_ms or 0)}",
+        schedule.timezone,
+        "paused" if schedule.paused else "active",
+        *(moment(at) if at else "-" for at in (schedule.next_ms, schedule.last_ms)),
+    )
+
+
+def _exactly(ms: int) -> str:
+    unit = next(each for each in ("d", "h", "m", "s", "ms") if ms % UNITS_MS[each] == 0)
+    return f"{ms // UNITS_MS[unit]}{unit}"
+
+
+@schedule_group.command("pause")
+@click.argument("function")
+@global_options
+@pass_settings
+def pause(settings: Settings, function: str) -> None:
+    """Skip the slots of FUNCTION until it is resumed; exit code 1 when it is paused already.
+
+    The pause outlasts restarts of workers and new deployments.
+
+    \b
+    JSON: {"function", "changed"}
+
+    \b
+    Example: flo schedule pause report
+    """
+    _order(settings, function, ScheduleOperations.pause, "paused", "is paused already")
+
+
+@schedule_group.command("resume")
+@click.argument("function")
+@global_options
+@pass_settings
+def resume(settings: Settings, function: str) -> None:
+    """Go on with the next slot of FUNCTION; exit code 1 when it is not paused.
+
+    \b
+    JSON: {"function", "changed"}
+
+    \b
+    Example: flo schedule resume report
+    """
+    _order(settings, function, ScheduleOperations.resume, "resumed", "is not paused")
+
+
+@schedule_group.command("run")
+@click.argument("function")
+@click.option("--wait", is_flag=True, help="Wait for the end of the run, and print its result.")
+@global_options
+@pass_settings
+def run(settings: Settings, function: str, *, wait: bool) -> None:
+    """Start a run of FUNCTION now, with the input of its schedule, and print its id.
+
+    The slots stay as they are. With --wait the exit code is 1 unless the run completes.
+
+    \b
+    JSON: {"id"}; with --wait as of flo run show
+
+    \b
+    Example: flo schedule run report
+    """
+
+    async def work(client: FloClient) -> int:
+        started = await client.schedules.run(function)
+        if wait:
+            return await print_end(client, settings, started.id)
+        output.print_result({"id": started.id}, started.id, settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@schedule_group.command("delete")
+@click.argument("function")
+@global_options
+@pass_settings
+def delete(settings: Settings, function: str) -> None:
+    """Remove the schedule of a FUNCTION whose code is gone.
+
+    A worker that still has the function with every= sets the schedule again when it starts.
+
+    \b
+    JSON: {"function", "deleted"}
+
+    \b
+    Example: flo schedule delete report
+    """
+
+    async def work(client: FloClient) -> int:
+        await client.schedules.delete(function)
+        document = {"function": function, "deleted": True}
+        output.print_result(document, "deleted", settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _order(
+    settings: Settings,
+    function: str,
+    give: Callable[[ScheduleOperations, str], Awaitable[bool]],
+    done: str,
+    why_not: str,
+) -> None:
+    async def work(client: FloClient) -> int:
+        changed = await give(client.schedules, function)
+        if changed or settings.output_format == "json":
+            document = {"function": function, "changed": changed}
+            output.print_result(document, done, settings.output_format)
+        else:
+            echo(f"flo: the schedule of {function!r} {why_not}", err=True)
+        return EXIT_OK if changed else EXIT_NO
+
+    with_client(settings, work)

@@ -1,0 +1,155 @@
+"""`flo worker`: serves the functions of an app, and lists and drains workers."""
+
+from typing import TYPE_CHECKING, Unpack
+
+import click
+
+from flo._util.display import escaped, relative
+from flo.action_types import WorkerInfo
+from flo.cli.common import output
+from flo.cli.common.connecting import with_client
+from flo.cli.common.groups import Group
+from flo.cli.common.output import EXIT_OK
+from flo.cli.common.parameters import limit_option, number_option
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.runs.run_inputs import label_option
+from flo.client import FloClient
+from flo.functions._history.reasons import labels_of, read_workers
+from flo.functions.worker import CONCURRENCY_MAX
+
+if TYPE_CHECKING:
+    from flo.cli.runs.worker_process import WorkerOptions
+
+_COLOURS = {"active": "green", "draining": "yellow", "unhealthy": "red"}
+
+
+class _WorkerGroup(Group):
+    """Gives `start` the arguments that name no command."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if args and args[0] not in ctx.help_option_names and not self.get_command(ctx, args[0]):
+            args = ["start", *args]
+        return super().parse_args(ctx, args)
+
+
+@click.group("worker", cls=_WorkerGroup, subcommand_metavar="MODULE:APP | COMMAND [ARGS]...")
+def worker_group() -> None:
+    """Serve the functions of an app; list and drain workers.
+
+    flo worker MODULE:APP is short for flo worker start MODULE:APP, whose help has the options.
+
+    \b
+    Example: flo worker shop:app --concurrency 100
+    """
+
+
+@worker_group.command("start")
+@click.argument("target", metavar="MODULE:APP")
+@number_option("--concurrency", "N", "Runs at once. [10]", most=CONCURRENCY_MAX, default=10)
+@label_option("Also take runs that ask for this label.")
+@click.option("--id", "worker_id", metavar="ID", help="Its name. [the host's, with a random end]")
+@click.option(
+    "--log-level",
+    type=click.Choice(["debug", "info", "warning", "error"], case_sensitive=False),
+    default="info",
+    help="The lowest level to log. [info]",
+)
+@global_options
+@pass_settings
+def start(
+    settings: Settings, target: str, log_level: str, **options: Unpack["WorkerOptions"]
+) -> None:
+    """Serve the functions of a flo.App until SIGTERM or Ctrl-C.
+
+    MODULE is imported from the current directory or Python's path. The worker waits for a cluster
+    that is not up. At a signal it finishes the jobs and steps that have begun.
+
+    \b
+    JSON: {"at_ms", "level", "logger", "message", "traceback"} on stderr for each line of the log
+
+    \b
+    Example: flo worker start shop:app --concurrency 100 --label gpu=true
+    """
+    # Imported late: the other commands do not need it.
+    from flo.cli.runs.worker_process import serve
+
+    raise SystemExit(serve(settings, target, log_level, options))
+
+
+@worker_group.command("ls")
+@limit_option
+@global_options
+@pass_settings
+def list_workers(settings: Settings, limit: int) -> None:
+    """List the workers, as of their latest heartbeats.
+
+    \b
+    JSON: {"workers": [{"worker", "state", "load", "concurrency", "functions", "labels", "machine",
+      "registered_ms", "heartbeat_ms"}], "more"}
+
+    \b
+    Example: flo worker ls
+    """
+
+    async def work(client: FloClient) -> int:
+        found = await read_workers(client, limit + 1)
+        workers, more = found[:limit], len(found) > limit
+        if settings.output_format == "json":
+            output.print_json({"workers": [_fields(each) for each in workers], "more": more})
+            return EXIT_OK
+        header = ("WORKER", "STATE", "LOAD", "HEARTBEAT", "LABELS", "SERVES")
+        output.print_rows(header, map(_row, workers), _COLOURS)
+        output.print_more(limit, "workers", more=more)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+@worker_group.command("drain")
+@click.argument("worker", metavar="ID")
+@global_options
+@pass_settings
+def drain(settings: Settings, worker: str) -> None:
+    """Ask a worker to finish what it has begun, and to stop.
+
+    It learns of this with its next heartbeat.
+
+    \b
+    JSON: {"worker", "state"}
+
+    \b
+    Example: flo worker drain web-1-5f3a9c01
+    """
+
+    async def work(client: FloClient) -> int:
+        await client.worker.drain(worker)
+        document = {"worker": worker, "state": "draining"}
+        output.print_result(document, f"draining {escaped(worker)}", settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
+def _fields(worker: WorkerInfo) -> dict[str, object]:
+    return {
+        "worker": worker.worker_id,
+        "state": worker.status.name.lower(),
+        "load": worker.current_load,
+        "concurrency": worker.max_concurrency,
+        "functions": worker.task_types,
+        "labels": labels_of(worker),
+        "machine": worker.machine_id,
+        "registered_ms": worker.registered_at_ms,
+        "heartbeat_ms": worker.last_heartbeat_ms,
+    }
+
+
+def _row(worker: WorkerInfo) -> tuple[str, ...]:
+    return (
+        worker.worker_id,
+        worker.status.name.lower(),
+        f"{worker.current_load}/{worker.max_concurrency}",
+        relative(worker.last_heartbeat_ms),
+        ",".join(labels_of(worker)) or "-",
+        ",".join(worker.task_types) or "-",
+    )

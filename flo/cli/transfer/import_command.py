@@ -1,0 +1,231 @@
+"""`flo import`: imports an exported file, a backup, or the keys of a Redis server."""
+
+import asyncio
+import os
+import re
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
+from datetime import UTC, datetime
+from pathlib import Path
+
+import click
+
+from flo._export.fields import Document, Malformed
+from flo._export.importer import import_objects
+from flo.cli.backup.shared import at_option
+from flo.cli.common import output
+from flo.cli.common.connecting import run_with_client, with_client
+from flo.cli.common.data import STDIN
+from flo.cli.common.output import EXIT_FAILED, EXIT_NO, EXIT_OK
+from flo.cli.common.progress import Progress
+from flo.cli.common.settings import Settings, global_options, pass_settings
+from flo.cli.common.terminal import echo
+from flo.cli.transfer.export_backup import Backup, opened_backup
+from flo.cli.transfer.export_lines import Scope
+from flo.cli.transfer.import_file import ImportFile, open_file
+from flo.client import FloClient
+from flo.exceptions import FloError, ValidationError
+from flo.export_types import ImportResult
+
+_STEP = 1_000
+_GOES_ON = "flo: not all is imported: the same command goes on"
+
+
+@click.command("import")
+@click.argument("file", type=click.Path(path_type=Path), default=STDIN)
+@click.argument("url", nargs=-1, metavar="[URL]")
+@click.option("--prefix", default="", metavar="TEXT", help="Only names that begin with this text.")
+@click.option(
+    "--overwrite", "--replace", is_flag=True, help="Replace existing objects, except runs."
+)
+@click.option("--partial", is_flag=True, help="Accept an incomplete file.")
+@at_option
+@click.option(
+    "--db",
+    type=click.IntRange(0, 2**31 - 1),
+    multiple=True,
+    metavar="N",
+    help="From Redis: only this database; may be repeated.",
+)
+@click.option("--match", metavar="PATTERN", help="From Redis: only keys that match, as in SCAN.")
+@click.option("--into", metavar="N|NAME", help="From Redis: another database or namespace in Flo.")
+@global_options
+@pass_settings
+def import_command(
+    settings: Settings,
+    file: Path,
+    *,
+    url: tuple[str, ...],
+    prefix: str,
+    overwrite: bool,
+    partial: bool,
+    at: int | None,
+    db: tuple[int, ...],
+    match: str | None,
+    into: str | None,
+) -> None:
+    """Import a file of flo export, or stdin, or a backup, or the keys of a Redis server.
+
+    A file may be compressed with gzip. If FILE is a directory of flo backup, it is unpacked in
+    TMPDIR. All namespaces are imported, unless --namespace names one. `flo import redis URL` copies
+    the keys of all types, and compares them at the end. The URL is redis://USER:PASSWORD@HOST:PORT,
+    or rediss:// for TLS; the password may be in REDISCLI_AUTH instead.
+
+    Existing objects stay as they are, and make the exit code 1. After an interruption, repeat the
+    command: nothing is imported twice.
+
+    \b
+    JSON: {"file", "written", "there", "existing", "left", "expired", "refused"}
+    From Redis: {"source", "written", "there", "existing", "expired",
+        "refused", "different", "problems"}
+
+    \b
+    Example: flo import backup.jsonl
+    """
+    is_backup = not url and str(file) != STDIN and os.path.isdir(file)
+    if at is not None and not is_backup:
+        raise click.UsageError("--at chooses a cut of a backup: name its directory")
+    if str(file) == "redis" and len(url) == 1:
+        if partial or "client.namespace" in settings.flags:
+            raise click.UsageError("--partial and --namespace are for files: see --db and --into")
+        if "" in (match, into) or (prefix and match):
+            raise click.UsageError("give --match and --into a value, and no --prefix with --match")
+        if into and not into.isprintable():
+            raise click.UsageError("--into takes a number or the name of a namespace")
+        # Other commands start faster without redis-py.
+        from flo.cli.import_redis.command import Selection, import_redis
+
+        pattern = os.fsencode(match or re.sub(r"[][*?\\]", r"\\\g<0>", prefix) + "*")
+        raise SystemExit(import_redis(settings, url[0], Selection(db, pattern, into, overwrite)))
+    # The arguments are not quoted: one of them may hold a password.
+    if url or (re.match("redis$|(rediss?|unix):/", str(file)) and not os.path.exists(file)):
+        raise click.UsageError("give one existing file, or: flo import redis redis://HOST:PORT")
+    if db or match is not None or into is not None:
+        raise click.UsageError("--db, --match and --into are for `flo import redis URL`")
+    scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
+    if not is_backup:
+        _import_file(settings, file, scope, overwrite=overwrite, partial=partial)
+    elif partial:
+        raise click.UsageError("--partial is for files: a damaged backup needs an earlier --at")
+    else:
+        _import_backup(settings, file, scope, at, overwrite=overwrite)
+
+
+def _import_backup(
+    settings: Settings, directory: Path, scope: Scope, at_ms: int | None, *, overwrite: bool
+) -> None:
+    async def nothing(_: FloClient) -> int:
+        return EXIT_OK
+
+    def connect(*_: object) -> None:
+        """A wrong address shall not show only when the backup is unpacked."""
+        if code := asyncio.run(run_with_client(settings, nothing)):
+            raise SystemExit(code)
+
+    async def work(client: FloClient) -> int:
+        progress = Progress("imported")
+        objects, source = _counted(backup, scope, progress), f"{backup.cluster_id} {backup.cut_ms}"
+        goes_on = True
+        try:
+            caller = client._open_caller()
+            result = await import_objects(caller, objects, source, overwrite=overwrite)
+            goes_on = False
+        except FloError as error:
+            goes_on = error.retryable
+            raise
+        finally:
+            progress.clear()
+            if goes_on:
+                # Without the time, a later cut would be another import.
+                at = f"{datetime.fromtimestamp(backup.cut_ms / 1000, UTC):%FT%T.%f}"[:-3]
+                echo(f"{_GOES_ON}, with --at {at}Z", err=True)
+        return _print_result(settings, directory, result)
+
+    with opened_backup(settings, directory, at_ms, connect) as backup:
+        with_client(settings, work)
+
+
+async def _counted(backup: Backup, scope: Scope, progress: Progress) -> AsyncIterator[Document]:
+    async with aclosing(backup.objects(scope, None)) as objects:
+        async for each in objects:
+            progress.add(1)
+            yield each
+
+
+def _import_file(
+    settings: Settings, file: Path, scope: Scope, *, overwrite: bool, partial: bool
+) -> None:
+    async def work(client: FloClient) -> int:
+        with open_file(file, partial=partial) as stream:
+            progress = Progress("imported")
+            lines: ImportFile | None = None
+            goes_on = True
+            try:
+                lines = ImportFile(stream, partial=partial)
+                result = await client.import_objects(
+                    _wanted(lines, scope, progress), source=lines.source, overwrite=overwrite
+                )
+                goes_on = False
+            except (Malformed, ValidationError) as error:
+                goes_on = False
+                progress.clear()
+                _print_malformed(settings, file, error, 1 if lines is None else lines.line)
+                return EXIT_FAILED
+            except FloError as error:
+                goes_on = error.retryable
+                raise
+            finally:
+                progress.clear()
+                if goes_on:
+                    echo(_GOES_ON, err=True)
+        return _print_result(settings, file, result)
+
+    with_client(settings, work)
+
+
+def _wanted(lines: ImportFile, scope: Scope, progress: Progress) -> Iterator[Document]:
+    for count, each in enumerate(lines.objects(), 1):
+        if count % _STEP == 0:
+            progress.add(_STEP)
+        if scope.holds(each):
+            yield each
+
+
+def _print_malformed(settings: Settings, file: Path, error: Exception, line: int) -> None:
+    """Prints the error, and how much of the file may be in the cluster."""
+    message, before = f"{file}, line {line}: {error}", ""
+    if line > 2:
+        before = ". Lines before it may be imported: correct it, and import the file again"
+    if settings.output_format == "json":
+        output.print_error_fields("MALFORMED_FILE", f"{message}{before}")
+    else:
+        echo(f"flo: {message}{before}", err=True)
+
+
+def _print_result(settings: Settings, file: Path, result: ImportResult) -> int:
+    for problem in result.problems:
+        echo(f"flo: {problem}", err=True)
+    if result.existing:
+        echo(
+            f"flo: {result.existing:,} existed and stayed as they are, {result.left:,} objects that"
+            " belong to them are left out: --overwrite replaces them",
+            err=True,
+        )
+    if result.refused:
+        echo(f"flo: {result.refused:,} objects do not fit to what is there", err=True)
+    document = {
+        "file": str(file),
+        "written": result.written,
+        "there": result.there,
+        "existing": result.existing,
+        "left": result.left,
+        "expired": result.expired,
+        "refused": result.refused,
+    }
+    text = f"imported {result.written:,} objects"
+    if result.there:
+        text += f", {result.there:,} were there already"
+    if result.expired:
+        text += f", {result.expired:,} had expired"
+    output.print_result(document, text, settings.output_format)
+    return EXIT_NO if result.existing or result.refused else EXIT_OK

@@ -1,1 +1,0 @@
-"""The engine: workflows, schedules and followers of streams, in a process beside each node."""

@@ -1,6 +1,0 @@
-"""API keys, projects and environments: the calls."""
-
-from flo.engine.ironflow.admin import environment_calls, keys, projects
-from flo.engine.ironflow.calls import Route
-
-ROUTES: tuple[Route, ...] = (*keys.ROUTES, *projects.ROUTES, *environment_calls.ROUTES)

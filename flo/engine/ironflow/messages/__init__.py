@@ -1,1 +1,0 @@
-"""The fields of the Connect methods, by service. `flo.engine.ironflow.schema` reads them."""

@@ -1,0 +1,97 @@
+"""Reads what a run's history is made of, and edits its steps."""
+
+from collections.abc import Sequence
+
+from flo._validation.names import encode_text
+from flo.exceptions import ServerError, ValidationError
+from flo.functions._history.core import History
+from flo.functions._store.gateway import Gateway
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine import NotePage, RunNotes
+from flo.wire.messages.run_edits import encode_edit
+from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
+    ITEMS_MAX,
+    NOTES_MAX,
+    TEXT_BYTES_MAX,
+    Order,
+    StepKind,
+    StepStatus,
+)
+from flo.wire.status import Reason
+
+_GONE = (StepStatus.DROPPED, StepStatus.ABANDONED)
+
+
+async def history_of(gateway: Gateway, run: wire.RunDetails) -> History:
+    """`run` was read whole, with its first steps or all."""
+    assert run.summary is not None, "only a read with `seen` lacks it"
+    steps = await gateway.steps(run.summary.run, run.steps, run.summary.step_count)
+    notes = dict(enumerate(run.notes))
+    if len(notes) == NOTES_MAX or any(len(note.detail) == TEXT_BYTES_MAX for note in run.notes):
+        notes = await _all_notes(gateway, run.summary.run) or notes
+    return History(run, steps, notes)
+
+
+async def _all_notes(gateway: Gateway, run: bytes) -> dict[int, wire.Note]:
+    """Empty from a node that is too old for the request."""
+    notes: dict[int, wire.Note] = {}
+    page = NotePage(0, (), more=True)
+    try:
+        while page.more:
+            body = RunNotes(gateway.namespace, run, page.first + len(page.notes), ITEMS_MAX)
+            page = await gateway.ask(body, slot_of_id(run))
+            notes.update(enumerate(page.notes, page.first))
+    except ServerError as error:
+        if error.reason is not Reason.UNKNOWN_OP:
+            raise
+    return notes
+
+
+def number_of(steps: Sequence[wire.Step], wanted: int | str) -> int:
+    """The step that a number or a name means for an edit. Raises ValidationError."""
+    if isinstance(wanted, int):
+        if wanted >= len(steps):
+            raise ValidationError(f"the run has no step {wanted}: it has {len(steps)}, from 0 on")
+        if steps[wanted].kind == StepKind.TRY:
+            raise ValidationError(
+                f"step {wanted} is a failed try, whose output no replay reads: patch the step when"
+                " its last try has ended"
+            )
+        return wanted
+    name = encode_text(wanted, "step")
+    found = [
+        number
+        for number, step in enumerate(steps)
+        if step.name == name and step.kind != StepKind.TRY and step.status not in _GONE
+    ]
+    if not found:
+        raise ValidationError(f"the run has no step {wanted!r:.80}: `flo run show` lists its steps")
+    if len(found) > 1:
+        raise ValidationError(
+            f"{len(found)} steps have the name {wanted!r:.80}: give the number of one, such as"
+            f" {found[0]} or {found[-1]}"
+        )
+    return found[0]
+
+
+async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: bytes) -> None:
+    """Below level 11, and if the output leaves no room for the head, it patches. That keeps no
+    head, and only the beginning of the former output."""
+    patch = wire.RunOrder(gateway.namespace, run, Order.PATCH.value, step, output)
+    if len(data := encode_edit(head, output)) <= DATA_BYTES_MAX:
+        try:
+            await gateway.write(patch._replace(order=Order.EDIT.value, data=data), slot_of_id(run))
+        except ServerError as error:
+            if not _is_too_new(error):
+                raise
+        else:
+            return
+    await gateway.write(patch, slot_of_id(run))
+
+
+def _is_too_new(error: ServerError) -> bool:
+    """A node of an earlier release does not know the order's number."""
+    unknown = f"of {Order.EDIT.value}: 0 to {Order.PATCH.value} allowed"
+    return error.reason is Reason.UNKNOWN_OP or unknown in str(error)

@@ -1,0 +1,91 @@
+"""Converts answers about functions and runs to the public types."""
+
+from flo.functions._history.edits import edit_in
+from flo.functions._store.values import UNKNOWN, text_of
+from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import MARK, decode_listen
+from flo.wire.messages.run_ids import format_id
+from flo.wire.run_terms import RunState, StepKind, StepStatus
+
+
+def status_of(run: wire.RunSummary) -> RunInfo:
+    return RunInfo(
+        id=format_id(run.run),
+        function=text_of(run.function),
+        state=STATES[run.state],
+        paused=bool(run.paused),
+        version=run.version,
+        priority=run.priority,
+        attempt=run.attempt,
+        failures=run.failures,
+        worker=text_of(run.worker) or None,
+        created_ms=run.created_ms,
+        taken_ms=run.taken_ms or None,
+        ended_ms=run.ended_ms or None,
+        due_ms=run.due_ms or None,
+        step_count=run.step_count,
+        waits=run.waits,
+        messages=run.messages,
+    )
+
+
+def step_of(number: int, step: wire.Step) -> RunStep:
+    return RunStep(
+        number=number,
+        id=text_of(step.id),
+        name=text_of(step.name),
+        kind=StepKind(step.kind).name.lower(),
+        status=StepStatus(step.status).name.lower(),
+        output=_match_of(step) if _is_listening(step) else step.output,
+        child=format_id(step.child) if step.child else None,
+        detail=text_of(step.detail),
+        began_ms=step.began_ms,
+        ended_ms=step.ended_ms or None,
+    )
+
+
+def _is_listening(step: wire.Step) -> bool:
+    """A wait in the past has lost what it matched."""
+    return step.kind == StepKind.EVENT and step.status == StepStatus.OPEN and bool(step.output)
+
+
+def _match_of(step: wire.Step) -> bytes:
+    _, path, value = decode_listen(step.output)
+    return path and path + b"=" + value
+
+
+def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
+    assert run.summary is not None, "the run has changed"
+    state = run.summary.state
+    return RunDetails(
+        status=status_of(run.summary),
+        input=run.input,
+        output=run.output if state == RunState.COMPLETED else None,
+        outcome=text_of(run.outcome),
+        error=text_of((state > RunState.COMPLETED and run.output) or run.error) or None,
+        labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
+        parent=format_id(run.parent) if run.parent else None,
+        steps=tuple(step_of(*each) for each in enumerate(steps)),
+        notes=tuple(map(_note_of, run.notes)),
+    )
+
+
+def _note_of(note: wire.Note) -> RunNote:
+    if (edit := edit_in(note)) is not None:
+        return RunNote("patched", f"step {edit.step} was: {text_of(edit.former)}", note.at_ms)
+    return RunNote(text_of(note.kind), text_of(note.detail), note.at_ms)
+
+
+def function_of(parts: list[wire.FunctionInfo]) -> FunctionInfo:
+    """Sums up a function over its partitions."""
+    about = UNKNOWN.decode(parts[0].about, "about")
+    app = about.get("app") if isinstance(about, dict) else None
+    return FunctionInfo(
+        name=text_of(parts[0].name),
+        app=app if isinstance(app, str) else None,
+        deleted=all(each.deleted for each in parts),
+        attempts=parts[0].settings.attempts,
+        counts={state: sum(each.counts[at] for each in parts) for at, state in enumerate(STATES)},
+        wanted_version=max(each.wanted_version for each in parts),
+    )

@@ -1,0 +1,192 @@
+"""One task of a run on a worker: runs the function's code, and reports what comes next."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable
+from functools import partial
+from typing import Any, cast
+
+from flo._rpc.retry_loop import insist
+from flo._util.cancellation import FAILURES, is_interruption
+from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError
+from flo.functions import blocking
+from flo.functions._runtime import saga
+from flo.functions._runtime.host import Host, Seat
+from flo.functions._runtime.journal import Ending, Journal
+from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
+from flo.functions._store.values import describe, text_of
+from flo.functions.app import Function
+from flo.functions.context import Context
+from flo.functions.secret_types import Secrets
+from flo.wire.messages.engine_terms import WORKFLOW
+from flo.wire.messages.run import Task
+from flo.wire.messages.run_ids import format_id
+from flo.wire.run_terms import Next, StepKind
+from flo.wire.status import Reason
+
+_CLEANUP_S = 5.0
+"""How long a task waits for the `finally` blocks of a function that it has closed."""
+_SEALED_MS = 30_000
+"""How long the code of a saga gets to register its undos again, once its rollback has begun."""
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Attempt:
+    """Claims a seat when it is made."""
+
+    def __init__(self, host: Host, function: Function[Any, Any], task: Task) -> None:
+        self._host = host
+        self._function = function
+        self._journal = Journal(host, task)
+        self._replay: Replay | None = None
+        self.task = task
+        self.seat = Seat(host)
+        self.is_reporting = False
+        self.error: BaseException | None = None
+
+    def __str__(self) -> str:
+        return f"run {format_id(self.task.run)} of {self._function.name!r}"
+
+    async def run(self) -> None:
+        """Needs the seat, and leaves it before the last report."""
+        try:
+            ending = await (self._drive() if self._function._has_context else self._call())
+            await self._report(ending)
+        except FloError as error:
+            await self._give_up(error)
+        finally:
+            if self._replay is not None:
+                alive = [each for each in self._replay.cancelled if not each.done()]
+                self._replay.cancelled.clear()
+                self._replay.undos.clear()
+                if alive:
+                    await asyncio.wait(alive, timeout=_CLEANUP_S)
+
+    def _report(self, ending: Ending) -> Awaitable[None]:
+        self.seat.leave()
+        self.is_reporting = True
+        return self._journal.report(ending)
+
+    async def _give_up(self, error: FloError) -> None:
+        _logger.warning("%s: %s", self, error)
+        is_over = isinstance(error, LeaseLostError | NotConnectedError)
+        if is_over or error.code == Reason.STALE_REPORT.name or error.outcome == "unknown":
+            return
+        # Every later task would make the same report.
+        self._journal.discard()
+        ending = Ending(Next.FAIL, describe(error))
+        if self._journal.undos and self._replay is not None and not self._replay.is_sealed:
+            saga.begin(self._journal, self._journal.rollback or ending.output)
+            ending = Ending(Next.RELEASE)
+        try:
+            await self._report(ending)
+        except FloError as second:
+            _logger.debug("%s has ended already: %s", self, second)
+
+    async def _call(self) -> Ending:
+        function = self._function
+        try:
+            of_workflow = self.task.parent_function.startswith(WORKFLOW)
+            result = await self._begin(
+                function._arguments(self.task.input, of_workflow=of_workflow)
+            )
+            what = f"the result of {function.name}"
+            return Ending(Next.COMPLETE, function._result.encode(result, what))
+        except FAILURES as error:
+            if self._replay is not None:
+                self._replay.check_open()
+            elif is_interruption(error):
+                raise
+            self.error = error
+            if self._journal.rollback is None:
+                _logger.error("%s failed", self, exc_info=error)
+            return Ending(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
+
+    def _begin(self, arguments: tuple[object, ...]) -> Awaitable[object]:
+        function, replay = self._function, self._replay
+        code, settings = function._code, function._settings
+        if replay is None:
+            work = partial(code, *arguments)
+            running = work() if function._is_async else self._host.run_blocking(work)
+            return limited(running, settings.task_ms) if settings.task_ms else running
+        backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
+        context = Context(replay, Rules(settings.attempts, backoff_ms))
+        if function._is_async:
+            return cast(Awaitable[object], code(context, *arguments))
+        return blocking.in_thread(replay, partial(code, blocking.Context(context), *arguments))
+
+    async def _drive(self) -> Ending:
+        task, journal = self.task, self._journal
+        if task.step_count:
+            read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
+            self._journal.load(await insist(read))
+        replay = self._replay = Replay(self._host, task, self._journal, self.seat)
+        if journal.rollback is not None:
+            replay.failure, replay.is_sealed = Ending(Next.FAIL, journal.rollback), True
+        ending = await self._replay_code(replay)
+        if replay.failure and ending.next not in (Next.WAIT, Next.RELEASE):
+            ending = replay.failure
+        elif not journal.undos or not self._is_final(ending):
+            return ending
+        is_saga = journal.undos or replay.is_sealed
+        return await self._roll_back(replay, ending) if is_saga else ending
+
+    def _is_final(self, ending: Ending) -> bool:
+        """Whether the run would fail by this ending."""
+        if ending.next is not Next.AGAIN:
+            return ending.next is Next.FAIL
+        failures = 0 if self._journal.has_advanced else self.task.failures
+        return failures + 1 >= self._function._settings.attempts
+
+    async def _roll_back(self, replay: Replay, failure: Ending) -> Ending:
+        journal, settings = self._journal, self._function._settings
+        if journal.rollback is None:
+            saga.begin(journal, failure.output)
+        backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
+        rules = Rules(settings.attempts, backoff_ms, settings.task_ms or None)
+        rollback = saga.Rollback(self._host, self.task, journal, self.seat)
+        try:
+            return await rollback.run(replay.undos, rules)
+        finally:
+            replay.cancelled += rollback.cancelled
+
+    async def _replay_code(self, replay: Replay) -> Ending:
+        limit_ms = self._function._settings.task_ms
+        if replay.is_sealed:
+            limit_ms = min(limit_ms or _SEALED_MS, _SEALED_MS)
+        if names := self._function._secrets:
+            try:
+                values = await insist(partial(self._host.read_secrets, names))
+            except ServerError as error:
+                _logger.error("%s cannot read its secrets: %s", self, error)
+                return Ending(Next.AGAIN, describe(error))
+            replay.secrets = Secrets(names, values)
+        if not limit_ms:
+            return await replay.drive(self._play(replay))
+        late = Ending(Next.AGAIN, describe(overdue(limit_ms)))
+        timer = asyncio.get_running_loop().call_later(limit_ms / 1000, replay.end, late)
+        try:
+            return await replay.drive(self._play(replay))
+        finally:
+            timer.cancel()
+
+    async def _play(self, replay: Replay) -> None:
+        try:
+            ending = await self._call()
+        except BaseException as error:
+            if not replay.tree.is_closed:
+                replay.end(Ending(Next.AGAIN, describe(error)))
+            raise
+        if replay.is_sealed:
+            return
+        if self._is_final(ending) and (self._journal.undos or saga.may_register(replay.tree)):
+            replay.failure = ending  # Other branches finish what they have begun.
+            return
+        if ending.next is Next.COMPLETE and not replay.tree.is_closed:
+            left = (each.step for each in self._journal.stored.values())
+            if unasked := [text_of(step.id) for step in left if step.kind != StepKind.TRY]:
+                message = "%s did not ask for %d of its stored steps, such as %r"
+                _logger.warning(message, self, len(unasked), unasked[0])
+        replay.end(ending)

@@ -1,0 +1,99 @@
+"""What the tasks of one worker share: its name, its threads, and its seats."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+from functools import partial
+from inspect import CO_COROUTINE, isawaitable, iscoroutinefunction
+from types import FunctionType
+from typing import TypeGuard
+
+from flo._util.concurrency_limit import Slots
+from flo.functions._store.gateway import Gateway
+from flo.functions._store.secrets import reveal
+
+_THREADS_PER_SEAT = 4
+_THREADS_SPARE = 256
+"""Threads start when they are needed. A run may use several, for steps side by side."""
+
+
+class Host:
+    """A worker, as its tasks see it."""
+
+    def __init__(self, gateway: Gateway, worker: bytes, concurrency: int) -> None:
+        self.gateway = gateway
+        self.worker = worker
+        self.concurrency = concurrency
+        self.stopping = False
+        self.slots = Slots(concurrency)
+        self.claimed = 0
+        """Tasks that have a seat or wait for one."""
+        self.freed = asyncio.Event()
+        self._threads = ThreadPoolExecutor(
+            _THREADS_PER_SEAT * concurrency + _THREADS_SPARE, "flo function"
+        )
+
+    async def run_step(self, name: str, work: Callable[[], object]) -> object:
+        """Tries a step once; `flo.testing` replaces steps by name."""
+        return await (work() if _is_async(work) else self.run_blocking(work))
+
+    async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
+        return await reveal(self.gateway, names)
+
+    async def run_blocking(self, work: Callable[[], object]) -> object:
+        """Runs a `def` in a thread. It may return something to await, as a lambda does."""
+        result = await self.in_thread(work)
+        return await result if isawaitable(result) else result
+
+    def in_thread(self, work: Callable[[], object]) -> asyncio.Future[object]:
+        return asyncio.wrap_future(self._threads.submit(copy_context().run, _guarded, work))
+
+    def close(self) -> None:
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _is_async(work: Callable[[], object]) -> TypeGuard[Callable[[], Awaitable[object]]]:
+    """`iscoroutinefunction`, in a fifth of its time for the partial of an `async def`."""
+    code = work.func if type(work) is partial else work
+    if type(code) is FunctionType and code.__code__.co_flags & CO_COROUTINE:
+        return True
+    return iscoroutinefunction(work)
+
+
+def _guarded(work: Callable[[], object]) -> object:
+    try:
+        return work()
+    except StopIteration as error:
+        # A future refuses this error, and would never end.
+        raise RuntimeError("the function raised StopIteration") from error
+
+
+class Seat:
+    """A task's share of the worker's concurrency."""
+
+    __slots__ = ("_host", "_is_claimed", "is_taken")
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._is_claimed = True
+        host.claimed += 1
+        self.is_taken = host.slots.take()
+
+    async def take(self) -> None:
+        host = self._host
+        if not self._is_claimed:
+            self._is_claimed = True
+            host.claimed += 1
+        if not host.slots.take():
+            await host.slots.wait()
+        self.is_taken = True
+
+    def leave(self) -> None:
+        """May be called twice."""
+        host = self._host
+        if self.is_taken:
+            host.slots.release()
+        host.claimed -= self._is_claimed
+        self.is_taken = self._is_claimed = False
+        host.freed.set()

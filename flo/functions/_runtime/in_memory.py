@@ -1,0 +1,312 @@
+"""Stands in for the cluster in `flo.testing.run`: runs in memory, and a time that skips waits."""
+
+import asyncio
+import json
+from collections import defaultdict, deque
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from time import time_ns
+from typing import Any, NoReturn
+
+from flo.exceptions import NotConnectedError, ValidationError
+from flo.functions._runtime.attempt import Attempt
+from flo.functions._runtime.host import Host
+from flo.functions._store.event_records import Event, encode_event
+from flo.functions._store.events import EventLog, Triggers
+from flo.functions._store.gateway import Gateway, Target
+from flo.functions._store.values import UNKNOWN, text_of
+from flo.functions.app import App, Function
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import Body
+from flo.wire.messages.engine_terms import decode_listen, value_at
+from flo.wire.run_terms import WAITS_MAX, Next, RunState, StepKind, StepStatus
+
+_LOOK_S = 0.001
+
+
+class Played:
+    """A run."""
+
+    def __init__(self, function: Function[Any, Any], start: wire.RunStart, now_ms: int) -> None:
+        self.function = function
+        self.start = start
+        self.created_ms = now_ms
+        self.due_ms = now_ms + start.delay_ms
+        self.state = RunState.DELAYED
+        self.steps: list[wire.Step] = []
+        self.open: list[int] = []
+        self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
+        self.order = self.shown = self.failures = 0
+        self.output = b""
+        self.attempt: Attempt | None = None
+        self.watched: int | None = None
+        """The order after which its task waits for news."""
+
+    @property
+    def is_busy(self) -> bool:
+        if self.attempt is None or self.state is not RunState.HELD:
+            return False
+        return self.attempt.seat.is_taken or self.watched != self.order
+
+    def end_step(self, number: int, status: int, output: bytes = b"") -> None:
+        self.order += 1
+        self.steps[number] = self.steps[number]._replace(
+            status=status, output=output, order=self.order
+        )
+        if number in self.open:
+            self.open.remove(number)
+
+
+def _hears(step: wire.Step, event: Event) -> bool:
+    if step.kind != StepKind.EVENT or step.name != event.name.encode():
+        return False
+    _, path, value = decode_listen(step.output)
+    return value_at(json.loads(event.data), path) == value
+
+
+def _no_cluster() -> NoReturn:
+    raise NotConnectedError("flo.testing.run has no cluster: use a node for this test")
+
+
+def _stand_in(given: object) -> Callable[..., object]:
+    async def answer(*_args: object, **_keywords: object) -> object:
+        if isinstance(given, BaseException):
+            raise given
+        return given
+
+    if isinstance(given, type) and issubclass(given, BaseException):
+        return _stand_in(given())
+    return given if callable(given) else answer
+
+
+class _Host(Host):
+    def __init__(self, gateway: Gateway, replaced: Mapping[str, object]) -> None:
+        super().__init__(gateway, b"test", WAITS_MAX)
+        self._replaced = replaced
+        self.secrets: dict[str, str] = {}
+
+    async def read_secrets(self, names: Sequence[str]) -> Mapping[str, str]:
+        return self.secrets
+
+    async def run_step(self, name: str, work: Callable[[], object]) -> object:
+        if name in self._replaced and isinstance(work, partial):
+            work = partial(_stand_in(self._replaced[name]), *work.args, **work.keywords)
+        return await super().run_step(name, work)
+
+
+class _NoEvents(EventLog):
+    """What a run emits goes to the test's outbox, and nowhere else."""
+
+    async def end(self) -> bytes:
+        return b""
+
+    async def follow(self, slot: int) -> None:
+        return
+
+    async def triggers(self) -> Triggers:
+        return Triggers()
+
+    async def arrival(self, event_id: bytes, after: bytes = b"") -> None:
+        return
+
+
+class Rehearsal(Gateway):
+    """Serves the worker's own code, so that a function is replayed as it is in a cluster."""
+
+    def __init__(self, replaced: Mapping[str, object], posts: list[Any]) -> None:
+        super().__init__(_no_cluster, b"default")
+        self._replaced = replaced
+        self.calls: dict[str, object] = {}
+        """What replaces functions only, also those that a run starts."""
+        self._started: list[Played] = []
+        self._posts = posts
+        self._host = _Host(self, replaced)
+        self.secrets = self._host.secrets
+        self._now_ms = time_ns() // 1_000_000
+        self._functions: dict[str, Function[Any, Any]] = {}
+        self._runs: dict[bytes, Played] = {}
+        self.events = _NoEvents(self)
+        self.coming: list[Event] = []
+        """Each is emitted once, when a run waits for it."""
+
+    @property
+    def partition_count(self) -> int:
+        return 1
+
+    def now_ms(self) -> int:
+        return self._now_ms
+
+    async def ensure(self, target: Target, start: wire.RunStart) -> None:
+        if isinstance(target, Function):
+            self._functions[target.name] = target
+
+    def add(self, function: Function[Any, Any], start: wire.RunStart) -> Played:
+        return self._runs.setdefault(start.run, Played(function, start, self._now_ms))
+
+    async def play(self, main: Played) -> None:
+        """Returns when this run has ended, and the stand-ins that it has started."""
+        try:
+            await self._play(main)
+            for run in self._started:
+                await self._play(run)
+        finally:
+            self._host.close()
+
+    async def _play(self, main: Played) -> None:
+        tasks: set[asyncio.Task[None]] = set()
+        try:
+            while main.state < RunState.COMPLETED:
+                runs = self._needed_by(main)
+                self._emit(runs)
+                taken = {self._take(run) for run in runs if self._is_ready(run)}
+                tasks |= taken
+                if not taken and not any(run.is_busy for run in runs):
+                    self._skip_time(runs)
+                    continue
+                done, tasks = await asyncio.wait(tasks, timeout=_LOOK_S)
+                for task in done:
+                    task.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def ask(self, body: Body, slot: int, wait_ms: int = 0) -> wire.RunDetails:
+        if not isinstance(body, wire.RunGet) or body.run not in self._runs:
+            _no_cluster()
+        run = self._runs[body.run]
+        run.watched = body.seen
+        while body.seen == run.order:  # noqa: ASYNC110
+            await asyncio.sleep(_LOOK_S)
+        blank = wire.RunSummary._make([0] * len(wire.RunSummary._fields))
+        summary = blank._replace(change=run.order, order=run.order)
+        return wire.RunDetails(summary, tuple(run.steps[body.first_step :]))
+
+    async def write(self, body: Body, slot: int) -> wire.Reported:
+        if not isinstance(body, wire.RunReport):
+            _no_cluster()
+        run = self._runs[body.run]
+        for number in sorted(set(body.abandoned), reverse=True):
+            step = run.steps[number]
+            if step.kind == StepKind.RECEIVE and step.status == StepStatus.DONE:
+                run.messages[step.name].appendleft(step.output)
+            elif step.order:
+                continue
+            run.end_step(number, StepStatus.ABANDONED)
+        for new in body.steps:
+            until_ms = 0 if new.ms is None else self._now_ms + new.ms
+            run.open.append(len(run.steps))
+            run.steps.append(wire.Step(*new[:5], new.child, b"", 0, self._now_ms, until_ms))
+            if new.status != StepStatus.OPEN or body.next == Next.WAIT:
+                run.failures = 0
+            if new.status != StepStatus.OPEN:
+                run.end_step(run.open[-1], new.status, new.output)
+        called = {each.child for each in body.steps}
+        for post in body.posts:
+            if isinstance(post, wire.RunStart) and post.run in called:
+                self.add(self._function(post.function.decode()), post)
+                continue
+            self._posts.append(post)
+            if isinstance(post, wire.RunStart) and post.function.decode() in self.calls:
+                self._started.append(self.add(self._function(post.function.decode()), post))
+            if isinstance(post, wire.RunSend) and post.run in self._runs:
+                self._runs[post.run].messages[post.name].append(post.data)
+        self._go_on(run, body)
+        return wire.Reported(run.state)
+
+    def _go_on(self, run: Played, report: wire.RunReport) -> None:
+        settings = run.function._settings
+        run.output = report.output
+        if report.next == Next.WAIT:
+            run.state = RunState.WAITING
+        elif report.next == Next.COMPLETE:
+            run.state = RunState.COMPLETED
+        elif report.next == Next.RELEASE:
+            run.state, run.due_ms = RunState.DELAYED, self._now_ms
+        elif report.next == Next.AGAIN and run.failures + 1 < settings.attempts:
+            pause_ms = min(settings.backoff_first_ms << run.failures, settings.backoff_max_ms)
+            run.state, run.due_ms = RunState.DELAYED, self._now_ms + pause_ms
+            run.failures += 1
+        elif report.next != Next.GO_ON:
+            run.state = RunState.FAILED
+
+    def _function(self, name: str) -> Function[Any, Any]:
+        real = self._functions.get(name)
+        replaced = self.calls if name in self.calls else self._replaced
+        if name not in replaced:
+            if real is None:
+                raise ValidationError(f"{name!r} is called by name: give its result in calls=")
+            return real
+        code = _stand_in(replaced[name])
+
+        def call(value: object = None) -> object:
+            return code() if real is not None and real._parameter is None else code(value)
+
+        fake: Function[Any, Any] = App().function(name=name)(call)
+        fake._input = fake._result = UNKNOWN
+        if real is not None:
+            fake._input, fake._result, fake._settings = real._input, real._result, real._settings
+        return fake
+
+    def _needed_by(self, main: Played) -> list[Played]:
+        """The run, and the unfinished ones that it waits for. Others count as cancelled."""
+        found = [main]
+        for run in found:
+            for number in run.open:
+                child = self._runs.get(run.steps[number].child)
+                if child is not None and child.state < RunState.COMPLETED and child not in found:
+                    found.append(child)
+        return found
+
+    def _emit(self, runs: list[Played]) -> None:
+        """Emits the coming events that a wait matches, in their order."""
+        for event in list(self.coming):
+            heard = [(run, n) for run in runs for n in run.open if _hears(run.steps[n], event)]
+            for run, number in heard:
+                run.end_step(number, StepStatus.DONE, encode_event(event))
+            if heard:
+                self.coming.remove(event)
+
+    def _is_ready(self, run: Played) -> bool:
+        """Ends the waits that can end, and says whether the run needs a task."""
+        for number in list(run.open):
+            step = run.steps[number]
+            child = self._runs.get(step.child)
+            if step.kind == StepKind.RECEIVE and run.messages[step.name]:
+                run.end_step(number, StepStatus.DONE, run.messages[step.name].popleft())
+            elif child is not None and child.state >= RunState.COMPLETED:
+                status = StepStatus.DONE if child.state is RunState.COMPLETED else StepStatus.FAILED
+                run.end_step(number, status, child.output)
+            elif 0 < step.ended_ms <= self._now_ms:
+                run.end_step(number, StepStatus.ELAPSED, step.output)
+        if run.state is RunState.WAITING:
+            return run.order > run.shown
+        return run.state is RunState.DELAYED and run.due_ms <= self._now_ms
+
+    def _skip_time(self, runs: list[Played]) -> None:
+        waits = [run.steps[number] for run in runs for number in run.open]
+        times = [step.ended_ms for step in waits if step.ended_ms]
+        times += [run.due_ms for run in runs if run.state is RunState.DELAYED]
+        if not times:
+            options = {StepKind.RECEIVE.value: "messages=", StepKind.EVENT.value: "events="}
+            names = sorted({text_of(step.name) for step in waits if step.kind in options})
+            given = " or ".join(sorted({options[s.kind] for s in waits if s.kind in options}))
+            raise ValidationError(f"the run would wait for ever for {names}: give it {given}")
+        self._now_ms = min(times)
+
+    def _take(self, run: Played) -> asyncio.Task[None]:
+        run.state, run.shown, run.watched = RunState.HELD, run.order, None
+        task = wire.Task._make([0] * len(wire.Task._fields))._replace(
+            parent=b"",
+            parent_function=b"",
+            run=run.start.run,
+            input=run.start.input,
+            version=run.start.version,
+            created_ms=run.created_ms,
+            failures=run.failures,
+            order=run.order,
+            step_count=len(run.steps),
+            steps=tuple(run.steps),
+        )
+        run.attempt = Attempt(self._host, run.function, task)
+        return asyncio.create_task(run.attempt.run())

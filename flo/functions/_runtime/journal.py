@@ -1,0 +1,295 @@
+"""The steps of a run as one task knows them, and the reports that store the new ones."""
+
+from collections import deque
+from collections.abc import Iterable
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from flo._rpc.retry_loop import insist
+from flo.exceptions import LeaseLostError, NotFoundError
+from flo.functions._runtime.host import Host
+from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK
+from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
+from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import decode_listen, encode_listen
+from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from flo.functions._store.events import Triggers
+
+_STEP_BYTES = 96
+"""More than a step takes in a report beside its id, name and output, a position included."""
+_ON_THE_WAY_MS = 3_600_000
+"""An event that an earlier task has posted before this time is taken to have arrived."""
+
+_EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
+_OPEN = StepStatus.OPEN.value
+
+
+class Ending(NamedTuple):
+    """What a report says comes next."""
+
+    next: Next
+    output: bytes = b""
+    amount: int | None = None
+
+
+GO_ON = Ending(Next.GO_ON)
+
+
+class Entry:
+    """A stored or new step. `turn` orders the ends of entries, and is 0 until that is known."""
+
+    __slots__ = ("letter", "number", "step", "turn")
+
+    def __init__(self, step: wire.Step | wire.NewStep, letter: Letter | None = None) -> None:
+        self.step = step
+        self.letter = letter
+        self.number: int | None = None
+        """None until a report takes it along."""
+        self.turn = 0
+
+
+def _is_emit(step: wire.Step | wire.NewStep) -> bool:
+    """Its output begins with the id of the event; that of another post is a run's id, or empty."""
+    return step.kind == _POST and step.output.startswith(b"e")
+
+
+class Journal:
+    """Only one report or read may be under way at a time."""
+
+    def __init__(self, host: Host, task: wire.Task) -> None:
+        self._host = host
+        self._task = task
+        self.outcome = b""
+        self._reports = 0
+        self._turn = task.order
+        self._numbered = task.step_count
+        self._unsent: deque[tuple[wire.NewStep, Entry]] = deque()
+        self._abandoned: list[int] = []
+        self._unsettled: dict[int, Entry] = {}
+        """Reported entries without a turn, by rising number."""
+        self.stored: dict[bytes, Entry] = {}
+        """What earlier tasks have stored, and the code has not asked for yet."""
+        self._emitted = b""
+        """The output of the last emit, while its event may be on the way: id and position."""
+        self.has_advanced = False
+        """This task has added an ended step, which resets the run's count of failures."""
+        self.undos: dict[bytes, bytes] = {}
+        """The names of the steps that have registered undos, in their order."""
+        self.rollback: bytes | None = None
+        """The error for which a rollback has begun."""
+
+    @property
+    def count(self) -> int:
+        return self._numbered + len(self._unsent)
+
+    @property
+    def has_news(self) -> bool:
+        return bool(self._unsent or self._abandoned)
+
+    @property
+    def has_waits(self) -> bool:
+        """Whether the log may know of ends that this task does not."""
+        return bool(self._unsettled)
+
+    def load(self, steps: Iterable[wire.Step]) -> None:
+        for number, step in enumerate(steps):
+            if step.id[:1] == b"@" and self._load_mark(step):
+                continue
+            if step.status >= StepStatus.ABANDONED:
+                continue
+            entry = self.stored[step.id] = Entry(step)
+            entry.number = number
+            if _is_emit(step) and self._host.gateway.now_ms() - step.ended_ms < _ON_THE_WAY_MS:
+                self._emitted, self._host.gateway.events.has_emitted = step.output, True
+            if 0 < step.order <= self._task.order:
+                entry.turn = step.order
+            else:
+                self._unsettled[number] = entry
+
+    def _load_mark(self, step: wire.Step) -> bool:
+        """Notes a step of a saga. Returns true if no replay will ask for it."""
+        is_dropped = step.status == StepStatus.DROPPED
+        if step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped):
+            # The run was retried. Nobody knows which steps the undos have reversed, so none counts.
+            self.stored.clear()
+            self._unsettled.clear()
+            self.undos, self.rollback = {}, None
+        elif step.id == ROLLBACK:
+            self.rollback = step.output
+        elif step.id.startswith(COMPENSATE) and not is_dropped:
+            self.undos[step.id.removeprefix(COMPENSATE)] = step.name
+        return step.id in (ROLLBACK, ROLLED_BACK)
+
+    def add(self, step: wire.NewStep, letter: Letter | None = None) -> Entry:
+        entry = Entry(step, letter)
+        self.has_advanced |= step.status != _OPEN
+        self._unsent.append((step, entry))
+        return entry
+
+    def give_turn(self, entry: Entry) -> None:
+        self._turn += 1
+        entry.turn = self._turn
+
+    def abandon(self, entry: Entry) -> None:
+        """Closes a wait whose end the code will not use."""
+        kind = entry.step.kind
+        if kind in (StepKind.STEP, StepKind.VALUE) or (entry.turn and kind != StepKind.RECEIVE):
+            return
+        if entry.number is None:
+            self._unsent = deque(each for each in self._unsent if each[1] is not entry)
+        else:
+            self._abandoned.append(entry.number)
+            self._unsettled.pop(entry.number, None)
+
+    def abandon_waits(self, *, but: bytes) -> None:
+        """Closes all open waits, except those whose id begins with `but`."""
+        for entry in [*self._unsettled.values(), *[entry for _, entry in self._unsent]]:
+            if entry.step.status == _OPEN and not entry.step.id.startswith(but):
+                self.abandon(entry)
+
+    def discard(self) -> None:
+        """Forgets what is unreported."""
+        self._unsent.clear()
+        self._abandoned.clear()
+
+    async def report(self, ending: Ending) -> None:
+        """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
+        if a checkpoint has ended the task."""
+        gateway = self._host.gateway
+        while self.has_news:
+            emits = any(entry.letter and entry.letter.event for _, entry in self._unsent)
+            triggers = await insist(gateway.events.triggers) if emits else None
+            gateway.events.has_emitted |= emits
+            abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
+            steps, letters, room = self._next_batch(triggers)
+            is_last = not self.has_news and len(ending.output) <= room
+            end = await self._place_among_events(steps, letters.values())
+            posts: list[wire.Post] = []
+            for at, letter in letters.items():
+                try:
+                    await insist(partial(letter.prepare, gateway))
+                except NotFoundError:
+                    # The run fails at this start, and keeps what it has done before.
+                    await self._send(GO_ON, steps[:at], abandoned, posts)
+                    raise
+                posts.append(letter.post_after(gateway, end))
+            await self._send(ending if is_last else GO_ON, steps, abandoned, posts)
+            if is_last:
+                return
+        await self._send(ending, (), (), ())
+
+    async def refresh(self) -> int:
+        """Gives turns to what has ended, in the order of the log. Returns the run's `change`."""
+        first = next(iter(self._unsettled), None)
+        page = await self.read(first)
+        summary, first = page.summary, first or 0
+        assert summary is not None, "the read does not wait"
+        ended: list[tuple[int, int, wire.Step]] = []
+        for number in list(self._unsettled):
+            if number >= first + len(page.steps):
+                first, page = number, await self.read(number)
+            step = page.steps[number - first]
+            if step.status > StepStatus.ABANDONED:
+                raise LeaseLostError("the run has ended")
+            if 0 < step.order <= summary.order:
+                ended.append((step.order, number, step))
+        for _, number, step in sorted(ended):
+            if entry := self._unsettled.pop(number, None):
+                entry.step = step
+                self.give_turn(entry)
+        return summary.change
+
+    async def read(
+        self, first_step: int | None = None, seen: int | None = None, wait_ms: int = 0
+    ) -> wire.RunDetails:
+        gateway, run = self._host.gateway, self._task.run
+        body = wire.RunGet(gateway.namespace, run, first_step, False, seen, wait_ms)
+        found: wire.RunDetails = await insist(partial(gateway.ask, body, slot_of_id(run), wait_ms))
+        return found
+
+    async def _place_among_events(
+        self, steps: list[wire.NewStep], letters: Iterable[Letter]
+    ) -> bytes:
+        """Returns where the events end, if the report needs that, and writes it into the steps."""
+        gateway = self._host.gateway
+        placed = [at for at, step in enumerate(steps) if step.kind == _EVENT or _is_emit(step)]
+        listens = any(letter.may_listen(gateway) for letter in letters)
+        if not placed and not listens:
+            return b""
+        if listens and self._emitted:
+            # Else the event might arrive behind the position, and cancel a run that came after it.
+            await insist(partial(gateway.events.arrival, *self._emitted.split()))
+            self._emitted = b""
+        if any(steps[at].kind == _EVENT for at in placed):
+            await insist(partial(gateway.events.follow, slot_of_id(self._task.run)))
+        end = await insist(gateway.events.end)
+        for at in placed:
+            step = steps[at]
+            if step.kind == _EVENT:
+                output = encode_listen(decode_listen(step.output)._replace(after=end))
+            else:
+                output = self._emitted = step.output + b" " + end
+            steps[at] = step._replace(output=output)
+        return end
+
+    def _next_batch(
+        self, triggers: "Triggers | None"
+    ) -> tuple[list[wire.NewStep], dict[int, Letter], int]:
+        """Takes what fits into one report: steps, their letters by index, and the room left."""
+        steps: list[wire.NewStep] = []
+        letters: dict[int, Letter] = {}
+        room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
+        while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
+            step, entry = self._unsent[0]
+            size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
+            letter = entry.letter
+            if letter is not None:
+                if has_emit and letter.may_listen(gateway):
+                    break
+                if letter.event is not None:
+                    assert triggers is not None, "they are read before a batch with an emit"
+                    event = gateway.events.with_starts(letter.event, triggers)
+                    letter, has_emit = letter_of(letter.name, gateway.events.append_of(event)), True
+                size += letter.size
+            if size > room and steps:
+                break
+            self._unsent.popleft()
+            room -= size
+            steps.append(step)
+            if letter is not None:
+                letters[len(steps) - 1] = letter
+            entry.number, entry.letter = self._numbered, None
+            self._numbered += 1
+            if not entry.turn:
+                self._unsettled[entry.number] = entry
+        return steps, letters, room
+
+    async def _send(
+        self,
+        ending: Ending,
+        steps: Iterable[wire.NewStep],
+        abandoned: Iterable[int],
+        posts: Iterable[wire.Post],
+    ) -> None:
+        gateway, task = self._host.gateway, self._task
+        body = wire.RunReport(
+            gateway.namespace,
+            task.run,
+            task.task,
+            self._reports + 1,
+            self._host.worker,
+            int(ending.next),
+            ending.output,
+            self.outcome if ending.next is Next.COMPLETE else b"",
+            amount=ending.amount,
+            steps=tuple(steps),
+            abandoned=tuple(abandoned),
+            posts=tuple(posts),
+        )
+        reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
+        self._reports += 1
+        if ending is GO_ON and reported.state != RunState.HELD:
+            raise LeaseLostError("the run was paused, or has ended")

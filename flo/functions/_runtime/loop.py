@@ -1,0 +1,223 @@
+"""The engine of a function worker: takes runs from their partitions, and keeps their leases."""
+
+import asyncio
+import logging
+from collections.abc import Coroutine, Iterable, Sequence
+from contextlib import suppress
+from contextvars import ContextVar
+from functools import partial
+from typing import Any
+
+from flo._rpc.retry_loop import EAGER_PAUSES, insist
+from flo._worker.loop import LEAVE_S
+from flo.exceptions import FloError
+from flo.functions._runtime.attempt import Attempt
+from flo.functions._runtime.host import Host
+from flo.functions._runtime.presence import Presence
+from flo.functions._runtime.projection_runner import Runner
+from flo.functions._runtime.registration import announce, define
+from flo.functions._store.gateway import BLOCK_MS
+from flo.functions.app import App
+from flo.wire.messages.run import Lease, RunTake, RunTouch, Served, Task
+from flo.wire.run_terms import ITEMS_MAX, TAKE_MAX, Suspects
+
+_PATIENCE_S = 0.25
+"""Takes of several partitions may bring more than there are seats. The rest goes back then."""
+_SUSPECTS_EVERY_S = 1.0
+_TOUCHES_PER_LEASE = 6
+_TOUCH_EVERY_S_MAX = 2.0
+"""A renewal also tells the worker that a run was cancelled."""
+_SEATLESS_MAX = 1000
+"""Tasks that report, or wait without being able to sleep."""
+
+_logger = logging.getLogger("flo.worker")
+_serving: ContextVar["Crew | None"] = ContextVar("flo crew", default=None)
+
+
+class Crew:
+    """One run of a worker."""
+
+    def __init__(
+        self, host: Host, app: App, labels: tuple[bytes, ...], metadata: bytes | None
+    ) -> None:
+        self._host = host
+        self._gateway = host.gateway
+        self._labels = labels
+        self._functions = {each._encoded_name: each for each in app.functions.values()}
+        self._runners = [Runner(host, each) for each in app.projections.values()]
+        self._presence = Presence(host, app, metadata)
+        self._loop = asyncio.get_running_loop()
+        self._held: dict[int, dict[Attempt, asyncio.Task[None]]] = {}
+        """By partition."""
+        self._takers: list[asyncio.Task[None]] = []
+        self._keepers: list[asyncio.Task[None]] = []
+        self._stopped = asyncio.Event()
+        self._failure: BaseException | None = None
+
+    async def run(self) -> FloError | None:
+        """Returns after `stop`, when its tasks have ended. Raises a permanent error."""
+        self._spawn(self._takers, self._open())
+        try:
+            await self._stopped.wait()
+            if working := self._working():
+                await asyncio.wait(working)
+            for runner in self._runners:
+                await runner.calm.wait()
+        finally:
+            await self._leave()
+        if self._failure is not None:
+            raise self._failure
+        return None
+
+    def stop(self) -> None:
+        """Takes nothing more. Any thread may call it, as `def` functions run in threads."""
+        self._host.stopping = True
+        self._loop.call_soon_threadsafe(self._stop_taking)
+
+    def is_handler(self, task: "asyncio.Task[object] | None") -> bool:
+        return _serving.get() is self
+
+    def _stop_taking(self) -> None:
+        for taker in self._takers:
+            taker.cancel()
+        self._stopped.set()
+
+    def _working(self) -> list[asyncio.Task[None]]:
+        return [task for held in self._held.values() for task in held.values()]
+
+    def _spawn(self, group: list[asyncio.Task[None]], work: Coroutine[Any, Any, None]) -> None:
+        group.append(self._loop.create_task(work, name="flo worker"))
+        group[-1].add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled() and (error := task.exception()) and self._failure is None:
+            _logger.error("stopped working: %s", error)
+            self._failure = error
+            self.stop()
+
+    async def _open(self) -> None:
+        _serving.set(self)
+        gateway, functions = self._gateway, self._functions.values()
+        served: dict[int, list[Served]] = {}
+        for each in functions:
+            for partition in gateway.partitions_of(each):
+                served.setdefault(partition, []).append(Served(each._encoded_name, each.version))
+        takes: list[RunTake] = []
+        for partition, found in served.items():
+            self._held[partition] = {}
+            self._spawn(self._keepers, self._renew(partition))
+            for at in range(0, len(found), TAKE_MAX):
+                some = tuple(found[at : at + TAKE_MAX])
+                takes.append(
+                    RunTake(gateway.namespace, partition, some, self._host.worker, 1, self._labels)
+                )
+                self._spawn(self._takers, self._take(takes[-1]))
+        self._spawn(self._takers, self._take_suspects(takes))
+        self._spawn(self._keepers, self._presence.keep(self.stop))
+        self._spawn(self._keepers, self._presence.warn())
+        for runner in self._runners:
+            self._spawn(self._keepers, runner.run())
+
+    async def _room(self) -> int:
+        host = self._host
+        while True:
+            held = sum(map(len, self._held.values()))
+            room = host.concurrency - max(host.claimed, held - _SEATLESS_MAX)
+            if room > 0:
+                return min(room, TAKE_MAX)
+            host.freed.clear()
+            await host.freed.wait()
+
+    async def _take(self, take: RunTake) -> None:
+        # Each partition on its own, so that one without a majority holds up no other.
+        functions = [self._functions[each.function] for each in take.functions]
+        await insist(partial(define, self._gateway, functions, take.slot))
+        self._spawn(self._keepers, insist(partial(announce, self._gateway, functions, take.slot)))
+        take = take._replace(suspects=Suspects.NONE.value, wait_ms=BLOCK_MS)
+        while True:
+            body = take._replace(limit=await self._room())
+            found = await insist(partial(self._gateway.ask, body, take.slot, BLOCK_MS))
+            for task in found.tasks:
+                self._begin(take.slot, task, _PATIENCE_S)
+
+    async def _take_suspects(self, takes: Sequence[RunTake]) -> None:
+        """Takes them one at a time, so that one which kills the worker ends no other."""
+        while True:
+            await asyncio.sleep(_SUSPECTS_EVERY_S)
+            for take in takes:
+                # A take that may wait writes nothing to the log if it finds nothing.
+                body = take._replace(suspects=Suspects.ONLY.value, wait_ms=1)
+                with suppress(FloError):  # The other takes tell of it.
+                    while await self._room():
+                        found = await self._gateway.ask(body, take.slot, 1)
+                        if not found.tasks:
+                            break
+                        await asyncio.wait([self._begin(take.slot, found.tasks[0], None)])
+
+    def _begin(self, partition: int, task: Task, patience_s: float | None) -> asyncio.Task[None]:
+        attempt = Attempt(self._host, self._functions[task.function], task)
+        working = self._loop.create_task(self._serve(partition, attempt, patience_s))
+        self._held[partition][attempt] = working
+        working.add_done_callback(partial(self._forget, partition, attempt))
+        return working
+
+    def _forget(self, partition: int, attempt: Attempt, _working: object) -> None:
+        del self._held[partition][attempt]
+        attempt.seat.leave()
+
+    async def _serve(self, partition: int, attempt: Attempt, patience_s: float | None) -> None:
+        if not attempt.seat.is_taken:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(patience_s):
+                    await attempt.seat.take()
+        if attempt.seat.is_taken and not self._host.stopping:
+            await attempt.run()
+            return
+        attempt.is_reporting = True
+        with suppress(FloError):  # Then its lease ends.
+            await insist(partial(self._touch, partition, [attempt], release=True))
+
+    async def _renew(self, partition: int) -> None:
+        held = self._held[partition]
+        lease_s = min(each._settings.lease_ms for each in self._functions.values()) / 1000
+        while True:
+            await asyncio.sleep(min(lease_s / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX))
+            try:
+                lost = await insist(partial(self._touch, partition, held), pauses=EAGER_PAUSES)
+            except FloError as error:
+                _logger.warning("leases were not renewed: %s", error)
+                continue
+            for attempt in lost:
+                if attempt in held and not (attempt.is_reporting or held[attempt].cancelling()):
+                    _logger.warning("%s is interrupted: it has ended, or lost its lease", attempt)
+                    held[attempt].cancel()
+
+    async def _touch(
+        self, partition: int, attempts: Iterable[Attempt], *, release: bool = False
+    ) -> list[Attempt]:
+        """Returns those whose tasks are over."""
+        lost: list[Attempt] = []
+        gateway, left = self._gateway, list(attempts)
+        while left:
+            some, left = left[:ITEMS_MAX], left[ITEMS_MAX:]
+            leases = tuple(Lease(each.task.run, each.task.task) for each in some)
+            body = RunTouch(gateway.namespace, partition, self._host.worker, leases, 0, release)
+            touched = await gateway.write(body, partition)
+            lost += [each for each, reason in zip(some, touched.reasons, strict=True) if reason]
+        return lost
+
+    async def _leave(self) -> None:
+        """Tasks are left only if the worker was cancelled; others get their runs at once."""
+        left = {partition: list(held) for partition, held in self._held.items()}
+        tasks = [*self._takers, *self._keepers, *self._working()]
+        for task in tasks:
+            task.cancel()
+        try:
+            await asyncio.wait(tasks)
+            with suppress(FloError, TimeoutError):
+                async with asyncio.timeout(LEAVE_S):
+                    for partition, attempts in left.items():
+                        await self._touch(partition, attempts, release=True)
+                    await self._presence.leave()
+        finally:
+            self._host.close()

@@ -1,0 +1,98 @@
+"""Keeps a worker in the list of workers, and warns of runs that its code cannot serve."""
+
+import asyncio
+import logging
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any
+
+from flo.exceptions import FloError, NotFoundError
+from flo.functions._history.conversions import function_of
+from flo.functions._runtime.host import Host
+from flo.functions.app import App
+from flo.functions.run_types import FunctionInfo
+from flo.wire.messages import worker as wire
+
+HEARTBEAT_S = 5.0
+WARN_EVERY_S = 10.0
+_DRAINING = 2
+_OF_ACTIONS = 0
+_NAMES_MAX = 256
+"""Functions that a registration names."""
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Presence:
+    """The work goes on whatever fails here."""
+
+    def __init__(self, host: Host, app: App, metadata: bytes | None) -> None:
+        self._host = host
+        self._app = app
+        self._who = host.gateway.namespace, host.worker
+        names = [each._encoded_name for each in app.functions.values()][:_NAMES_MAX]
+        served = tuple(wire.WorkerProcess(name, _OF_ACTIONS) for name in names)
+        machine = socket.gethostname().encode()
+        self._registration = wire.WorkerRegister(
+            *self._who, _OF_ACTIONS, host.concurrency, served, metadata, machine
+        )
+
+    async def keep(self, drain: Callable[[], None]) -> None:
+        """Runs until it is cancelled."""
+        is_known = is_cut_off = False
+        while True:
+            try:
+                if not (is_known and await self._beat(drain)):
+                    await self._send(self._registration)
+                    is_known = True
+            except FloError as error:
+                if not is_cut_off:
+                    _logger.warning("the cluster takes no heartbeat; the worker goes on: %s", error)
+                is_cut_off = True
+            else:
+                is_cut_off = False
+            await asyncio.sleep(HEARTBEAT_S)
+
+    async def leave(self) -> None:
+        await self._send(wire.WorkerDeregister(*self._who))
+
+    async def warn(self) -> None:
+        """Runs until it is cancelled, and says each thing once."""
+        gateway = self._host.gateway
+        said: set[str | None] = {None}
+        while True:
+            for partition in range(gateway.partition_count):
+                with suppress(FloError):
+                    for each in await gateway.functions(partition):
+                        if (lack := self._lack(function_of([each]))) not in said:
+                            said.add(lack)
+                            _logger.warning("%s: they wait for a worker that has it", lack)
+            await asyncio.sleep(WARN_EVERY_S)
+
+    def _lack(self, wanted: FunctionInfo) -> str | None:
+        own = self._app.functions.get(wanted.name)
+        if own is None and wanted.app == self._app.name and wanted.counts["ready"]:
+            return f"runs need the function {wanted.name!r}, which this worker's code lacks"
+        if own is not None and wanted.wanted_version > own.version:
+            return (
+                f"runs need version {wanted.wanted_version} of {wanted.name!r}, and this worker has"
+                f" version {own.version}"
+            )
+        return None
+
+    async def _beat(self, drain: Callable[[], None]) -> bool:
+        """Returns whether the cluster still knows the worker."""
+        load = min(self._host.claimed, self._host.concurrency)
+        try:
+            answer = await self._send(wire.WorkerHeartbeat(*self._who, load))
+        except NotFoundError:
+            return False
+        if answer.state == _DRAINING and not self._host.stopping:
+            _logger.info("the worker is drained: it finishes what it has begun, and stops")
+            drain()
+        return True
+
+    def _send(self, body: wire.WorkerBody) -> Awaitable[Any]:
+        gateway = self._host.gateway
+        return gateway.ask(body, gateway.home(self._host.worker))

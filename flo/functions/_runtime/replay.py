@@ -1,0 +1,381 @@
+"""Runs a durable function for one task: shows it the ends of its steps in their order, stores new
+steps, and notices when it can only wait."""
+
+import asyncio
+import logging
+from collections.abc import Coroutine, Sequence
+from heapq import heappop, heappush
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from flo.exceptions import ValidationError
+from flo.functions._runtime.branches import Activity, Branch, Tree, current
+from flo.functions._runtime.host import Host, Seat
+from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
+from flo.functions._store.gateway import BLOCK_MS
+from flo.functions._store.step_ids import UNDO
+from flo.functions._store.values import describe
+from flo.functions.outbox import Letter
+from flo.functions.secret_types import NO_SECRETS
+from flo.wire.messages.run import NewStep, RunDetails, Task
+from flo.wire.messages.run_ids import format_id
+from flo.wire.run_terms import STEPS_MAX, Next, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from flo.functions._runtime.saga import Undo
+
+CHECKPOINT_S = 0.05
+"""How long a new step stays unreported while the function goes on."""
+_LOOK_S = 0.5
+"""Between looks at branches that wait for something unknown, and at a pause."""
+_CALM_PASSES = 4
+"""Passes of the loop in which the end of a task reaches those that gather it, and that is seen."""
+_PASSES_MAX = 1000
+"""A branch that spins on `sleep(0)` holds up the others for no more passes."""
+_LATE_PAUSE_S = 1.0
+
+_logger = logging.getLogger("flo.worker")
+
+
+class _Parked:
+    """A branch that waits until `need` of the entries have ended, or one has failed."""
+
+    __slots__ = ("branch", "entries", "future", "is_pooled", "need")
+
+    def __init__(
+        self, branch: Branch, entries: Sequence[Entry] = (), need: int | None = None
+    ) -> None:
+        self.branch = branch
+        self.entries = entries
+        self.need = need or 1
+        self.is_pooled = need is not None
+        self.future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+
+    def resume(self, turn: int) -> None:
+        if not self.future.done():
+            self.branch.tree.loose.add(self.branch)
+            self.future.set_result(turn)
+
+
+def _turn_of(entries: Sequence[Entry], need: int) -> int:
+    """The turn with which such a wait is over; 0 if it is not."""
+    if len(entries) == 1:
+        return entries[0].turn
+    ended = sorted((each.turn, each.step.status) for each in entries if each.turn)
+    for count, (turn, status) in enumerate(ended, 1):
+        if count == need or status != StepStatus.DONE:
+            return turn
+    return 0
+
+
+class Replay:
+    """`drive` runs in the worker's task; branches call the other methods."""
+
+    def __init__(self, host: Host, task: Task, journal: Journal, seat: Seat) -> None:
+        self.host = host
+        self.task = task
+        self.journal = journal
+        self.secrets = NO_SECRETS
+        self.tree = Tree(self.wake)
+        self.running = 0
+        """Steps whose code runs."""
+        self.cancelled: list[asyncio.Future[Any]] = []
+        """The branches that were alive at the end."""
+        self.undos: dict[bytes, Undo] = {}
+        self.failure: Ending | None = None
+        """A saga has failed for good, so its branches begin nothing new."""
+        self.is_sealed = False
+        """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
+        self._seat = seat
+        self._loop = asyncio.get_running_loop()
+        self._news: asyncio.Future[None] | None = None
+        self._ending: Ending | None = None
+        self._waiting: set[_Parked] = set()
+        """Their turn is not known yet."""
+        self._ready: list[tuple[int, int, _Parked]] = []
+        self._beginning: list[_Parked] = []
+        """They want to do something new."""
+        self._timer: asyncio.TimerHandle | None = None
+        self._watch: asyncio.Task[RunDetails] | None = None
+        self._must_sync = False
+        self._is_paused = False
+
+    # --- for branches ---
+
+    def branch(self) -> Branch:
+        branch = current.get()
+        if branch is None or branch.tree is not self.tree:
+            raise ValidationError(
+                "ctx is used inside a step, or outside of its function: a replay would skip this"
+                " call. Let the step return a value, and use ctx after it"
+            )
+        branch.uses_context = True
+        return branch
+
+    def named_branch(self) -> Branch:
+        """The present branch, for a use of its path."""
+        branch = self.branch()
+        if branch.is_shuffled:
+            self.refuse(
+                ValidationError(
+                    "asyncio.as_completed starts coroutines in another order in each replay, so"
+                    " they would get each other's steps: give it tasks from asyncio.create_task"
+                )
+            )
+        return branch
+
+    def late_pause_s(self) -> float:
+        """How long a call after the end of the task waits before it raises. Without a pause, a loop
+        that catches everything would block the worker for ever."""
+        branch = self.branch()
+        branch.late_calls += 1
+        if branch.late_calls == STEPS_MAX:
+            _logger.error(
+                "run %s catches CancelledError in a loop, and so stays in the worker's memory:"
+                " catch Exception there, not BaseException",
+                format_id(self.task.run),
+            )
+        return _LATE_PAUSE_S if branch.late_calls >= STEPS_MAX else 0
+
+    def check_open(self) -> None:
+        if self.tree.is_closed:
+            raise asyncio.CancelledError
+
+    def add(self, step: NewStep, letter: Letter | None = None) -> Entry:
+        self.check_open()
+        if self.is_sealed:
+            raise asyncio.CancelledError
+        if self.journal.count >= STEPS_MAX:
+            self.refuse(too_many_steps(self.journal.count + 1))
+        self._sync_soon()
+        return self.journal.add(step, letter)
+
+    def finish(self, step: NewStep, *, stored_first: bool = False) -> Entry:
+        """Adds a step that has ended."""
+        entry = self.add(step)
+        if self._waiting or self.journal.has_waits or stored_first:
+            # A wait may have ended meanwhile. Only the log knows what later replays will see first.
+            self._must_sync = True
+        else:
+            self.journal.give_turn(entry)
+        return entry
+
+    def may_begin(self) -> bool:
+        """Whether `begin` would return at once."""
+        tree = self.tree
+        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0):
+            return False
+        return self._seat.is_taken and not (self.host.stopping or self._is_paused or self.failure)
+
+    def may_see(self, entry: Entry) -> bool:
+        """Whether `until` would return at once."""
+        return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
+
+    async def begin(self) -> None:
+        """Returns when the branch may do something new: after all stored ends were shown, one of
+        which may cancel it."""
+        if self.tree.is_closed and (pause_s := self.late_pause_s()):
+            await asyncio.sleep(pause_s)
+        self.check_open()
+        if not self.may_begin():
+            parked = _Parked(self.branch())
+            self._beginning.append(parked)
+            await self._park(parked)
+
+    async def until(self, entries: Sequence[Entry], need: int | None = None) -> int:
+        """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
+        Returns the turn of that end."""
+        self.check_open()
+        turn = _turn_of(entries, need or 1)
+        if turn and self.tree.size == 1:
+            return turn
+        parked = _Parked(self.branch(), entries, need)
+        if turn:
+            heappush(self._ready, (turn, id(parked), parked))
+        else:
+            self._waiting.add(parked)
+        try:
+            return await self._park(parked)
+        except asyncio.CancelledError:
+            self._waiting.discard(parked)
+            self.abandon(entries)
+            raise
+
+    def abandon(self, entries: Sequence[Entry]) -> None:
+        if not self.tree.is_closed:
+            for entry in entries:
+                self.journal.abandon(entry)
+            self._sync_soon()
+
+    def refuse(self, error: ValidationError) -> NoReturn:
+        """Fails the run in a way that its code cannot catch."""
+        self.end(Ending(Next.FAIL, describe(error)))
+        raise asyncio.CancelledError
+
+    def end(self, ending: Ending) -> None:
+        """Ends the task. Nothing that the code does from now on has an effect."""
+        if self._ending is None:
+            self._ending = ending
+            self.tree.is_closed = True
+            self.wake()
+
+    def wake(self, _cause: object = None) -> None:
+        if self._news is not None and not self._news.done():
+            self._news.set_result(None)
+
+    async def _park(self, parked: _Parked) -> int:
+        self.tree.hold(parked.branch)
+        self.wake()
+        try:
+            turn = await parked.future
+        finally:
+            self.tree.loose.add(parked.branch)
+        self.check_open()
+        return turn
+
+    # --- for the worker ---
+
+    async def drive(self, root: Coroutine[Any, Any, None]) -> Ending:
+        """Runs `root`, which calls `end`, until the task is over. Raises what checkpoints raise."""
+        self.tree.plant(root)
+        try:
+            await asyncio.sleep(0)
+            while self._ending is None:
+                activity = await self._calm()
+                if not self.tree.is_closed:
+                    await self._act(activity)
+            return self._ending
+        finally:
+            self.cancelled = self.tree.close()
+            if self._timer is not None:
+                self._timer.cancel()
+            self._end_watch()
+
+    @property
+    def _is_leaving(self) -> bool:
+        return self.host.stopping or self._is_paused
+
+    async def _calm(self) -> Activity:
+        """Lets the branches run until each of them waits."""
+        calm = 0
+        for _ in range(_PASSES_MAX):
+            activity = self.tree.activity()
+            calm = 0 if activity is Activity.RUNNABLE else calm + 1
+            if calm > (_CALM_PASSES if self.tree.has_forked else 0) or self.tree.is_closed:
+                return activity
+            await asyncio.sleep(0)
+        return Activity.FOREIGN
+
+    async def _act(self, activity: Activity) -> None:
+        """Does the most urgent thing, or waits for news."""
+        is_idle = not self.running and activity is not Activity.THREAD
+        may_begin = self._beginning and not self._is_leaving and not self.failure
+        if (self._ready or may_begin) and activity is not Activity.THREAD:
+            await self._resume()
+        elif self._must_sync:
+            await self._sync()
+        elif self.failure and is_idle:
+            await self._wind_down(self.failure, activity)
+        elif not is_idle or not (self._waiting or self._beginning):
+            await self._listen()
+        elif activity is Activity.JOINED and not (self._beginning or self._is_paused):
+            self.end(Ending(Next.WAIT, amount=self._least()))
+        elif self._is_leaving:
+            self.end(Ending(Next.RELEASE))
+        else:
+            # The run cannot sleep, but the children that it waits for may need its seat.
+            self._seat.leave()
+            await self._listen()
+
+    async def _wind_down(self, failure: Ending, activity: Activity) -> None:
+        """Ends the code of a failed saga, unless a branch may still register an undo."""
+        if self.is_sealed:
+            is_behind = any(not each.startswith(UNDO) for each in self.journal.stored)
+            if is_behind and activity is Activity.FOREIGN:
+                await self._listen()
+                return
+        elif self._is_paused:
+            failure = Ending(Next.RELEASE)
+        elif any(each.step.kind == StepKind.CALL for one in self._waiting for each in one.entries):
+            failure = Ending(Next.WAIT, amount=self._least())
+        self.end(failure)
+
+    async def _resume(self) -> None:
+        if not self._seat.is_taken:
+            await self._seat.take()
+        elif self._ready:
+            turn, _, parked = heappop(self._ready)
+            parked.resume(turn)
+        else:
+            beginning, self._beginning = self._beginning, []
+            for parked in beginning:
+                parked.resume(0)
+
+    def _least(self) -> int | None:
+        """How many pooled waits must end before some branch can go on."""
+        pools = [each for each in self._waiting if each.is_pooled]
+        missing = [each.need - sum(entry.turn > 0 for entry in each.entries) for each in pools]
+        return min(missing, default=None)
+
+    async def _listen(self) -> None:
+        self._news = self._loop.create_future()
+        if not self._waiting:
+            await self._news
+            return
+        if self._watch is None:
+            self._sync_soon()
+        look = self._loop.call_later(_LOOK_S, self.wake)
+        try:
+            await self._news
+        finally:
+            look.cancel()
+
+    def _sync_soon(self) -> None:
+        if self._timer is None:
+            self._timer = self._loop.call_later(CHECKPOINT_S, self._sync_now)
+
+    def _sync_now(self) -> None:
+        self._must_sync = True
+        self.wake()
+
+    async def _sync(self) -> None:
+        """Makes a checkpoint, and learns which waits have ended."""
+        if self._is_paused or (self.running and self.journal.has_news):
+            # A report would end the task of a paused run in the middle of a step.
+            summary = (await self.journal.read()).summary
+            self._is_paused = summary is not None and bool(summary.paused)
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._must_sync = None, False
+        self._end_watch()
+        if self._is_paused or self.tree.is_closed:
+            self._timer = self._loop.call_later(_LOOK_S, self._sync_now)
+            return
+        if self.journal.has_news:
+            await self.journal.report(GO_ON)
+        if not self._waiting:
+            return
+        change = await self.journal.refresh()
+        for parked in list(self._waiting):
+            if turn := _turn_of(parked.entries, parked.need):
+                self._waiting.remove(parked)
+                heappush(self._ready, (turn, id(parked), parked))
+        if self._waiting and not self._ready:
+            self._watch = self._loop.create_task(self.journal.read(None, change, BLOCK_MS))
+            self._watch.add_done_callback(self._watched)
+
+    def _watched(self, watch: asyncio.Task[RunDetails]) -> None:
+        if not watch.cancelled():
+            watch.exception()  # The next read raises it again.
+            self._sync_now()
+
+    def _end_watch(self) -> None:
+        if self._watch is not None:
+            self._watch.cancel()
+            self._watch = None
+
+
+def too_many_steps(count: int) -> ValidationError:
+    return ValidationError(
+        f"a run of {count} steps: at most {STEPS_MAX}. Do more in each step, or go on in a new run"
+        " with ctx.start"
+    )

@@ -1,0 +1,140 @@
+"""The undos of a durable function, and the rollback that runs them when it has failed for good."""
+
+import dis
+import logging
+from collections.abc import Callable
+from itertools import pairwise
+from types import FrameType
+from typing import NamedTuple
+
+from flo.exceptions import StepError
+from flo.functions._runtime import steps
+from flo.functions._runtime.branches import Tree
+from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
+from flo.functions._runtime.replay import Replay
+from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
+from flo.functions._store.values import Codec, describe
+from flo.wire.messages.run import NewStep
+from flo.wire.messages.run_ids import format_id
+from flo.wire.run_terms import Next, StepKind, StepStatus
+
+_STEP, _VALUE, _DONE = StepKind.STEP.value, StepKind.VALUE.value, StepStatus.DONE.value
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Undo(NamedTuple):
+    work: Callable[[], object]
+    rules: steps.Rules
+
+
+class _NoResult(Codec[None]):
+    """Nobody reads what an undo returns, so it need not be JSON."""
+
+    def encode(self, value: object, what: str) -> bytes:
+        return b"null"
+
+    def decode(self, data: bytes, what: str) -> None:
+        return None
+
+
+_NO_RESULT = _NoResult(None)
+
+
+def register(replay: Replay, name: str, undo: Undo) -> None:
+    """Stores that there is an undo, so that a replay which does not come here knows of its lack."""
+    place = steps.place_of(replay, StepKind.VALUE, f"compensate {name}")
+    if replay.tree.is_closed:
+        return
+    key = place.id
+    is_new = COMPENSATE + key not in replay.journal.stored and not replay.is_sealed
+    steps.remember(replay, place._replace(id=COMPENSATE + key), b"")
+    if is_new:
+        replay.journal.undos[key] = place.name
+    replay.undos[key] = undo
+
+
+def may_register(tree: Tree) -> bool:
+    """Whether the code of a living branch has `ctx.compensate`. If a branch fails before any has
+    registered an undo, only this tells a saga from a function that shall fail at once."""
+    for task in tree.branches:
+        inner: object = getattr(task, "get_coro", lambda: None)()
+        while isinstance(frame := getattr(inner, "cr_frame", None), FrameType):
+            if "compensate" in frame.f_code.co_names and _asks_context(frame):
+                return True
+            inner = getattr(inner, "cr_await", None)
+    return False
+
+
+def _asks_context(frame: FrameType) -> bool:
+    """The program's own objects may have a method of that name too."""
+    for before, this in pairwise(dis.get_instructions(frame.f_code)):
+        if this.argval == "compensate" and this.opname.startswith("LOAD_"):
+            # Since Python 3.13 one instruction may load two variables.
+            name = before.argval[-1] if isinstance(before.argval, tuple) else before.argval
+            if type(frame.f_locals.get(str(name))).__module__ == "flo.functions.context":
+                return True
+    return False
+
+
+def begin(journal: Journal, error: bytes) -> None:
+    """Makes the next report begin the rollback. Its step also gives the run new attempts."""
+    journal.rollback = error
+    journal.give_turn(journal.add(NewStep(ROLLBACK, b"rollback", _VALUE, _DONE, error)))
+
+
+class Rollback(Replay):
+    """Takes over the task when the function's code is closed. It stores each step at once."""
+
+    def finish(self, step: NewStep, *, stored_first: bool = True) -> Entry:
+        return super().finish(step, stored_first=True)
+
+    async def run(self, undos: dict[bytes, Undo], rules: steps.Rules) -> Ending:
+        """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""
+        journal = self.journal
+        error = journal.rollback
+        assert error is not None, "the rollback has begun"
+        journal.abandon_waits(but=UNDO)
+        if journal.has_news:
+            if rules.timeout_ms is not None:
+                return Ending(Next.RELEASE)
+            await journal.report(GO_ON)
+        ending = await self.drive(self._play(undos, rules))
+        if ending.next is Next.FAIL:
+            return Ending(Next.FAIL, b"%b; its rollback has stopped: %b" % (error, ending.output))
+        if ending.next is not Next.COMPLETE:
+            return ending
+        journal.add(NewStep(ROLLED_BACK, b"rolled back", _VALUE, _DONE))
+        return Ending(Next.FAIL, error)
+
+    async def _play(self, undos: dict[bytes, Undo], rules: steps.Rules) -> None:
+        try:
+            self.end(await self._undo_all(undos, rules))
+        except BaseException as error:
+            self.end(Ending(Next.AGAIN, describe(error)))
+            raise
+
+    async def _undo_all(self, undos: dict[bytes, Undo], rules: steps.Rules) -> Ending:
+        limit_ms = rules.timeout_ms
+        for key, registered in reversed(self.journal.undos.items()):
+            if limit_ms is not None and self.journal.has_advanced:
+                # The function's timeout counts for a task, so each undo gets one.
+                return Ending(Next.RELEASE)
+            work, own = undos.get(key) or Undo(_missing, rules)
+            if limit_ms is not None:
+                own = own._replace(timeout_ms=min(own.timeout_ms or limit_ms, limit_ms))
+            name = registered.removeprefix(b"compensate ")
+            is_new = UNDO + key not in self.journal.stored
+            try:
+                await steps.step(self, steps.Place(UNDO + key, name, _STEP), work, _NO_RESULT, own)
+            except StepError as failure:
+                if is_new:
+                    _logger.error("run %s: the undo %s", format_id(self.task.run), failure)
+        return Ending(Next.COMPLETE)
+
+
+async def _missing() -> None:
+    raise RuntimeError(
+        "the replay has not come to the ctx.compensate of this undo: code outside of steps has"
+        " failed before it, or was changed"
+    )

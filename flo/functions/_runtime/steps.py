@@ -1,0 +1,308 @@
+"""What the operations of a context do: each finds its stored step, or makes a new one."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
+from time import perf_counter
+from typing import Any, NamedTuple, TypeVar
+from zlib import crc32
+
+from flo._util.cancellation import FAILURES, is_interruption
+from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
+from flo.functions._runtime.branches import current
+from flo.functions._runtime.journal import Entry
+from flo.functions._runtime.replay import Replay
+from flo.functions._store.event_records import Event, data_of
+from flo.functions._store.gateway import Target, result_codec
+from flo.functions._store.values import Codec, cut, describe, text_of
+from flo.functions.outbox import Letter, letter_of
+from flo.wire.messages.engine_terms import Listen, encode_listen
+from flo.wire.messages.run import NewStep, RunStart, Step
+from flo.wire.messages.run_ids import format_id
+from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
+
+NO_DEFAULT: Any = object()
+
+_OPEN, _DONE, _FAILED = StepStatus.OPEN.value, StepStatus.DONE.value, StepStatus.FAILED.value
+_TRY = StepKind.TRY.value
+_PREFIXES = {kind: kind.name.lower().encode() + b":" for kind in StepKind}
+_PERMANENT = (NonRetryableError, StepError, ValidationError)
+_DOUBLINGS_MAX = 48
+
+_logger = logging.getLogger("flo.worker")
+
+_T = TypeVar("_T")
+
+
+class Rules(NamedTuple):
+    """The options of a context."""
+
+    attempts: int
+    backoff_ms: tuple[int, int]
+    timeout_ms: int | None = None
+    name: str | None = None
+
+
+class Place(NamedTuple):
+    """The first fields of a step."""
+
+    id: bytes
+    name: bytes
+    kind: int
+
+    def part(self, number: int) -> "Place":
+        return Place(b"%b.%d" % (self.id, number), self.name, self.kind)
+
+
+def place_of(replay: Replay, kind: StepKind, name: str) -> Place:
+    prefixed, encoded, number = _spelled(kind, name)
+    return Place(replay.named_branch().next_id(prefixed), encoded, number)
+
+
+@lru_cache(maxsize=1024)
+def _spelled(kind: StepKind, name: str) -> tuple[bytes, bytes, int]:
+    encoded = cut(name, NAME_BYTES_MAX)
+    return _PREFIXES[kind] + encoded, encoded, int(kind)
+
+
+def is_permanent(error: BaseException) -> bool:
+    """Whether another attempt would fail in the same way."""
+    if isinstance(error, BaseExceptionGroup):
+        return any(map(is_permanent, error.exceptions))
+    return isinstance(error, _PERMANENT)
+
+
+async def limited(work: Awaitable[_T], ms: int) -> _T:
+    limit = asyncio.timeout(ms / 1000)
+    try:
+        async with limit:
+            return await work
+    except TimeoutError:
+        if limit.expired():
+            raise overdue(ms) from None
+        raise
+
+
+def overdue(ms: int) -> TimeoutError:
+    return TimeoutError(f"it took longer than its timeout of {ms / 1000:g} s")
+
+
+async def step(
+    replay: Replay, place: Place, work: Callable[[], object], codec: Codec[_T], rules: Rules
+) -> _T:
+    name = place.name.decode()
+    stored = replay.journal.stored
+    entry = stored.pop(place.id, None)
+    tries = 0
+    while entry is None or entry.step.kind == _TRY:
+        if entry is not None:
+            await replay.until((entry,))
+        tries += 1
+        entry = stored.pop(place.part(tries).id, None) if stored else None
+        if entry is None:
+            if not replay.may_begin():
+                await replay.begin()
+            entry = await _try(replay, place, work, codec, rules, tries=tries)
+    if not replay.may_see(entry):
+        await replay.until((entry,))
+    if entry.step.status != _DONE:
+        raise StepError(name, text_of(entry.step.output))
+    try:
+        return codec.decode(entry.step.output, f"the stored result of step {name}")
+    except ValidationError as error:
+        replay.refuse(error)
+
+
+async def _try(
+    replay: Replay,
+    place: Place,
+    work: Callable[[], object],
+    codec: Codec[Any],
+    rules: Rules,
+    *,
+    tries: int,
+) -> Entry:
+    name, branch, began_s = place.name.decode(), replay.branch(), perf_counter()
+    failure: BaseException | None = None
+    replay.running += 1
+    replay.tree.hold(branch)
+    current.set(None)
+    try:
+        running = replay.host.run_step(name, work)
+        result = await (running if rules.timeout_ms is None else limited(running, rules.timeout_ms))
+    except FAILURES as error:
+        if is_interruption(error):
+            raise
+        failure = error
+    finally:
+        current.set(branch)
+        replay.tree.loose.add(branch)
+        replay.running -= 1
+    took_ms = round((perf_counter() - began_s) * 1000)
+    if failure is None:
+        try:
+            output = codec.encode(result, f"the result of step {name}")
+        except ValidationError as error:
+            replay.refuse(error)
+        return replay.finish(NewStep(*place, _DONE, output, took_ms))
+    run = replay.task.run
+    _logger.warning("run %s: try %d of %r failed", format_id(run), tries, name, exc_info=failure)
+    if tries >= rules.attempts or is_permanent(failure):
+        return replay.finish(NewStep(*place, _FAILED, describe(failure), took_ms))
+    place = place.part(tries)._replace(kind=_TRY)
+    first_ms, most_ms = rules.backoff_ms
+    pause_ms = min(first_ms << min(tries - 1, _DOUBLINGS_MAX), most_ms)
+    # Up to a quarter less, so that runs which failed together do not come back together.
+    pause_ms -= crc32(run + place.id) % (pause_ms // 4 + 1)
+    return replay.add(NewStep(*place, _OPEN, describe(failure), pause_ms))
+
+
+async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> Step | NewStep:
+    entry = replay.journal.stored.pop(new.id, None)
+    if entry is None:
+        await replay.begin()
+        entry = replay.add(new, letter)
+    await replay.until((entry,))
+    return entry.step
+
+
+async def sleep(replay: Replay, place: Place, ms: int) -> None:
+    await _wait(replay, NewStep(*place, _OPEN, ms=ms))
+
+
+async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
+    """Sleeps again if the partition's time has run ahead of the worker's clock."""
+    part, now_ms = 0, replay.host.gateway.now_ms
+    while not part or place.part(part).id in replay.journal.stored or now_ms() < at_ms:
+        new = NewStep(*place.part(part), _OPEN, b"%d" % at_ms, max(0, at_ms - now_ms()))
+        ended = await _wait(replay, new)
+        # The first time counts: code that reads the real clock asks for a later one in each replay.
+        at_ms = int(ended.output or at_ms) if ended.status == StepStatus.ELAPSED else 0
+        part += 1
+
+
+async def receive(
+    replay: Replay, place: Place, codec: Codec[_T], ms: int | None, default: _T
+) -> _T:
+    ended = await _wait(replay, NewStep(*place, _OPEN, ms=ms))
+    if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
+        return default
+    return _outcome(ended, codec, "message")
+
+
+async def wait_for(
+    replay: Replay, place: Place, codec: Codec[_T], listen: Listen, *, ms: int | None, default: _T
+) -> _T:
+    """The report adds the position from which on events count."""
+    ended = await _wait(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
+    if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
+        return default
+    if ended.status == _DONE:
+        ended = ended._replace(output=data_of(ended.output))
+    return _outcome(ended, codec, "event")
+
+
+async def emit(replay: Replay, place: Place, event: Event) -> str:
+    """Returns the id that the event had the first time."""
+    if place.id not in replay.journal.stored:
+        # A stopping worker must not store the emit without a wait that follows it.
+        await replay.begin()
+    event = event._replace(source=format_id(replay.task.run))
+    letter = Letter(f"emit {event.name}", (), 0, None, event.id, event)
+    return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()
+
+
+def _outcome(ended: Step | NewStep, codec: Codec[_T], what: str) -> _T:
+    name = text_of(ended.name)
+    if ended.status == StepStatus.ELAPSED:
+        raise WaitTimeoutError(name, f"no {what} came within the timeout")
+    if ended.status != _DONE:
+        raise StepError(name, text_of(ended.output or getattr(ended, "detail", b"")))
+    try:
+        return codec.decode(ended.output, f"the {what}")
+    except ValidationError as error:
+        raise StepError(name, str(error)) from None
+
+
+def _call_letter(target: Target, start: RunStart) -> Letter:
+    # A name needs no check: the wait gets the refusal.
+    return letter_of("call", start, None if isinstance(target, str) else target)
+
+
+async def call(
+    replay: Replay, place: Place, target: Target, start: RunStart, ms: int | None
+) -> object:
+    new = NewStep(*place, _OPEN, ms=ms, child=start.run)
+    ended = await _wait(replay, new, _call_letter(target, start))
+    return _outcome(ended, result_codec(target), "result")
+
+
+async def call_each(
+    replay: Replay,
+    place: Place,
+    target: Target,
+    values: Sequence[object],
+    *,
+    limit: int,
+    ms: int | None,
+) -> list[Any]:
+    """Fills a window of calls again whenever half of it has ended, as each waking is a replay."""
+    codec, stored = result_codec(target), replay.journal.stored
+    results: list[Any] = [None] * len(values)
+    window: dict[int, Entry] = {}
+    begun = 0
+    try:
+        while begun < len(values) or window:
+            numbers = range(begun, min(len(values), begun + limit - len(window)))
+            begun = numbers.stop
+            if any(place.part(at).id not in stored for at in numbers):
+                await replay.begin()
+            for at in numbers:
+                entry = stored.pop(place.part(at).id, None)
+                if entry is None:
+                    start = replay.host.gateway.new_start(target, values[at])
+                    new = NewStep(*place.part(at), _OPEN, ms=ms, child=start.run, pooled=True)
+                    entry = replay.add(new, _call_letter(target, start))
+                window[at] = entry
+            need = len(window) if begun == len(values) else max(1, len(window) // 2)
+            turn = await replay.until(list(window.values()), need)
+            for at in [at for at, entry in window.items() if 0 < entry.turn <= turn]:
+                results[at] = _outcome(window.pop(at).step, codec, "result")
+    finally:
+        replay.abandon(list(window.values()))
+    return results
+
+
+async def first(replay: Replay, place: Place, rivals: Sequence[Awaitable[_T]]) -> _T:
+    tasks = [asyncio.ensure_future(each) for each in rivals]
+    entry = replay.journal.stored.pop(place.id, None)
+    try:
+        # Losers are replayed too, since their code may have changed variables.
+        wanted = tasks if entry is None else tasks[int(entry.step.output) :][:1] or tasks
+        await asyncio.wait(wanted, return_when=asyncio.FIRST_COMPLETED)
+        winner = next(each for each in wanted if each.done())
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    if entry is None:
+        new = NewStep(*place, _DONE, b"%d" % tasks.index(winner))
+        entry = replay.finish(new, stored_first=True)
+    await replay.until((entry,))
+    return winner.result()
+
+
+async def checkpoint(replay: Replay, place: Place) -> None:
+    entry = replay.journal.stored.pop(place.id, None)
+    await replay.until((entry or replay.finish(NewStep(*place, _DONE), stored_first=True),))
+
+
+def remember(replay: Replay, place: Place, output: bytes, letter: Letter | None = None) -> bytes:
+    """Returns the output that this place had the first time; only then the letter leaves."""
+    entry = replay.journal.stored.pop(place.id, None)
+    if entry is not None:
+        return entry.step.output
+    if not replay.tree.is_closed and not replay.is_sealed:
+        replay.journal.give_turn(replay.add(NewStep(*place, _DONE, output), letter))
+    return output

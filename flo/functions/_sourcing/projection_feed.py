@@ -1,0 +1,131 @@
+"""Picks the events of a projection from the log, and tells how far it has come."""
+
+import json
+import logging
+from collections.abc import Iterable
+from functools import lru_cache
+from hashlib import blake2b
+from typing import NamedTuple
+
+from flo.functions._sourcing.log import START, before, event_of, name_in
+from flo.functions._sourcing.projection_rows import GLOBAL, Definition, Stored
+from flo.functions._sourcing.projections import Projections
+from flo.functions._store.event_records import fits
+from flo.functions._store.gateway import BLOCK_MS
+from flo.functions.event_types import Event
+from flo.wire.messages.stream import StreamId, StreamRecord
+
+KEY_BYTES_MAX = 512
+"""A longer value at the path of the key is cut, and ends with a digest."""
+_NAMES_MAX = 4096
+_SPELLINGS = {"entityId": "entity_id", "entityType": "entity_type"}
+_FIELDS = {"id", "name", "source", "entity_id", "entity_type"}
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Item(NamedTuple):
+    record: StreamRecord
+    event: Event
+    key: str
+    """That of the state which it changes."""
+
+    @property
+    def position(self) -> StreamId:
+        return self.record.id
+
+    def anew(self) -> Event:
+        """For code that gets the event again: it may have changed the data, also as a state."""
+        return event_of(self.record) or self.event
+
+
+class Feed:
+    def __init__(self, definition: Definition) -> None:
+        # The subscriptions' `>` is taken too, as users of Ironflow write either.
+        patterns = [each[:-1] + "*" if each.endswith(">") else each for each in definition.events]
+        self._fits = lru_cache(_NAMES_MAX)(lambda name: any(fits(each, name) for each in patterns))
+        self._path = definition.key.split(".") if definition.key else []
+        if self._path:
+            self._path[0] = _SPELLINGS.get(self._path[0], self._path[0])
+
+    def items(self, records: Iterable[StreamRecord]) -> list[Item]:
+        found = []
+        for record in records:
+            if not (name := name_in(record)) or not self._fits(name):
+                continue
+            if (event := event_of(record)) is None:
+                _logger.warning("record %d-%d of @events is no event, and is skipped", *record.id)
+            else:
+                found.append(Item(record, event, self._key_of(event)))
+        return found
+
+    def _key_of(self, event: Event) -> str:
+        if not self._path:
+            return GLOBAL
+        first, *others = self._path
+        is_field = first in ("data", "metadata") or first in _FIELDS
+        value: object = getattr(event, first) if is_field else event.data
+        for name in others if is_field else self._path:
+            value = value.get(name) if isinstance(value, dict) else None
+        return key_of(value) if isinstance(value, str | int | float) else GLOBAL
+
+
+class Chase:
+    """Waits until a projection has applied its events up to `target`; with `key`, those of that
+    state. It has also if none lies between, however far its position is."""
+
+    def __init__(self, core: Projections, stored: Stored, target: StreamId, key: str = "") -> None:
+        self.core = core
+        self.stored = stored
+        self.target = target
+        self.position = START
+        """None of the events up to here is missing."""
+        self._key = key
+        self._of = stored.progress.life, stored.definition
+        self._feed = Feed(stored.definition)
+        self._next: StreamId | None = None
+        """The first missing event."""
+        self._seen: int | None = None
+
+    async def has_arrived(self) -> bool:
+        stored = self.stored
+        if self._of != (stored.progress.life, stored.definition):
+            self._of, self._feed = (
+                (stored.progress.life, stored.definition),
+                Feed(stored.definition),
+            )
+            self.position, self._next = START, None
+        self.position = max(self.position, stored.progress.position)
+        while self.position < self.target and (self._next is None or self._next <= self.position):
+            if not (records := await self.core.log.read(self.position, self.target)):
+                return (await self.core.log.info()).last >= self.target and await self._is_clear()
+            items = (each for each in self._feed.items(records) if self._key in ("", each.key))
+            self._next = next((each.position for each in items), None)
+            self.position = records[-1].id if self._next is None else before(self._next)
+        return self.position >= self.target
+
+    async def wait(self, wait_ms: int) -> None:
+        """Reads the projection again when it has changed, or after so long."""
+        name = self.stored.definition.name
+        if wait_ms:
+            self._seen = await self.core.changed(name, self._seen, min(wait_ms, BLOCK_MS))
+        self.stored = await self.core.get(name)
+
+    async def _is_clear(self) -> bool:
+        """For a target that is no record's id. The log has passed it, so nothing more comes."""
+        if await self.core.log.read(self.position, self.target):
+            return False
+        self.position = self.target
+        return True
+
+
+def key_of(value: str | float) -> str:
+    """The key of a state. Protobuf has only doubles, so 7.0 is 7."""
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    text = value if isinstance(value, str) else json.dumps(value)
+    data = text.encode(errors="backslashreplace").replace(b"\0", rb"\x00")  # No row's key has NUL.
+    if len(data) > KEY_BYTES_MAX:
+        digest = blake2b(data, digest_size=16).hexdigest()
+        return f"{data[: KEY_BYTES_MAX - 33].decode(errors='ignore')}#{digest}"
+    return data.decode() or GLOBAL

@@ -1,0 +1,83 @@
+"""The events that fit a pattern, as they happen."""
+
+from collections import deque
+from types import TracebackType
+
+from flo._validation.checks import within
+from flo.exceptions import ValidationError
+from flo.functions._sourcing.log import Log, event_of, id_of
+from flo.functions._sourcing.subscribing import REPLAY_MAX, Announcer, Choice, start_of
+from flo.functions._store.gateway import Gateway
+from flo.functions.event_types import Event
+from flo.wire.messages.stream import StreamId, StreamRecord
+
+
+class Subscription:
+    """An endless iterator of events, for one reader at a time; `client.subscribe` makes it.
+
+    It has begun when its block is entered, and otherwise at the first read. It goes on through
+    outages, and a read that is cancelled loses nothing. The iteration ends after the block.
+
+    Example:
+        async with client.subscribe("order.*") as orders:
+            await client.emit("order.placed", {"id": 7})
+            async for event in orders:
+                print(event.name)  # order.placed
+                break
+    """
+
+    def __init__(self, gateway: Gateway, pattern: str, replay: int, after: int | None) -> None:
+        self._choice = Choice(pattern)
+        self._replay = within("replay", replay, 0, REPLAY_MAX)
+        if replay and after is not None:
+            raise ValidationError("give either replay or after")
+        self._position: StreamId | None = (
+            None if after is None else id_of(within("after", after, 0, 1 << 53))
+        )
+        self._gateway = gateway
+        self._announcer = Announcer(gateway, self._choice)
+        self._log: Log | None = None
+        self._ready: deque[StreamRecord] = deque()
+        self._is_closed = False
+
+    async def __aenter__(self) -> "Subscription":
+        await self._begin()
+        self._is_closed = False
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self._is_closed = True
+        self._announcer.close()
+
+    def __aiter__(self) -> "Subscription":
+        return self
+
+    async def __anext__(self) -> Event:
+        while not self._is_closed:
+            if self._ready:
+                if event := event_of(self._ready.popleft()):
+                    return event
+                continue
+            log, position = await self._begin()
+            self._announcer.renew()
+            # A second reader may have taken the same page meanwhile.
+            if (records := await log.wait(position)) and self._position == position:
+                self._ready += await self._choice.pick(records)
+                self._position = records[-1].id
+        raise StopAsyncIteration
+
+    async def _begin(self) -> tuple[Log, StreamId]:
+        if self._log is None or self._position is None:
+            log = Log(self._gateway, self._choice.stream)
+            if self._position is None:
+                self._position = await self._gateway.persist(
+                    lambda: start_of(log, self._choice.pick, self._replay)
+                )
+            await self._announcer.begin()
+            self._log = log
+        return self._log, self._position

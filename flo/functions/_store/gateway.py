@@ -1,0 +1,227 @@
+"""Sends the requests about the functions and runs of one namespace."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from functools import cached_property, lru_cache
+from math import inf
+from os import urandom
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, cast
+
+from flo._rpc.caller import Caller
+from flo._rpc.retry_loop import persist
+from flo._validation.checks import within
+from flo._validation.names import encode_key
+from flo.argument_types import Duration
+from flo.exceptions import NotFoundError, ValidationError
+from flo.functions._store.arguments import labels_of, name_of, span_ms
+from flo.functions._store.values import UNKNOWN, Codec
+from flo.wire.limits import U8_MAX
+from flo.wire.messages import run as wire
+from flo.wire.messages.core import Body
+from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine_terms import AFTER_MARK, mark
+from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
+from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
+from flo.wire.run_terms import DEFAULT_PRIORITY, ITEMS_MAX, LABELS_MAX, Define
+from flo.wire.status import Ran, Reason
+
+if TYPE_CHECKING:
+    from flo.functions._store.events import EventLog
+
+BLOCK_MS = 30_000
+"""How long one blocking request waits before it is repeated."""
+
+Out = TypeVar("Out")
+
+
+class Definition(Protocol):
+    """What the requests need of a `flo.Function`."""
+
+    version: int
+    _encoded_name: bytes
+    _settings: Settings
+    _rules: Rules
+    _about: bytes
+    _spread: bool
+
+    @property
+    def _result(self) -> Codec[Any]: ...
+
+    def _encode_input(self, value: object) -> bytes: ...
+
+
+Target: TypeAlias = Definition | str
+
+_home = lru_cache(maxsize=4096)(slot_of)
+
+
+class Gateway:
+    """The way to the cluster; `flo.testing` has one without a server."""
+
+    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+        self._caller = caller
+        self.namespace = namespace
+        self._defined: set[tuple[bytes, int]] = set()
+
+    @property
+    def partition_count(self) -> int:
+        return self._caller().partition_count
+
+    @cached_property
+    def events(self) -> "EventLog":
+        from flo.functions._store.events import EventLog
+
+        return EventLog(self)
+
+    def now_ms(self) -> int:
+        return self._caller().wall_ms()
+
+    def ask(self, body: Body, slot: int, wait_ms: int = 0) -> Awaitable[Any]:
+        """Sends a read or a blocking request, which use no session."""
+        caller = self._caller()
+        partition = partition_of_slot(slot, caller.partition_count)
+        return caller.call(body, partition=partition, wait_ms=wait_ms)
+
+    def write(self, body: Body, slot: int) -> Awaitable[Any]:
+        caller = self._caller()
+        partition = partition_of_slot(slot, caller.partition_count)
+        return caller.call(body, partition=partition, is_write=True)
+
+    def persist(self, call: Callable[[], Awaitable[Out]], until: float = inf) -> Awaitable[Out]:
+        return persist(self._caller, call, until)
+
+    def home(self, name: bytes) -> int:
+        return _home(self.namespace, name, self.partition_count)
+
+    def partitions_of(self, function: Definition) -> list[int]:
+        if function._spread:
+            return list(range(self.partition_count))
+        return [partition_of_slot(self.home(function._encoded_name), self.partition_count)]
+
+    def new_start(
+        self,
+        target: Target,
+        value: object,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> wire.RunStart:
+        """Checks the arguments, and gives the run its id."""
+        name = name_of_target(target)
+        if isinstance(target, str):
+            data, version, spread = UNKNOWN.encode(value, f"the input of {target}"), 0, False
+        else:
+            data, version, spread = target._encode_input(value), target.version, target._spread
+        if key is None:
+            chance = int.from_bytes(urandom(8))
+            run = new_id(chance % SLOT_COUNT if spread else self.home(name), self.now_ms(), chance)
+        else:
+            # Always at home: callers must agree on the id, also those who know only the name.
+            run = derived_id(self.home(name), self.namespace, name, encode_key(self.namespace, key))
+        return wire.RunStart(
+            self.namespace,
+            run,
+            name,
+            data,
+            0 if delay == 0 else span_ms("delay", delay),
+            within("priority", priority, 0, U8_MAX),
+            labels_of(labels, LABELS_MAX - _has_cancel_on(target)),
+            version,
+        )
+
+    async def start(self, target: Target, body: wire.RunStart) -> wire.RunStarted:
+        slot = slot_of_id(body.run)
+        if self.may_listen(target):
+            body = listening(body, await self.events.end())
+        try:
+            return cast(wire.RunStarted, await self.write(body, slot))
+        except NotFoundError:
+            if isinstance(target, str):
+                raise self.undefined(target) from None
+        await self.define(target, Define.IF_ABSENT, slot)
+        return cast(wire.RunStarted, await self.write(body, slot))
+
+    def may_listen(self, target: Target | None) -> bool:
+        """Whether a start should say where the events end. A name does not tell whether it has
+        `cancel_on`, so there only a client that emits pays for the request."""
+        if target is None or isinstance(target, str):
+            return self.events.has_emitted
+        return _has_cancel_on(target)
+
+    async def define(self, function: Definition, mode: Define, slot: int) -> wire.Functions:
+        name, rules = function._encoded_name, function._rules
+        fields = (self.namespace, slot, name, mode.value, function._settings, function._about)
+        if rules.cancel_on:
+            await self.events.follow(slot)
+        body = wire.FunctionDefine(*fields) if rules == Rules() else FunctionRule(*fields, rules)
+        return cast(wire.Functions, await self.write(body, slot))
+
+    async def ensure(self, target: Target, start: wire.RunStart) -> None:
+        """Makes sure that a posted start will find its function, since a post has no answer."""
+        name, slot = start.function, slot_of_id(start.run)
+        place = name, partition_of_slot(slot, self.partition_count)
+        if place in self._defined:
+            return
+        page = await self.ask(wire.FunctionList(self.namespace, slot, name, limit=1), slot)
+        if not any(each.name == name and not each.deleted for each in page.functions):
+            if isinstance(target, str):
+                raise self.undefined(target)
+            await self.define(target, Define.IF_ABSENT, slot)
+        self._defined.add(place)
+
+    async def functions(self, partition: int, prefix: bytes = b"") -> list[wire.FunctionInfo]:
+        found: list[wire.FunctionInfo] = []
+        while True:
+            after = found[-1].name if found else b""
+            body = wire.FunctionList(self.namespace, partition, prefix, after, ITEMS_MAX)
+            page = await self.ask(body, partition)
+            found += page.functions
+            if not page.more:
+                return found
+
+    async def steps(self, run: bytes, first: tuple[wire.Step, ...], count: int) -> list[wire.Step]:
+        """Reads the pages after `first`, up to `count` steps in all."""
+        found = list(first)
+        while len(found) < count:
+            page = await self.ask(wire.RunGet(self.namespace, run, len(found)), slot_of_id(run))
+            if not page.steps:
+                break  # The run was removed, and its key has started another.
+            found += page.steps
+        return found[:count]
+
+    def undefined(self, name: str) -> NotFoundError:
+        return NotFoundError(
+            f"the function {name!r} is not defined in namespace {self.namespace.decode()!r}: check"
+            " the name, or start a worker that has it",
+            reason=Reason.NOT_FOUND,
+            ran=Ran.NO,
+        )
+
+
+def listening(start: wire.RunStart, after: bytes) -> wire.RunStart:
+    """The start of a run that no event up to this position cancels."""
+    if len(start.labels) == LABELS_MAX:
+        return start
+    return start._replace(labels=(*start.labels, mark(AFTER_MARK, after.decode())))
+
+
+def _has_cancel_on(target: Target) -> bool:
+    return not isinstance(target, str) and bool(target._rules.cancel_on)
+
+
+def name_of_target(target: Target) -> bytes:
+    if isinstance(target, str):
+        return name_of("function name", target)
+    name = getattr(target, "_encoded_name", None)
+    if not isinstance(name, bytes):
+        raise ValidationError(
+            f"{getattr(target, '__name__', target)!r} is no function of an app: decorate it with"
+            " @app.function, or give a function's name"
+        )
+    return name
+
+
+def result_codec(target: Target) -> Codec[Any]:
+    return UNKNOWN if isinstance(target, str) else target._result

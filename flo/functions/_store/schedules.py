@@ -1,0 +1,287 @@
+"""Checks and stores schedules; `cluster.engine.schedules` serves them.
+
+The schedule of a function is a system key, and one run of the engine's function `@schedule/<name>`.
+Each change of the key restarts that run in the same commit, so no task acts on an older schedule.
+"""
+
+import json
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from flo._util.durations import amount_of
+from flo._validation.checks import within
+from flo._validation.cron_lines import plain_rules, warn_of_long_steps
+from flo.argument_types import Duration
+from flo.exceptions import ConflictError, NotFoundError, ValidationError
+from flo.functions._store import system_keys as _system
+from flo.functions._store.arguments import span_ms
+from flo.wire.limits import TTL_MS_MAX, U32_MAX
+from flo.wire.messages.engine import FunctionRule, SystemChange
+from flo.wire.messages.engine_terms import SCHEDULE, system_key
+from flo.wire.messages.run import Post, RunDetails, RunGet, RunOrder, RunStart
+from flo.wire.messages.run_ids import derived_id
+from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.run_terms import NAME_BYTES_MAX, Define, Order, RunState
+
+if TYPE_CHECKING:
+    from flo.functions._store.cron import Cron, Interval
+    from flo.functions._store.gateway import Gateway
+
+INTERVAL_MS_MIN = 100
+INPUT_BYTES_MAX = 256 << 10
+FUNCTION_BYTES_MAX = NAME_BYTES_MAX - len(SCHEDULE)
+
+_SETTINGS = Settings(attempts=U32_MAX, lease_ms=10_000, backoff_max_ms=10_000, keep_ms=1000)
+_PRIORITY = 200
+"""A slot does not wait behind a backlog of workflow steps."""
+
+
+class Schedule(NamedTuple):
+    """When a function is started: by `cron` in `timezone`, or every `interval_ms`.
+    `cron` has one rule, or several that are separated by `;`."""
+
+    cron: str = ""
+    interval_ms: int = 0
+    timezone: str = "UTC"
+    input: bytes = b"null"
+    max_concurrent: int = 0
+    """A slot is skipped while the function has so many unfinished runs; 0 for no limit."""
+    paused: bool = False
+
+
+class Stored(NamedTuple):
+    """The value of a schedule's key."""
+
+    schedule: Schedule
+    since_ms: int
+    """Only later slots count."""
+    owed_ms: int = 0
+    """The last slot of the rule before this one, which the engine may not have seen yet."""
+    held: bool = False
+    """An operator has paused it."""
+    resumed: bool = False
+    """An operator has lifted the pause that the schedule itself asks for."""
+
+    @property
+    def paused(self) -> bool:
+        return self.held or (self.schedule.paused and not self.resumed)
+
+    def resume(self, now_ms: int) -> "Stored":
+        if not self.paused:
+            return self
+        return Stored(self.schedule, now_ms, resumed=self.schedule.paused)
+
+    def encode(self) -> bytes:
+        head = {**self._asdict(), "schedule": self.schedule._asdict()}
+        return json.dumps(head, default=lambda _: None).encode() + b"\n" + self.schedule.input
+
+    @classmethod
+    def decode(cls, value: bytes) -> "Stored":
+        head, _, data = value.partition(b"\n")
+        fields = json.loads(head)
+        schedule = Schedule(*[fields["schedule"][name] for name in Schedule._fields])
+        return cls(schedule._replace(input=data), *[fields[name] for name in cls._fields[1:]])
+
+
+class Memo(NamedTuple):
+    """What the run of a schedule keeps from task to task."""
+
+    since_ms: int = 0
+    """That of the `Stored` which it has last seen."""
+    floor_ms: int = 0
+    """`since_ms`, or the engine's time if that was earlier: the writer's clock may be wrong."""
+    last_ms: int = 0
+    """The slot that has last started a run."""
+    skipped: int = 0
+    """Slots left out for `max_concurrent`."""
+    done: tuple[tuple[int, int], ...] = ()
+    """The first and last slot of each unbroken series that was served, in order."""
+
+    def has(self, slot_ms: int) -> bool:
+        return any(first <= slot_ms <= last for first, last in self.done)
+
+    def next_slot(self, slots: "Cron | Interval", now_ms: int) -> int | None:
+        """The first slot after `now_ms` that was not served before the clock went back."""
+        slot_ms = slots.after(now_ms)
+        for first, last in self.done:
+            if slot_ms is not None and first <= slot_ms <= last:
+                slot_ms = slots.after(last)
+        return slot_ms
+
+    def encode(self) -> bytes:
+        return json.dumps(self._asdict()).encode()
+
+    @classmethod
+    def decode(cls, memo: bytes) -> "Memo":
+        if memo in (b"", b"null"):
+            return cls()
+        fields = json.loads(memo)
+        fields["done"] = tuple([(first, last) for first, last in fields["done"]])
+        return cls(*[fields[name] for name in cls._fields])
+
+
+def slots_of(schedule: Schedule) -> "Cron | Interval":
+    from flo.functions._store.cron import Cron, Interval
+
+    if schedule.cron:
+        return Cron(schedule.cron, schedule.timezone)
+    return Interval(schedule.interval_ms)
+
+
+def check_schedule(schedule: Schedule) -> None:
+    """Raises ValidationError."""
+    if bool(schedule.cron) == bool(schedule.interval_ms):
+        raise ValidationError("a schedule needs either a cron rule or an interval")
+    within("max_concurrent", schedule.max_concurrent, 0, U32_MAX)
+    if len(schedule.input) > INPUT_BYTES_MAX:
+        raise ValidationError(
+            f"a schedule's input of {len(schedule.input)} bytes: at most {INPUT_BYTES_MAX}"
+        )
+    if not schedule.cron:
+        within("interval in milliseconds", schedule.interval_ms, INTERVAL_MS_MIN, TTL_MS_MAX)
+        if schedule.timezone != "UTC":
+            raise ValidationError("an interval has no timezone: leave it out, or give a cron rule")
+        return
+    from flo.functions._store.cron import Cron
+
+    for rule in Cron(schedule.cron, schedule.timezone).rules:
+        # Any date will do, since the calendar repeats. This one is in 2026.
+        if rule.after(1_770_000_000_000) is None:
+            raise ValidationError(
+                f"cron rule {rule.text!r} never fires: no date has its day, month and day of week"
+            )
+
+
+def cron_schedule(lines: str, timezone: str | None = None) -> Schedule:
+    """The schedule of cron lines as a user gives them. Raises ValidationError."""
+    rules, zone = plain_rules(lines, timezone)
+    schedule = Schedule(cron=rules, timezone=zone)
+    check_schedule(schedule)
+    warn_of_long_steps(rules)
+    return schedule
+
+
+def schedule_of(every: Duration, timezone: str | None = None) -> Schedule:
+    """The schedule of a cron rule, or of a duration of at least a second."""
+    zone = "UTC" if timezone is None else timezone
+    if not isinstance(zone, str):
+        raise ValidationError(f"timezone of {zone!r}: give a name, such as 'Europe/Berlin'")
+    if amount_of(every) is not None and not isinstance(every, bool):
+        schedule = Schedule(interval_ms=span_ms("every", every, 1000), timezone=zone)
+    elif isinstance(every, str) and (len(every.split()) > 2 or "@" in every):
+        return cron_schedule(every, timezone)
+    else:
+        raise ValidationError(
+            f"every of {every!r:.80}: give a duration such as '5m', or a cron rule such as"
+            " '0 9 * * 1-5'"
+        )
+    check_schedule(schedule)
+    return schedule
+
+
+def check_name(function: bytes) -> None:
+    """Raises ValidationError if the name leaves no room for that of its schedule."""
+    if len(function) > FUNCTION_BYTES_MAX:
+        raise ValidationError(
+            f"function name of {len(function)} bytes: at most {FUNCTION_BYTES_MAX} with a schedule"
+        )
+
+
+class Place:
+    """Where the schedule of a function is kept."""
+
+    def __init__(self, gateway: "Gateway", function: bytes) -> None:
+        self._gateway = gateway
+        self._name = SCHEDULE + function
+        self._key = system_key(self._name, b"schedule")
+        self._slot = gateway.home(self._name)
+        self.run = derived_id(self._slot, gateway.namespace, self._name, b"")
+
+    async def read(self) -> tuple[Stored | None, int]:
+        """The schedule, and the version of its key."""
+        if len(self._name) > NAME_BYTES_MAX:
+            return None, 0
+        row = await _system.get(self._gateway, self._slot, self._key)
+        return (None, 0) if row is None else (Stored.decode(row.value), row.version)
+
+    async def living_run(self) -> RunDetails | None:
+        """None if the run was cancelled or paused from outside, which stops the schedule."""
+        try:
+            body = RunGet(self._gateway.namespace, self.run, whole=True)
+            run: RunDetails = await self._gateway.ask(body, self._slot)
+        except NotFoundError:
+            return None
+        summary = run.summary
+        return (
+            run if summary and summary.state < RunState.COMPLETED and not summary.paused else None
+        )
+
+    async def change(self, decide: Callable[[Stored | None], Stored | None]) -> bool:
+        """Replaces the schedule by what `decide` makes of it, and starts a stopped one again.
+        Returns false if there was nothing to do."""
+        while True:
+            old, version = await self.read()
+            new = decide(old)
+            if old is not None and new is not None and await self.living_run() is None:
+                new = new._replace(since_ms=self._gateway.now_ms(), owed_ms=0)
+            elif new == old:
+                return False
+            write = SystemChange(self._key, None if new is None else new.encode())
+            expected, posts = {self._key: version}, self.posts(exists=new is not None)
+            try:
+                await _system.commit(self._gateway, self._slot, expected, (write,), posts)
+            except ConflictError:
+                continue
+            return True
+
+    def posts(self, *, exists: bool, memo: bytes = b"") -> tuple[Post, ...]:
+        """What makes the run look at the schedule again, or ends it. A new run begins with
+        `memo`, which is its input."""
+        namespace = self._gateway.namespace
+        mode = Define.REPLACE if exists else Define.DELETE
+        rule = FunctionRule(
+            namespace, self._slot, self._name, mode.value, _SETTINGS, b"{}", Rules(engine=True)
+        )
+        if not exists:
+            reason = b"the schedule was removed"
+            return RunOrder(namespace, self.run, Order.CANCEL.value, None, reason), rule
+        # The orders do nothing unless the run exists, and the start nothing if it does.
+        start = RunStart(namespace, self.run, self._name, memo or b"null", priority=_PRIORITY)
+        return rule, *restart(namespace, self.run, b"the schedule was changed"), start
+
+
+def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
+    # A caller's idempotency key has no NUL, so it never names the run of a slot.
+    return derived_id(gateway.home(function), gateway.namespace, function, b"\0slot %d" % slot_ms)
+
+
+def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:
+    """Posts that make a run ready in any state. It keeps its memo, and forgets its failures."""
+    return (
+        RunOrder(namespace, run, Order.CANCEL.value, None, reason),
+        RunOrder(namespace, run, Order.RETRY.value),
+    )
+
+
+def changed(old: Stored | None, schedule: Schedule, now_ms: int) -> Stored:
+    """What is stored when the code or definition of a function asks for `schedule`."""
+    if old is None:
+        return Stored(schedule, now_ms)
+    before = old.schedule
+    new = old._replace(schedule=schedule, resumed=old.resumed and schedule.paused)
+    if old.paused != new.paused or (old.paused and before != schedule):
+        return new._replace(since_ms=now_ms, owed_ms=0)
+    if before[:3] == schedule[:3]:
+        return new
+    last_ms = slots_of(before).latest(now_ms) or 0
+    return new._replace(since_ms=now_ms, owed_ms=last_ms if last_ms > old.since_ms else old.owed_ms)
+
+
+async def set_schedule(gateway: "Gateway", function: bytes, schedule: Schedule | None) -> None:
+    """Sets or removes the schedule of a function. An operator's pause stays."""
+    if schedule is None:
+        await Place(gateway, function).change(lambda _: None)
+        return
+    check_name(function)
+    check_schedule(schedule)
+    await Place(gateway, function).change(lambda old: changed(old, schedule, gateway.now_ms()))

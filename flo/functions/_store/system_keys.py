@@ -1,0 +1,47 @@
+"""Reads and changes the system keys of a namespace, named in `flo.wire.messages.engine_terms`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
+from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.run import Expected, Post
+from flo.wire.run_terms import ITEMS_MAX
+
+if TYPE_CHECKING:
+    from flo.functions._store.gateway import Gateway
+
+WRITES_MAX = 256
+"""Of one commit, which also expects at most so many versions."""
+
+
+async def get(gateway: Gateway, slot: int, key: bytes) -> SystemRow | None:
+    page: SystemRows = await gateway.ask(SystemRead(gateway.namespace, slot, key), slot)
+    return page.rows[0] if page.rows and page.rows[0].key == key else None
+
+
+async def scan(gateway: Gateway, slot: int, prefix: bytes) -> list[SystemRow]:
+    found: list[SystemRow] = []
+    while True:
+        body = SystemRead(
+            gateway.namespace, slot, prefix, found[-1].key if found else b"", ITEMS_MAX
+        )
+        page: SystemRows = await gateway.ask(body, slot)
+        found += page.rows
+        if not page.more or not page.rows:
+            return found
+
+
+async def commit(
+    gateway: Gateway,
+    slot: int,
+    expected: dict[bytes, int],
+    writes: tuple[SystemChange, ...],
+    posts: tuple[Post, ...] = (),
+) -> int:
+    """Returns the new version of the keys. Raises ConflictError if one has another version than
+    expected; 0 expects that it is absent."""
+    versions = tuple([Expected(*each) for each in expected.items()])
+    body = SystemCommit(gateway.namespace, slot, versions, writes, posts)
+    return cast(TxnCommitted, await gateway.write(body, slot)).commit_index

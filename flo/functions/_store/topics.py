@@ -1,0 +1,30 @@
+"""Messages of topics as they are stored: records of the stream `@topics`. The form never changes.
+
+A record has the form of an event that starts no run. Its name is the topic as subscribers see it:
+`topic:<name>` if a client has published it, and `system.<...>` if the server has. The name is also
+the record's key, so a consumer group can keep the order of each topic.
+"""
+
+import json
+
+from flo.functions._store.event_records import Event, encode_event, new_event_id
+from flo.wire.messages.engine_terms import TOPICS as TOPICS
+from flo.wire.messages.stream import StreamAppend, StreamItem
+
+PUBLISHED = "topic:"
+
+
+def new_message(topic: str, data: bytes, now_ms: int, source: str = "") -> Event:
+    """`data` is JSON."""
+    return Event(new_event_id(now_ms), topic, now_ms, data, source)
+
+
+def append_of(namespace: bytes, message: Event) -> StreamAppend:
+    record = StreamItem(encode_event(message))
+    return StreamAppend(namespace, TOPICS, (record,), partition_key=message.name.encode())
+
+
+def announcement(namespace: bytes, topic: str, data: object, now_ms: int) -> StreamAppend:
+    """A post that tells subscribers of a topic such as `system.secret.x.created`."""
+    encoded = json.dumps(data, allow_nan=False, separators=(",", ":")).encode()
+    return append_of(namespace, new_message(topic, encoded, now_ms, "system"))

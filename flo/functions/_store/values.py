@@ -1,0 +1,177 @@
+"""Converts inputs, results and messages to bytes and back, checked by their annotations."""
+
+import inspect
+import json
+from collections import abc
+from collections.abc import Callable
+from functools import lru_cache, partial
+from types import FunctionType, SimpleNamespace
+from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
+
+from flo._util.annotations import annotations_of
+from flo.exceptions import ValidationError, ValueTooLargeError
+from flo.functions._store.converters import MismatchError, shape_of
+from flo.wire.run_terms import DATA_BYTES_MAX, TEXT_BYTES_MAX
+
+_T = TypeVar("_T")
+_write = json.JSONEncoder(
+    ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
+).encode
+_decoder = json.JSONDecoder()
+_ERRORS = (MismatchError, ValueError, TypeError, RecursionError)
+
+
+def _read(text: str) -> object:
+    """Like `json.loads`, whose two searches for spaces cost more than a short document."""
+    try:
+        value, end = _decoder.raw_decode(text)
+    except ValueError:
+        return _decoder.decode(text)
+    return value if end == len(text) else _decoder.decode(text)
+
+
+class Codec(Generic[_T]):
+    """Stores the values of one annotation as JSON. `what` names the value in a ValidationError."""
+
+    def __init__(self, annotation: object) -> None:
+        try:
+            self._dump, self._load = shape_of(annotation, {})
+        except (TypeError, NameError) as error:
+            raise ValidationError(
+                f"the annotation {annotation!r} cannot be used: {error}. Use plain JSON, or a"
+                " dataclass, TypedDict or pydantic model at the top level of a module"
+            ) from None
+
+    def encode(self, value: object, what: str) -> bytes:
+        try:
+            data = _write(self._dump(value)).encode()
+        except _ERRORS as error:
+            raise _invalid(what, error) from None
+        return _bounded(data, what)
+
+    def decode(self, data: bytes, what: str) -> _T:
+        try:
+            value: _T = self._load(_read(data.decode()) if data else None)
+        except _ERRORS as error:
+            raise _invalid(what, error) from None
+        return value
+
+
+class _Bytes(Codec[bytes]):
+    """Bytes stay as they are."""
+
+    def encode(self, value: object, what: str) -> bytes:
+        return _bounded(value, what) if isinstance(value, bytes) else super().encode(value, what)
+
+    def decode(self, data: bytes, what: str) -> bytes:
+        return data
+
+
+class _Unknown(Codec[object]):
+    """For a function that is known by name only. It may be an action, whose data is no JSON."""
+
+    def encode(self, value: object, what: str) -> bytes:
+        return _bounded(value, what) if isinstance(value, bytes) else super().encode(value, what)
+
+    def decode(self, data: bytes, what: str) -> object:
+        try:
+            return super().decode(data, what)
+        except ValidationError:
+            return data
+
+
+UNKNOWN: Codec[Any] = _Unknown(Any)
+
+
+@lru_cache(maxsize=1024)
+def _compiled(annotation: object) -> Codec[Any]:
+    return _Bytes(bytes) if annotation is bytes else Codec(annotation)
+
+
+def codec_of(annotation: object) -> Codec[Any]:
+    try:
+        return _compiled(annotation)
+    except TypeError:  # It cannot be hashed.
+        return Codec(annotation)
+
+
+def annotated(code: Callable[..., object], name: str) -> Codec[Any]:
+    """The codec for a parameter of `code`, or for "return"."""
+    return _annotated(code if type(code) is FunctionType else _unwrapped(code), name)
+
+
+def _unwrapped(code: Callable[..., object]) -> Callable[..., object]:
+    while isinstance(code, partial):
+        code = code.func
+    code = getattr(code, "__func__", code)
+    return code if inspect.isfunction(code) else _function_of(code)
+
+
+def _function_of(code: Callable[..., object]) -> Callable[..., object]:
+    return cast(Callable[..., object], getattr(code, "__wrapped__", type(code).__call__))
+
+
+@lru_cache(maxsize=256)
+def _annotated(code: Callable[..., object], name: str) -> Codec[Any]:
+    return codec_of(_resolved(code, name))
+
+
+def annotation_of(code: Callable[..., object], name: str) -> object:
+    """The type of a parameter of `code`; `Any` if it has none."""
+    return _resolved(_unwrapped(code), name)
+
+
+def _resolved(code: Callable[..., object], name: str) -> object:
+    given = annotations_of(code).get(name, Any)
+    if given is None or isinstance(given, type):
+        return given
+    # The other annotations may have names that only a type checker imports.
+    alone = SimpleNamespace(__annotations__={name: given})
+    try:
+        hint = get_type_hints(alone, getattr(inspect.unwrap(code), "__globals__", {}))[name]
+    except (NameError, AttributeError, SyntaxError, TypeError) as error:
+        written = getattr(given, "__forward_arg__", given)
+        raise ValidationError(
+            f"the annotation {written!r} of {code.__name__} cannot be resolved: {error}. Define or"
+            " import the type at the top level of the module"
+        ) from None
+    is_awaited = get_origin(hint) in (abc.Awaitable, abc.Coroutine)
+    return get_args(hint)[-1] if is_awaited else hint
+
+
+def describe(error: BaseException) -> bytes:
+    """The text that a run keeps of an error."""
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    try:
+        text = f"{type(error).__name__}: {error}".removesuffix(": ")
+    except Exception:  # Its `__str__` is broken.
+        text = type(error).__name__
+    return cut(text, TEXT_BYTES_MAX)
+
+
+def cut(text: str, bytes_max: int) -> bytes:
+    """The beginning of a text, as valid UTF-8."""
+    data = text.encode(errors="backslashreplace")
+    return data if len(data) <= bytes_max else data[:bytes_max].decode(errors="ignore").encode()
+
+
+def text_of(data: bytes) -> str:
+    return data.decode(errors="replace")
+
+
+def _bounded(data: bytes, what: str) -> bytes:
+    if len(data) > DATA_BYTES_MAX:
+        raise ValueTooLargeError(
+            f"{what} has {len(data)} bytes: at most {DATA_BYTES_MAX}. Store the data elsewhere, and"
+            " pass its key"
+        )
+    return data
+
+
+def _invalid(what: str, error: Exception) -> ValidationError:
+    if isinstance(error, MismatchError):
+        return ValidationError(f"{what}{f' at ${error.path}' if error.path else ''}: {error}")
+    if isinstance(error, RecursionError):
+        return ValidationError(f"{what} is nested too deeply, or contains itself")
+    return ValidationError(f"{what} is no JSON: {error}")

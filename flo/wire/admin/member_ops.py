@@ -1,0 +1,30 @@
+"""The operations on the members of a cluster, which only our own client uses (v1 frames)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from flo.wire.codec.op import Op, Traits
+from flo.wire.codec.packed import node_row
+from flo.wire.limits import U32_MAX
+from flo.wire.messages import member as members
+from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Pair, Record
+
+_ZONE = Pair(Int(1, members.NODE_ID_MAX), Blob(0, 4 * members.ZONE_LENGTH_MAX))
+_CHANGE = Record(
+    members.MembersChange,
+    Int(members.REMOVE, members.RESUME),
+    Int(0, members.NODE_ID_MAX),
+    Int(0, members.REPLICATION_MAX),
+    Many(_ZONE, members.NODES_MAX),
+    Bool(),
+)
+_STEPS = Many(Answer(members.PlanStep), U32_MAX)
+_CHANGED = Answer(members.MembersChanged, steps=_STEPS)
+_STATE = Answer(members.MembersState, nodes=Many(Answer(members.MemberRow), U32_MAX), moving=_STEPS)
+_READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
+
+ROWS: Final[tuple[Op, ...]] = (
+    node_row(0xF0B0, "cluster.change", _WRITE, _CHANGE, _CHANGED),
+    node_row(0xF0B1, "cluster.members", _READ, Record(members.MembersRead), _STATE),
+)

@@ -1,0 +1,102 @@
+"""The entries of the registry of operations."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple, TypeAlias, TypeVar, cast
+
+from flo.wire.codec.base import Codec
+from flo.wire.messages.core import Body, Result
+
+Kind: TypeAlias = Literal["read", "write", "node"]
+Routing: TypeAlias = Literal[
+    "key",
+    "keys",
+    "stream",
+    "routing_key",
+    "txn",
+    "all",
+    "partition",
+    "run",
+    "slot",
+    "action",
+    "workers",
+    "none",
+]
+AnyCodec: TypeAlias = Codec[Body, Result]
+
+
+class Op(NamedTuple):
+    """One operation.
+
+    `kind`: a read or write of a partition, or answered by the node itself. `routing`: by the
+    request's key or queue, each of its keys, its stream (see `stream_home`), a transaction's
+    routing key, a transaction's id, all partitions, the partition that it names, the id of a
+    run, a slot, the homes of its actions, the partition with its namespace's workers, or none.
+    `idempotent`: repeating it after an unknown outcome changes nothing, so it needs no session. A
+    codec is None if the revision does not have the operation.
+    """
+
+    code: int
+    name: str
+    request: type[Body]
+    result: type[Result]
+    kind: Kind
+    routing: Routing
+    idempotent: bool
+    v1: AnyCodec | None
+    v2: AnyCodec | None
+
+
+class Traits(NamedTuple):
+    """Properties of an operation apart from its messages; the fields are those of `Op`."""
+
+    kind: Kind
+    routing: Routing
+    idempotent: bool
+
+
+KEY_READ = Traits("read", "key", True)
+KEY_WRITE = Traits("write", "key", False)
+NODE = Traits("node", "none", True)
+# The first copy uses up the id, and the outcome of a commit is stored with it.
+TXN_END = Traits("write", "txn", True)
+
+_B = TypeVar("_B", bound=Body)
+_R = TypeVar("_R", bound=Result)
+
+
+class Messages(NamedTuple):
+    """Messages and codecs of an operation; the fields are those of `Op`."""
+
+    request: type[Body]
+    result: type[Result]
+    v1: AnyCodec | None
+    v2: AnyCodec | None
+
+
+def messages(
+    request: type[_B], result: type[_R], v1: Codec[_B, _R], v2: Codec[_B, _R] | None
+) -> Messages:
+    """The request and result of an operation, with the codecs that fit them."""
+    # This forgets the exact types, which is safe: the caller finds a row by its code or request
+    # type, and passes it that request type. The parameters check that the parts of a row match.
+    return Messages(
+        cast("type[Body]", request),
+        cast("type[Result]", result),
+        cast("AnyCodec", v1),
+        None if v2 is None else cast("AnyCodec", v2),
+    )
+
+
+def row(code: int, name: str, traits: Traits, messages: Messages) -> Op:
+    return Op(
+        code,
+        name,
+        messages.request,
+        messages.result,
+        traits.kind,
+        traits.routing,
+        traits.idempotent,
+        messages.v1,
+        messages.v2,
+    )

@@ -1,0 +1,174 @@
+"""Requests and answers of level 9: rules of functions, runs of the engine, events, system keys.
+
+The terms are those of `run_messages`; `engine_terms` has the names and stored forms.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+from flo.wire.messages.run import Expected, Note, Post, Task  # noqa: TC001  (mypyc needs them)
+from flo.wire.messages.run_rules import Rules, Settings
+
+
+class FunctionRule(NamedTuple):
+    """A `FunctionDefine` with rules; that one replaces them with none. It can be posted."""
+
+    namespace: bytes
+    slot: int
+    function: bytes
+    mode: int = 0
+    settings: Settings = Settings()
+    about: bytes = b""
+    rules: Rules = Rules()
+
+
+class EngineTake(NamedTuple):
+    """Leases the next ready runs of the engine in one partition, of all namespaces."""
+
+    namespace: bytes
+    slot: int
+    worker: bytes
+    limit: int = 1
+    suspects: int = 0
+    wait_ms: int = 0
+
+
+class EngineTask(NamedTuple):
+    namespace: bytes
+    task: Task
+    """Its `steps` has only the last step."""
+
+
+class EngineTasks(NamedTuple):
+    tasks: tuple[EngineTask, ...]
+
+
+class RunNotes(NamedTuple):
+    """Reads the notes of a run, oldest first. They are numbered from 0."""
+
+    namespace: bytes
+    run: bytes
+    first: int = 0
+    limit: int = 100
+
+
+class NotePage(NamedTuple):
+    first: int
+    """The number of the first note here: higher than asked if the older ones are gone."""
+    notes: tuple[Note, ...]
+    """Their numbers have no gap, so the next page begins at `first + len(notes)`."""
+    more: bool
+
+
+class EventPaths(NamedTuple):
+    """Asks by which paths the runs of one partition match these events."""
+
+    namespace: bytes
+    slot: int
+    events: tuple[bytes, ...]
+
+
+class Paths(NamedTuple):
+    paths: tuple[tuple[bytes, ...], ...]
+    """For each event. The empty path matches every record; no path means that nobody listens."""
+
+
+class Match(NamedTuple):
+    """What the record at `position` has at a path; no value for the empty path."""
+
+    event: bytes
+    path: bytes
+    value: bytes
+    position: bytes
+
+
+class EventListeners(NamedTuple):
+    """Asks who listens in one partition, and began to before the position of a match."""
+
+    namespace: bytes
+    slot: int
+    matches: tuple[Match, ...]
+    limit: int = 100
+
+
+class Listener(NamedTuple):
+    match: int
+    """The index of the first match that concerns it."""
+    run: bytes
+    step: int | None
+    """Its wait; None if the event cancels the run."""
+
+
+class Listeners(NamedTuple):
+    listeners: tuple[Listener, ...]
+    """In the order of the matches."""
+    more: bool
+
+
+class RunHear(NamedTuple):
+    """Ends a listener's wait with `data`; or cancels its run, with `data` as the reason.
+
+    It does nothing if the listener has gone, or began at `position` or later. Answered by
+    `Ordered`. It can be posted.
+    """
+
+    namespace: bytes
+    run: bytes
+    step: int | None
+    position: bytes
+    data: bytes
+
+
+class SystemRead(NamedTuple):
+    """Reads the system keys of one partition that begin with `prefix`, in order.
+
+    With `wait_ms` it waits until the page's `digest` differs from `seen`. It is woken by a change
+    of the key `prefix`, and of keys whose last `/` ends `prefix`.
+    """
+
+    namespace: bytes
+    slot: int
+    prefix: bytes
+    after: bytes = b""
+    limit: int = 1
+    seen: int | None = None
+    wait_ms: int = 0
+
+
+class SystemRow(NamedTuple):
+    key: bytes
+    value: bytes
+    version: int
+
+
+class SystemRows(NamedTuple):
+    digest: int | None
+    """None if it is still `seen`."""
+    rows: tuple[SystemRow, ...] = ()
+    more: bool = False
+
+
+class SystemChange(NamedTuple):
+    key: bytes
+    value: bytes | None
+    """None deletes the key."""
+    ttl_ms: int = 0
+
+
+class SystemCommit(NamedTuple):
+    """A `Commit` of system keys, which live where `slot` says.
+
+    The `commit_index` of its `TxnCommitted` is their new version. Refused with CAS_MISMATCH.
+    """
+
+    namespace: bytes
+    slot: int
+    expected: tuple[Expected, ...] = ()
+    writes: tuple[SystemChange, ...] = ()
+    posts: tuple[Post, ...] = ()
+
+
+_Writes: TypeAlias = FunctionRule | EngineTake | RunHear | SystemCommit
+EngineBody: TypeAlias = _Writes | RunNotes | EventPaths | EventListeners | SystemRead
+EngineResult: TypeAlias = EngineTasks | NotePage | Paths | Listeners | SystemRows

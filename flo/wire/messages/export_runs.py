@@ -1,0 +1,152 @@
+"""The rows of functions and runs in exports and imports.
+
+    FUNCTION      namespace, function | 1: spread, 1: deleted, revision, the `Settings`, about
+                  [the `Rules`]
+    SYSTEM        namespace, a system key of the engine | expires_at_ms or 0, value
+
+A run may be larger than a frame, so it travels in parts. Each begins with its kind, the namespace,
+the function, a number that orders the function's runs, and the run's id. They come in this order:
+
+    RUN           the fields of `Head`
+    RUN_MESSAGE   name, data
+    RUN_NOTE      kind, detail, at_ms
+    RUN_STEP      the fields of `StoredStep`
+    RUN_INPUT     input; it completes the run
+
+A read returns these rows only after a place among them, so earlier clients never get one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from flo.wire import run_terms as terms
+from flo.wire.messages.export import Kind
+from flo.wire.messages.run_edits import EDITED
+from flo.wire.messages.run_rules import FIRST_RULES
+from flo.wire.run_terms import RunState, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from flo.wire.messages.export import Place
+
+BEFORE_FUNCTIONS: Final[Place] = (int(Kind.FUNCTION), b"", b"")
+OF_POSTS: Final[Place] = (int(Kind.POSTS),)
+"""Asks for one row: 1 if the partition's level allows runs, and the numbers of its oldest and its
+newest undelivered post, or 0."""
+LAST_PART: Final = b"\xff"
+"""A place in a run is `RUN`, the four fields that begin each part, and bytes that name a part."""
+
+TIME_MS_MAX: Final[int] = 2**46
+SEQ_MAX: Final[int] = 2**52
+COUNT_MAX: Final[int] = 2**31
+KEPT_MESSAGES_MAX: Final[int] = terms.MESSAGES_MAX + terms.STEPS_MAX
+"""Abandoned waits give their messages back, whatever the limit."""
+PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.HISTORY_MAX + terms.STEPS_MAX
+_PARTS_MAX_BEFORE: Final[int] = PARTS_MAX - terms.HISTORY_MAX + terms.NOTES_MAX
+RULES_AT: Final = 15
+"""The index of the first rule in the row of a function."""
+BYTES_MAX: Final[int] = 2 * terms.RUN_BYTES_MAX
+"""For all parts of a run, which may have been read at different times."""
+
+
+def needs_engine(row: tuple[Any, ...], number: int = 0) -> bool:
+    """Whether only releases from 0.7.0 on know a row; `number` is that of a run's part."""
+    if row[0] == Kind.FUNCTION:
+        return len(row) > RULES_AT
+    is_event = row[0] == Kind.RUN_STEP and row[7] == StepKind.EVENT
+    return bool(row[0] == Kind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
+
+
+def needs_history(row: tuple[Any, ...]) -> bool:
+    """Whether only releases from 0.9.0 on know a row."""
+    if row[0] == Kind.RUN_NOTE:
+        return bool(row[5] == EDITED or len(row[6]) > terms.TEXT_BYTES_MAX)
+    return bool(row[0] == Kind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
+
+
+class Head(NamedTuple):
+    """What a run has once, except its input. Flags are 0 or 1."""
+
+    state: int
+    paused: int
+    suspect: int
+    only_called: int
+    priority: int
+    labels: tuple[bytes, ...]
+    asked_version: int
+    version: int
+    parent: bytes
+    parent_function: bytes
+    attempt: int
+    failures: int
+    worker: bytes
+    created_ms: int
+    taken_ms: int
+    ended_ms: int
+    until_ms: int
+    """The end of its delay, or of the time that it is kept."""
+    deadline_ms: int
+    wakes_after: int
+    """How many more pooled waits must end."""
+    memo: bytes
+    output: bytes
+    outcome: bytes
+    error: bytes
+    steps: int = 0
+    order: int = 0
+    """These two tell which steps were added or have ended since this was read; imports omit
+    them."""
+
+
+class StoredStep(NamedTuple):
+    """The fields of `flo.wire.messages.run.Step`, and whether an open wait is pooled."""
+
+    id: bytes
+    name: bytes
+    kind: int
+    status: int
+    output: bytes
+    child: bytes
+    detail: bytes
+    order: int
+    began_ms: int
+    ended_ms: int
+    pooled: int
+
+
+class WholeRun:
+    """The parts of one run, put together."""
+
+    def __init__(self, parts: list[tuple[Any, ...]]) -> None:
+        """The first part must be a `RUN`, the last a `RUN_INPUT`."""
+        first = parts[0]
+        self.namespace: bytes = first[1]
+        self.function: bytes = first[2]
+        self.seq: int = first[3]
+        self.id: bytes = first[4]
+        self.head = Head(*first[5:])
+        self.messages = [part[5:] for part in parts if part[0] == Kind.RUN_MESSAGE]
+        self.notes = [part[5:] for part in parts if part[0] == Kind.RUN_NOTE][-terms.HISTORY_MAX :]
+        self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == Kind.RUN_STEP]
+        self.input: bytes = parts[-1][5]
+
+    def flaw(self) -> str:
+        """Why no run can be like this; empty if one can. The state machine relies on it, so another
+        rule needs a new level."""
+        head = self.head
+        has_ended = head.state >= RunState.COMPLETED
+        waits = [step for step in self.steps if step.status == StepStatus.OPEN]
+        if has_ended != bool(head.ended_ms):
+            return "a run has 'ended_ms' if it has ended, and only then"
+        if has_ended and (waits or head.paused):
+            return "a run that has ended cannot be paused or have an open step"
+        if head.state == RunState.DELAYED and not head.until_ms:
+            return "a delayed run needs 'until_ms'"
+        if len(self.steps) > terms.STEPS_MAX or len(waits) > terms.WAITS_MAX:
+            found = f"the run has {len(self.steps)} steps, {len(waits)} of them open"
+            return f"{found}: at most {terms.STEPS_MAX} and {terms.WAITS_MAX}"
+        if any(step.kind == StepKind.CALL and not step.child for step in waits):
+            return "an open call needs 'child'"
+        if any(len(note[1]) > terms.TEXT_BYTES_MAX and note[0] != EDITED for note in self.notes):
+            return f"only a note of the kind 'edited' may have over {terms.TEXT_BYTES_MAX} bytes"
+        return ""

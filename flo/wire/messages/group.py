@@ -1,0 +1,336 @@
+"""Requests and answers of consumer groups, independent of the revision.
+
+The rules of `flo.wire.messages.core` hold: named tuples, real `bytes`, and a request decoded from
+the wire has passed the protocol's limits.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import NamedTuple, TypeAlias
+
+from flo.wire.messages.outcomes import Outcome, Retries, Settled
+from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
+
+
+class GroupMode(IntEnum):
+    """Who gets the records of a group: any consumer, one holder, or one consumer per key."""
+
+    SHARED = 0
+    EXCLUSIVE = 1
+    KEY_SHARED = 2
+
+
+class GroupSettings(NamedTuple):
+    """Settings of a group. None is the default (create), or leaves a setting unchanged (configure).
+
+    `ack_timeout_ms` 0 never redelivers automatically; `max_deliver` 0 is unlimited. `max_standbys`
+    is for exclusive groups, `slots` for key_shared ones.
+    """
+
+    ack_timeout_ms: int | None = None
+    max_deliver: int | None = None
+    max_standbys: int | None = None
+    slots: int | None = None
+
+
+class GroupCreate(NamedTuple):
+    """Creates a group. It starts at `start` (included), at the end with `tail`, else at the first
+    record."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    mode: GroupMode = GroupMode.SHARED
+    start: StreamId | None = None
+    tail: bool = False
+    settings: GroupSettings = GroupSettings()
+
+
+class GroupConfigure(NamedTuple):
+    """Changes the settings of a group. Its mode never changes."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    settings: GroupSettings = GroupSettings()
+
+
+class GroupDelete(NamedTuple):
+    """Deletes a group with its pending records."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+
+
+class GroupInfo(NamedTuple):
+    """Returns position, settings and consumers of a group."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+
+
+class GroupJoin(NamedTuple):
+    """Adds a member; creates the group if needed."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+
+
+class GroupLeave(NamedTuple):
+    """Removes a member; its records stay pending."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+
+
+class GroupRead(NamedTuple):
+    """Takes up to `limit` (1 to 1000) records: first those due for redelivery, then new ones.
+
+    Creates group and member if needed. `wait_ms` > 0 waits for the first record.
+    """
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+    limit: int = READ_LIMIT_DEFAULT
+    wait_ms: int = 0
+
+
+class GroupAck(NamedTuple):
+    """Acknowledges records. The consumer may be empty, as only the ids count."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+    ids: tuple[StreamId, ...]
+
+
+class GroupNack(NamedTuple):
+    """Returns records for redelivery after the delay. The consumer may be empty."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+    ids: tuple[StreamId, ...]
+    delay_ms: int = 0
+
+
+class GroupTouch(NamedTuple):
+    """Extends the ack timeout of records, from now; None is the group's setting.
+
+    The consumer may be empty.
+    """
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+    ids: tuple[StreamId, ...]
+    extend_ms: int | None = None
+
+
+class SettledRecord(NamedTuple):
+    """What a consumer reports about one record.
+
+    `token` is that of the delivery, or 0 for whichever there is now. `ms` is for the outcomes that
+    have a time; None is the group's setting.
+    """
+
+    id: StreamId
+    token: int
+    outcome: Outcome
+    ms: int | None = None
+
+
+class GroupSettle(NamedTuple):
+    """Reports the outcomes of deliveries, in one step. The consumer may be empty.
+
+    A report changes nothing if another consumer has got the record since. One whose lease has
+    merely ended counts.
+    """
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+    items: tuple[SettledRecord, ...]
+
+
+class GroupSetRetries(NamedTuple):
+    """Sets the pauses after failures; creates the group if needed."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    retries: Retries
+
+
+class GroupDlqList(NamedTuple):
+    """Lists the dead letters of a group that are still in its stream, by id, from `start` on.
+
+    `limit` is 1 to 1000.
+    """
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    start: StreamId = StreamId(0, 0)
+    limit: int = READ_LIMIT_DEFAULT
+
+
+class GroupDlqRequeue(NamedTuple):
+    """Delivers dead letters again after a delay, with a delivery count of 0. Unknown ones are
+    ignored."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    ids: tuple[StreamId, ...]
+    delay_ms: int = 0
+
+
+class GroupDlqPurge(NamedTuple):
+    """Forgets all dead letters of a group."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+
+
+class GroupClaim(NamedTuple):
+    """Takes over up to `limit` (1 to 1000) pending records, from `start` (included) on.
+
+    With `min_idle_ms` 0 only the consumer's own records; otherwise also those of others that were
+    idle for at least that long.
+    """
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes
+    min_idle_ms: int
+    start: StreamId = StreamId(0, 0)
+    limit: int = READ_LIMIT_DEFAULT
+
+
+class GroupList(NamedTuple):
+    """Returns one page of the groups of a stream, by name, also of those whose settings were kept
+    when the stream was deleted.
+
+    `limit` (1 to 1000) None is the default of 100. `cursor` is the last name of the page before.
+    """
+
+    namespace: bytes
+    stream: bytes
+    limit: int | None = None
+    cursor: bytes = b""
+
+
+class GroupPending(NamedTuple):
+    """Lists records without acknowledgement, of one consumer or all."""
+
+    namespace: bytes
+    stream: bytes
+    group: bytes
+    consumer: bytes | None = None
+
+
+class Claimed(NamedTuple):
+    """Records taken over. Continue at `cursor`, which is None after the last pending record."""
+
+    records: tuple[StreamRecord, ...]
+    cursor: StreamId | None
+
+
+class PendingEntry(NamedTuple):
+    """A delivered record without acknowledgement."""
+
+    id: StreamId
+    delivery_count: int
+    consumer: bytes
+
+
+class PendingList(NamedTuple):
+    """Pending records by id."""
+
+    entries: tuple[PendingEntry, ...]
+
+
+class ConsumerSummary(NamedTuple):
+    """A member of a group. One that is not `active` is a standby, and gets no records."""
+
+    name: bytes
+    pending: int
+    active: bool
+
+
+class GroupInfoResult(NamedTuple):
+    """A group. `cursor` is the last delivered record, `lag` the number of existing records after
+    it.
+
+    No setting is None here. Only our client is told the last three: whether there are more
+    consumers than those listed, the number of dead letters, and the pauses after failures.
+    """
+
+    mode: GroupMode
+    settings: GroupSettings
+    cursor: StreamId
+    pending: int
+    lag: int
+    consumers: tuple[ConsumerSummary, ...]
+    has_more: bool = False
+    dead: int = 0
+    retries: Retries = Retries()
+
+
+class GroupSummary(NamedTuple):
+    """A group in a list. `kept`: only its settings are left, for when its stream is made again."""
+
+    name: bytes
+    mode: GroupMode
+    consumers: int
+    pending: int
+    lag: int
+    dead: int
+    kept: bool = False
+
+
+class GroupListing(NamedTuple):
+    """One page of groups. `cursor` continues it; None on the last page, and only there."""
+
+    groups: tuple[GroupSummary, ...]
+    cursor: bytes | None
+
+
+GroupBody: TypeAlias = (
+    GroupCreate
+    | GroupConfigure
+    | GroupDelete
+    | GroupInfo
+    | GroupJoin
+    | GroupLeave
+    | GroupRead
+    | GroupAck
+    | GroupNack
+    | GroupTouch
+    | GroupSettle
+    | GroupSetRetries
+    | GroupDlqList
+    | GroupDlqRequeue
+    | GroupDlqPurge
+    | GroupClaim
+    | GroupList
+    | GroupPending
+)
+
+GroupResult: TypeAlias = Claimed | PendingList | GroupInfoResult | GroupListing | Settled

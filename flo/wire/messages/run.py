@@ -1,0 +1,382 @@
+"""Requests and answers about functions and their runs; `run_terms` has the numbers and limits.
+
+A `run` is the 16 bytes of an id, which lead to its partition. A request about functions names a
+`slot` or a partition's number; a function's *home* is the slot of a key with its name. Errors are
+UTF-8 text. Times are unix milliseconds of the partition, and 0 where there is none.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import Settings as Settings
+from flo.wire.run_terms import DEFAULT_PRIORITY
+
+Post: TypeAlias = tuple[object, ...]
+"""A request that is carried out exactly once, without an answer: `KvPut`, `KvDelete` and `KvIncr`
+without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`, `RunHear` or
+`FunctionRule`."""
+
+
+class FunctionDefine(NamedTuple):
+    """Answered by `Functions` with the present definition; without one after `Define.DELETE`."""
+
+    namespace: bytes
+    slot: int
+    function: bytes
+    mode: int = 0
+    settings: Settings = Settings()
+    about: bytes = b""
+    """A JSON object that the state machine does not read."""
+
+
+class FunctionList(NamedTuple):
+    """Lists the functions of one partition by name."""
+
+    namespace: bytes
+    slot: int
+    prefix: bytes = b""
+    after: bytes = b""
+    limit: int = 100
+
+
+class FunctionInfo(NamedTuple):
+    name: bytes
+    revision: int
+    """How often it was defined."""
+    deleted: bool
+    """It is listed only because it has runs."""
+    settings: Settings
+    about: bytes
+    counts: tuple[int, ...]
+    """Its runs by `RunState`."""
+    wanted_version: int
+    """The highest version among its ready runs."""
+    rules: Rules = Rules()
+
+
+class Functions(NamedTuple):
+    functions: tuple[FunctionInfo, ...]
+    more: bool = False
+
+
+class RunStart(NamedTuple):
+    """Starts a run unless it exists. The function must be defined in the run's partition."""
+
+    namespace: bytes
+    run: bytes
+    function: bytes
+    input: bytes
+    delay_ms: int = 0
+    priority: int = DEFAULT_PRIORITY
+    """The highest is taken first."""
+    labels: tuple[bytes, ...] = ()
+    """Each is `key=value` with the value as JSON. Only a worker with all of them gets the run."""
+    version: int = 0
+    """Only a worker with at least this version gets the run. The first one sets it to its own."""
+
+
+class RunStarted(NamedTuple):
+    existed: bool
+
+
+class Served(NamedTuple):
+    """A function that a worker has. With version None it takes runs of any version."""
+
+    function: bytes
+    version: int | None = None
+
+
+class RunTake(NamedTuple):
+    """Leases the next ready runs of functions of one partition."""
+
+    namespace: bytes
+    slot: int
+    functions: tuple[Served, ...]
+    worker: bytes
+    limit: int = 1
+    labels: tuple[bytes, ...] = ()
+    suspects: int = 0
+    wait_ms: int = 0
+
+
+class Step(NamedTuple):
+    """A stored step. Steps are numbered from 0, in the order in which they were reported."""
+
+    id: bytes
+    name: bytes
+    kind: int
+    status: int
+    output: bytes
+    """The result, message or error."""
+    child: bytes
+    detail: bytes
+    """Of a call: the child's outcome, or `failed`, `cancelled`, `timed_out` or `refused`."""
+    order: int
+    """1 for the step that ended first, and so on; 0 while it is open."""
+    began_ms: int
+    ended_ms: int
+    """While it is open: when its time is over."""
+
+
+class Task(NamedTuple):
+    """A run in the hands of a worker."""
+
+    run: bytes
+    task: int
+    function: bytes
+    input: bytes
+    version: int
+    attempt: int
+    """How often the run was taken, this time included, and releases not."""
+    failures: int
+    lease_ms: int
+    created_ms: int
+    parent: bytes
+    """The run that started it, or empty."""
+    parent_function: bytes
+    memo: bytes
+    order: int
+    """The highest `order` among its steps. Later pages may show steps that have ended since."""
+    step_count: int
+    steps: tuple[Step, ...]
+    """The first steps; `RunGet` reads the others."""
+
+
+class Tasks(NamedTuple):
+    tasks: tuple[Task, ...]
+
+
+class NewStep(NamedTuple):
+    """A step as a worker reports it.
+
+    An open `CALL` waits for `child`: a `RunStart` among the report's posts, or a run that exists.
+    """
+
+    id: bytes
+    name: bytes
+    kind: int
+    status: int
+    output: bytes = b""
+    ms: int | None = None
+    """The longest time of a wait, None for no limit; else how long the step took."""
+    child: bytes = b""
+    pooled: bool = False
+    """If this wait ends as `DONE`, it only counts towards `least`, and does not wake the run."""
+
+
+class Note(NamedTuple):
+    """A line of a run's history. The server writes the kinds `failed`, `lost`, `cancelled`,
+    `paused`, `resumed`, `retried`, `patched` and `edited`."""
+
+    kind: bytes
+    detail: bytes
+    at_ms: int = 0
+
+
+class RunReport(NamedTuple):
+    """What a task has done, and what comes next; refused with STALE_REPORT if the task is over.
+
+    `number` counts the reports of the task from 1; a repeated one is answered and does nothing.
+    With `task` 0, `worker` must be the holder, and the report has no steps or posts. If the run
+    would exceed a limit, it fails, and the report is refused with OUT_OF_RANGE.
+    """
+
+    namespace: bytes
+    run: bytes
+    task: int
+    number: int
+    worker: bytes
+    next: int
+    output: bytes = b""
+    """The result, or the error."""
+    outcome: bytes = b""
+    amount: int | None = None
+    """`WAIT`: *least*, the number of pooled waits that wake the run; those that ended during the
+    task count. `AGAIN`, `RELEASE`: a pause in milliseconds, in place of the usual one."""
+    steps: tuple[NewStep, ...] = ()
+    abandoned: tuple[int, ...] = ()
+    """Numbers of earlier waits whose end the code will not use; closed before `steps` are added.
+    A message that one has taken goes to the next wait. Other ended waits stay as they are."""
+    memo: bytes | None = None
+    notes: tuple[Note, ...] = ()
+    posts: tuple[Post, ...] = ()
+
+
+class Reported(NamedTuple):
+    """The run's state after a report. Unless it is `HELD` the task is over, as after a pause."""
+
+    state: int
+
+
+class Lease(NamedTuple):
+    """With `task` 0, the worker must be the holder."""
+
+    run: bytes
+    task: int
+
+
+class RunTouch(NamedTuple):
+    """Renews leases of one partition, for `ms` or the function's time; or releases their runs."""
+
+    namespace: bytes
+    slot: int
+    worker: bytes
+    leases: tuple[Lease, ...]
+    ms: int = 0
+    release: bool = False
+
+
+class Touched(NamedTuple):
+    reasons: tuple[int, ...]
+    """For each lease 0, STALE_REPORT or NOT_FOUND."""
+
+
+class RunSend(NamedTuple):
+    """Ends the first open wait for `name`, or is kept for the next one. Answered by `Reported`;
+    refused with CONDITION_FAILED if the run has ended."""
+
+    namespace: bytes
+    run: bytes
+    name: bytes
+    data: bytes
+
+
+class RunOrder(NamedTuple):
+    """Gives an `Order`; refused with CONDITION_FAILED in a state that does not allow it."""
+
+    namespace: bytes
+    run: bytes
+    order: int
+    step: int | None = None
+    data: bytes = b""
+    """The output of a patch, or the reason to cancel."""
+
+
+class Ordered(NamedTuple):
+    changed: bool
+    """False if there was nothing to do, as when an ended run is cancelled."""
+    state: int
+
+
+class RunSummary(NamedTuple):
+    run: bytes
+    function: bytes
+    state: int
+    paused: bool
+    change: int
+    """Rises whenever state, steps, messages or notes change."""
+    version: int
+    priority: int
+    attempt: int
+    failures: int
+    worker: bytes
+    """The present or latest holder."""
+    created_ms: int
+    taken_ms: int
+    ended_ms: int
+    due_ms: int
+    """When a delayed run becomes ready."""
+    step_count: int
+    waits: int
+    messages: int
+    order: int
+
+
+class RunGet(NamedTuple):
+    """Reads a run. With `wait_ms` it waits until `change` differs from `seen`."""
+
+    namespace: bytes
+    run: bytes
+    first_step: int | None = None
+    """Asks for a page of steps."""
+    whole: bool = False
+    """Asks for the fields from `output` on."""
+    seen: int | None = None
+    wait_ms: int = 0
+
+
+class RunDetails(NamedTuple):
+    summary: RunSummary | None
+    """None if `change` is still `seen`."""
+    steps: tuple[Step, ...] = ()
+    output: bytes = b""
+    outcome: bytes = b""
+    error: bytes = b""
+    """That of the latest failure, also while the run is tried again."""
+    input: bytes = b""
+    labels: tuple[bytes, ...] = ()
+    parent: bytes = b""
+    notes: tuple[Note, ...] = ()
+    """The latest ones, with edits cut; `RunNotes` reads all."""
+    memo: bytes = b""
+
+
+class RunAwait(NamedTuple):
+    """Waits for the end of a run."""
+
+    namespace: bytes
+    run: bytes
+    wait_ms: int = 0
+
+
+class RunEnd(NamedTuple):
+    state: int | None
+    """None if the run has not ended."""
+    output: bytes = b""
+    """The result, or the error."""
+    outcome: bytes = b""
+
+
+class RunList(NamedTuple):
+    """Lists the runs of a function in one partition, newest first."""
+
+    namespace: bytes
+    slot: int
+    function: bytes
+    states: int = 0xFF
+    """A bit for each `RunState`."""
+    cursor: int = 0
+    limit: int = 100
+
+
+class RunPage(NamedTuple):
+    runs: tuple[RunSummary, ...]
+    cursor: int
+    """0 on the last page. Other pages may be empty too."""
+
+
+class Expected(NamedTuple):
+    """The version that a key must have; 0 if it must not exist."""
+
+    key: bytes
+    version: int
+
+
+class Commit(NamedTuple):
+    """Makes changes of one partition's keys and posts, all or none; answered by `TxnCommitted`."""
+
+    namespace: bytes
+    slot: int
+    expected: tuple[Expected, ...] = ()
+    changes: tuple[Post, ...] = ()
+    """`KvPut`, `KvDelete`, `KvIncr` and `KvExpire`, with their conditions."""
+    posts: tuple[Post, ...] = ()
+
+
+class TxnCommitPosts(NamedTuple):
+    """Commits an open transaction together with posts; answered by `TxnCommitted`."""
+
+    namespace: bytes
+    txn: int
+    posts: tuple[Post, ...]
+
+
+_OfWorkers: TypeAlias = FunctionDefine | RunTake | RunReport | RunTouch
+_OfCallers: TypeAlias = RunStart | RunSend | RunOrder | Commit | TxnCommitPosts
+_Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
+RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads
+RunResult: TypeAlias = (
+    Functions | RunStarted | Tasks | Reported | Touched | Ordered | RunDetails | RunEnd | RunPage
+)

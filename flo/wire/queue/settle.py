@@ -1,0 +1,120 @@
+"""The outcomes of a queue's deliveries, its pauses after failures, and the return of dead letters.
+
+They are in v1 frames. Key: the queue.
+
+    settle             value   count:u32 (sequence:u64 token:u32 outcome:u8 ?ms:u32)*
+                       answer  count:u32 (place:u32)*: the reports that changed nothing
+    set retries        value   first_ms:u32 max_ms:u32
+    dlq requeue after  value   delay_ms:u64, then count:u32 (sequence:u64)*; without them all
+                       answer  count:u64
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from flo.wire.codec.base import Codec
+from flo.wire.codec.payload import Payload
+from flo.wire.fields import Reader, optional_u32, u8, u32, u64
+from flo.wire.limits import QUEUE_SEQUENCES_MAX, check_delay_ms, check_queue, check_range
+from flo.wire.messages.core import Done
+from flo.wire.messages.outcomes import (
+    Settled,
+    check_outcome,
+    decode_settled,
+    encode_settled,
+    read_retries,
+    write_retries,
+)
+from flo.wire.messages.queue import (
+    Purged,
+    QueueDlqRequeueAfter,
+    QueueSetRetries,
+    QueueSettle,
+    SettledMessage,
+)
+from flo.wire.tuples import build
+
+if TYPE_CHECKING:
+    from flo.wire.messages.core import Body
+
+
+def _decode_settle(payload: Payload, _value_bytes_max: int) -> QueueSettle:
+    check_queue(payload.namespace, payload.key)
+    reader = Reader(payload.value)
+    count = reader.u32()
+    check_range("number of reports", count, least=0, most=QUEUE_SEQUENCES_MAX)
+    items = tuple(_read_item(reader) for _ in range(count))
+    reader.finish()
+    return build(QueueSettle, (payload.namespace, payload.key, items))
+
+
+def _read_item(reader: Reader) -> SettledMessage:
+    sequence, token, outcome = reader.u64(), reader.u32(), check_outcome(reader.u8())
+    return build(SettledMessage, (sequence, token, outcome, reader.optional_u32()))
+
+
+def _encode_settle(settle: QueueSettle) -> Payload:
+    parts = [u32(len(settle.items))]
+    for sequence, token, outcome, ms in settle.items:
+        parts += (u64(sequence), u32(token), u8(outcome), optional_u32(ms))
+    return Payload(settle.namespace, settle.queue, b"".join(parts))
+
+
+def _decode_set_retries(payload: Payload, _value_bytes_max: int) -> QueueSetRetries:
+    check_queue(payload.namespace, payload.key)
+    return QueueSetRetries(payload.namespace, payload.key, read_retries(Reader(payload.value)))
+
+
+def _encode_set_retries(request: QueueSetRetries) -> Payload:
+    return Payload(request.namespace, request.queue, write_retries(request.retries))
+
+
+def _decode_requeue_after(payload: Payload, _value_bytes_max: int) -> QueueDlqRequeueAfter:
+    check_queue(payload.namespace, payload.key)
+    reader = Reader(payload.value)
+    delay_ms = check_delay_ms(reader.u64())
+    sequences = None
+    if reader.left:
+        count = reader.u32()
+        check_range("number of sequences", count, least=0, most=QUEUE_SEQUENCES_MAX)
+        sequences = tuple(reader.u64() for _ in range(count))
+    reader.finish()
+    return QueueDlqRequeueAfter(payload.namespace, payload.key, delay_ms, sequences)
+
+
+def _encode_requeue_after(request: QueueDlqRequeueAfter) -> Payload:
+    value = u64(request.delay_ms)
+    if request.sequences is not None:
+        value += u32(len(request.sequences)) + b"".join(map(u64, request.sequences))
+    return Payload(request.namespace, request.queue, value)
+
+
+def _encode_count(purged: Purged) -> bytes:
+    return u64(purged.removed)
+
+
+def _decode_count(data: bytes, _request: Body) -> Purged:
+    reader = Reader(data)
+    purged = Purged(reader.u64())
+    reader.finish()
+    return purged
+
+
+def _encode_done(_done: Done) -> bytes:
+    return b""
+
+
+def _decode_done(_data: bytes, _request: Body) -> Done:
+    return Done()
+
+
+SETTLE: Codec[QueueSettle, Settled] = Codec(
+    _decode_settle, _encode_settle, encode_settled, decode_settled
+)
+SET_RETRIES: Codec[QueueSetRetries, Done] = Codec(
+    _decode_set_retries, _encode_set_retries, _encode_done, _decode_done
+)
+DLQ_REQUEUE_AFTER: Codec[QueueDlqRequeueAfter, Purged] = Codec(
+    _decode_requeue_after, _encode_requeue_after, _encode_count, _decode_count
+)

@@ -1,0 +1,160 @@
+"""The operations on runs, which only our own client uses (v1 frames).
+
+The value of a request is a msgpack array of its fields after the namespace, and an answer one of
+all its fields. A post is `[code, payload]`, with the payload that it would have as a request.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from flo.wire.codec.op import NODE, TXN_END, Op, Traits
+from flo.wire.codec.packed import Packed
+from flo.wire.codec.payload import Payload, join_payload, split_payload
+from flo.wire.errors import LocalProtocolError, refused
+from flo.wire.kv import v1 as kv_v1
+from flo.wire.limits import check_length, check_namespace
+from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.messages.queue import QueueEnqueue
+from flo.wire.messages.run import Functions
+from flo.wire.messages.run_rules import Rules, row_of_rules
+from flo.wire.messages.stream import StreamAppend
+from flo.wire.queue import sdk as queue
+from flo.wire.run_terms import REPORT_BYTES_MAX
+from flo.wire.runs import run_shapes as shapes
+from flo.wire.shapes import items_of, pack, unpack
+from flo.wire.status import Reason
+from flo.wire.stream import sdk as stream
+from flo.wire.tuples import build
+
+if TYPE_CHECKING:
+    from flo.wire.messages.run import Post
+    from flo.wire.shapes import Answer, Record
+
+DEFINE: Final = 0xF040
+FUNCTION_LIST: Final = 0xF041
+START: Final = 0xF042
+TAKE: Final = 0xF043
+REPORT: Final = 0xF044
+TOUCH: Final = 0xF045
+SEND: Final = 0xF046
+ORDER: Final = 0xF047
+GET: Final = 0xF048
+AWAIT: Final = 0xF049
+LIST: Final = 0xF04A
+COMMIT: Final = 0xF04B
+TXN_COMMIT: Final = 0xF04C
+RULE: Final = 0xF070
+ENGINE_TAKE: Final = 0xF071
+NOTES: Final = 0xF072
+EVENT_PATHS: Final = 0xF073
+EVENT_LISTENERS: Final = 0xF074
+HEAR: Final = 0xF075
+SYSTEM_READ: Final = 0xF076
+SYSTEM_COMMIT: Final = 0xF077
+SECRET_SEAL: Final = 0xF080
+SECRET_OPEN: Final = 0xF081
+
+
+class _InNamespace(Packed):
+    """Encodes and decodes one operation whose first field is its namespace."""
+
+    def __init__(self, request: Record, answer: Answer) -> None:
+        super().__init__(request, answer)
+        self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
+        self._has_rules = request.names[-1] == "rules"
+
+    def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
+        check_length("request", payload.value, REPORT_BYTES_MAX)
+        head: tuple[object, ...] = (payload.namespace,)
+        fields = head + items_of(unpack(payload.value), "the request")
+        body: Any = self.request.read(fields, "the request")
+        for at in self._nested:
+            if body[at]:
+                decoded = list(body)
+                decoded[at] = tuple([_decode_post(each, value_bytes_max) for each in body[at]])
+                body = build(self.request.kind, tuple(decoded))
+        return body
+
+    def encode_request(self, body: tuple[Any, ...]) -> Payload:
+        fields = list(body)
+        for at in self._nested:
+            if fields[at]:
+                fields[at] = [encode_post(each) for each in fields[at]]
+        if self._has_rules and isinstance(fields[-1], Rules):
+            fields[-1] = row_of_rules(fields[-1])
+        return Payload(fields[0], b"", pack(fields[1:]))
+
+    def encode_result(self, result: object) -> bytes:
+        if isinstance(result, Functions):
+            return pack(
+                ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
+            )
+        return pack(result)
+
+
+def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+    return _InNamespace(request, answer).row(code, name, traits)
+
+
+_RUN_READ, _RUN_WRITE = Traits("read", "run", True), Traits("write", "run", False)
+SLOT_READ, SLOT_WRITE = Traits("read", "slot", True), Traits("write", "slot", False)
+
+ROWS: Final[tuple[Op, ...]] = (
+    packed_row(DEFINE, "function.define", SLOT_WRITE, shapes.DEFINE, shapes.FUNCTIONS),
+    packed_row(FUNCTION_LIST, "function.list", SLOT_READ, shapes.FUNCTION_LIST, shapes.FUNCTIONS),
+    packed_row(START, "run.start", _RUN_WRITE, shapes.START, shapes.STARTED),
+    packed_row(TAKE, "run.take", SLOT_WRITE, shapes.TAKE, shapes.TASKS),
+    packed_row(REPORT, "run.report", _RUN_WRITE, shapes.REPORT, shapes.REPORTED),
+    packed_row(TOUCH, "run.touch", SLOT_WRITE, shapes.TOUCH, shapes.TOUCHED),
+    packed_row(SEND, "run.send", _RUN_WRITE, shapes.SEND, shapes.REPORTED),
+    packed_row(ORDER, "run.order", _RUN_WRITE, shapes.ORDER, shapes.ORDERED),
+    packed_row(GET, "run.get", _RUN_READ, shapes.GET, shapes.DETAILS),
+    packed_row(AWAIT, "run.result", _RUN_READ, shapes.AWAIT, shapes.END),
+    packed_row(LIST, "run.list", SLOT_READ, shapes.LIST, shapes.PAGE),
+    packed_row(COMMIT, "kv.commit", SLOT_WRITE, shapes.COMMIT, shapes.COMMITTED),
+    packed_row(TXN_COMMIT, "kv.txn_commit_posts", TXN_END, shapes.TXN_COMMIT, shapes.COMMITTED),
+    packed_row(RULE, "function.rule", SLOT_WRITE, shapes.RULE, shapes.FUNCTIONS),
+    packed_row(ENGINE_TAKE, "engine.take", SLOT_WRITE, shapes.ENGINE_TAKE, shapes.ENGINE_TASKS),
+    packed_row(NOTES, "run.notes", _RUN_READ, shapes.NOTES, shapes.NOTE_PAGE),
+    packed_row(EVENT_PATHS, "event.paths", SLOT_READ, shapes.EVENT_PATHS, shapes.PATHS),
+    packed_row(
+        EVENT_LISTENERS, "event.listeners", SLOT_READ, shapes.EVENT_LISTENERS, shapes.LISTENERS
+    ),
+    packed_row(HEAR, "run.hear", _RUN_WRITE, shapes.HEAR, shapes.ORDERED),
+    packed_row(SYSTEM_READ, "engine.read", SLOT_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS),
+    packed_row(SYSTEM_COMMIT, "engine.commit", SLOT_WRITE, shapes.SYSTEM_COMMIT, shapes.COMMITTED),
+    packed_row(SECRET_SEAL, "secret.seal", NODE, shapes.SECRET_SEAL, shapes.SECRET_BYTES),
+    packed_row(SECRET_OPEN, "secret.open", NODE, shapes.SECRET_OPEN, shapes.SECRET_BYTES),
+)
+
+_NESTED: Final[dict[object, tuple[int, Any]]] = {
+    KvPut: (0x100, kv_v1.PUT),
+    KvDelete: (0x103, kv_v1.DELETE),
+    KvIncr: (0x10B, kv_v1.INCR),
+    KvExpire: (0x113, kv_v1.TOUCH),
+    StreamAppend: (0x130, stream.APPEND_V1),
+    QueueEnqueue: (0x170, queue.ENQUEUE_V1),
+    **{op.request: (op.code, op.v1) for op in ROWS if op.code in (START, SEND, ORDER, RULE, HEAR)},
+}
+_CODECS: Final = dict(_NESTED.values())
+
+
+def encode_post(post: Post) -> tuple[int, bytes]:
+    """Code and payload of a post, or of a change of a commit. Raises `LocalProtocolError`."""
+    if type(post) not in _NESTED:
+        raise LocalProtocolError(f"{type(post).__name__} cannot be posted")
+    code, codec = _NESTED[type(post)]
+    return code, join_payload(codec.encode_request(post))
+
+
+def _decode_post(packed: object, value_bytes_max: int) -> Post:
+    fields = items_of(packed, "a post")
+    if len(fields) != 2 or type(fields[0]) is not int or type(fields[1]) is not bytes:
+        raise refused(Reason.MALFORMED, "a post must be a code and a payload")
+    code, data = fields[0], fields[1]
+    if code not in _CODECS:
+        raise refused(Reason.MALFORMED, f"operation {code:#x} cannot be posted")
+    payload = split_payload(data, 0, len(data))
+    check_namespace(payload.namespace)
+    return cast("Post", _CODECS[code].decode_request(payload, value_bytes_max))

@@ -1,0 +1,177 @@
+"""The shapes of the messages about runs."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from flo.wire import run_terms as terms
+from flo.wire.limits import (
+    KEY_WITH_NAMESPACE_BYTES_MAX,
+    NAMESPACE_BYTES_MAX,
+    TTL_MS_MAX,
+    U8_MAX,
+    U16_MAX,
+    U32_MAX,
+    U64_MAX,
+    WAIT_MS_MAX,
+)
+from flo.wire.messages import engine, run
+from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_MAX
+from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.run_ids import ID_BYTES
+from flo.wire.messages.run_rules import CancelOn, Rules
+from flo.wire.messages.secret import (
+    SECRET_BYTES_MAX,
+    SECRET_NAME_BYTES_MAX,
+    SecretBytes,
+    SecretOpen,
+    SecretSeal,
+)
+from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Maybe, Record, Shape
+
+FLAG: Final = Bool()
+RUN: Final = Blob(ID_BYTES, ID_BYTES)
+ANY_RUN: Final = Maybe(RUN, b"")
+ANY_NAME: Final = Blob(0, terms.NAME_BYTES_MAX)
+STEP_NUMBER: Final = Int(0, terms.STEPS_MAX)
+DATA: Final = Blob(0, terms.DATA_BYTES_MAX)
+_NAMESPACE = Blob(1, NAMESPACE_BYTES_MAX)
+_NAME = Blob(1, terms.NAME_BYTES_MAX)
+_TEXT = Blob(0, terms.TEXT_BYTES_MAX)
+_U8, _SLOT, _U32, _U64 = Int(0, U8_MAX), Int(0, U16_MAX), Int(0, U32_MAX), Int(0, U64_MAX)
+_MS = Int(0, TTL_MS_MAX)
+_WAIT = Int(0, WAIT_MS_MAX)
+_LIMIT = Int(1, terms.ITEMS_MAX)
+_POSTS = Many(Shape(), terms.ITEMS_MAX)
+_CHANGES_MAX = 256
+
+SETTINGS: Final = Record(run.Settings, Int(1, U32_MAX), _MS, _MS, _MS, _MS, _MS, _MS, FLAG)
+_NEW_STEP = Record(
+    run.NewStep,
+    Blob(0, terms.STEP_ID_BYTES_MAX),
+    ANY_NAME,
+    Int(0, terms.StepKind.EVENT.value),
+    Int(0, terms.StepStatus.FAILED.value),
+    DATA,
+    Maybe(_MS),
+    ANY_RUN,
+    FLAG,
+)
+_NOTE = Record(run.Note, _NAME, _TEXT, _U64)
+
+DEFINE: Final = Record(
+    run.FunctionDefine, _NAMESPACE, _SLOT, _NAME, Int(0, terms.Define.DELETE.value), SETTINGS, _TEXT
+)
+FUNCTION_LIST: Final = Record(run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT)
+START: Final = Record(
+    run.RunStart, _NAMESPACE, RUN, _NAME, DATA, _MS, _U8, Many(_NAME, terms.LABELS_MAX), _U32
+)
+TAKE: Final = Record(
+    run.RunTake,
+    _NAMESPACE,
+    _SLOT,
+    Many(Record(run.Served, _NAME, Maybe(_U32)), terms.TAKE_MAX, least=1),
+    _NAME,
+    Int(1, terms.TAKE_MAX),
+    Many(_NAME, terms.WORKER_LABELS_MAX),
+    Int(0, terms.Suspects.ONLY.value),
+    _WAIT,
+)
+REPORT: Final = Record(
+    run.RunReport,
+    _NAMESPACE,
+    RUN,
+    _U64,
+    _U64,
+    ANY_NAME,
+    Int(0, terms.Next.TIME_OUT.value),
+    DATA,
+    ANY_NAME,
+    Maybe(_MS),
+    Many(_NEW_STEP, terms.ITEMS_MAX),
+    Many(STEP_NUMBER, terms.ITEMS_MAX),
+    Maybe(Blob(0, terms.MEMO_BYTES_MAX)),
+    Many(_NOTE, terms.NOTES_MAX),
+    _POSTS,
+)
+_LEASES = Many(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
+TOUCH: Final = Record(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
+SEND: Final = Record(run.RunSend, _NAMESPACE, RUN, _NAME, DATA)
+ORDER: Final = Record(
+    run.RunOrder, _NAMESPACE, RUN, Int(0, terms.Order.DELETE.value), Maybe(STEP_NUMBER), DATA
+)
+GET: Final = Record(run.RunGet, _NAMESPACE, RUN, Maybe(STEP_NUMBER), FLAG, Maybe(_U64), _WAIT)
+AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)
+LIST: Final = Record(run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT)
+EXPECTED: Final = Many(
+    Record(run.Expected, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
+)
+COMMIT: Final = Record(run.Commit, _NAMESPACE, _SLOT, EXPECTED, Many(Shape(), _CHANGES_MAX), _POSTS)
+TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
+
+_CANCEL_ON = Many(Record(CancelOn, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
+RULES: Final = Record(
+    Rules, FLAG, _U32, FLAG, ANY_NAME, _U32, _MS, _MS, _MS, _CANCEL_ON, FLAG, _MS, later=2
+)
+RULE: Final = Record(engine.FunctionRule, *DEFINE.shapes, RULES)
+ENGINE_TAKE: Final = Record(
+    engine.EngineTake, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
+)
+NOTES: Final = Record(engine.RunNotes, _NAMESPACE, RUN, _U64, _LIMIT)
+_POSITION = Blob(0, POSITION_BYTES_MAX)
+EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, Many(_NAME, terms.PATHS_MAX))
+_MATCHES = Many(Record(engine.Match, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX)
+EVENT_LISTENERS: Final = Record(engine.EventListeners, _NAMESPACE, _SLOT, _MATCHES, _LIMIT)
+HEAR: Final = Record(engine.RunHear, _NAMESPACE, RUN, Maybe(STEP_NUMBER), _POSITION, DATA)
+SYSTEM_KEY: Final = Blob(1, SYSTEM_KEY_BYTES_MAX)
+_ANY_KEY = Blob(0, SYSTEM_KEY_BYTES_MAX)
+SYSTEM_READ: Final = Record(
+    engine.SystemRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, Maybe(_U64), _WAIT
+)
+SYSTEM_COMMIT: Final = Record(
+    engine.SystemCommit,
+    _NAMESPACE,
+    _SLOT,
+    Many(Record(run.Expected, SYSTEM_KEY, _U64), _CHANGES_MAX),
+    Many(Record(engine.SystemChange, SYSTEM_KEY, Maybe(DATA), _MS), _CHANGES_MAX),
+    _POSTS,
+)
+_SECRET_NAME = Blob(1, SECRET_NAME_BYTES_MAX)
+SECRET_SEAL: Final = Record(SecretSeal, _NAMESPACE, _SECRET_NAME, Blob(0, SECRET_BYTES_MAX))
+SECRET_OPEN: Final = Record(SecretOpen, _NAMESPACE, _SECRET_NAME, DATA)
+
+
+def _all(shape: Shape) -> Many:
+    return Many(shape, U32_MAX)
+
+
+_PLAIN = _all(Shape())
+_STEPS = _all(Answer(run.Step))
+_SUMMARY = Answer(run.RunSummary)
+_RULES = Answer(Rules, 2, cancel_on=_all(Answer(CancelOn)))
+_FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
+_TASK = Answer(run.Task, steps=_STEPS)
+
+FUNCTIONS: Final = Answer(run.Functions, functions=_all(_FUNCTION))
+STARTED: Final = Answer(run.RunStarted)
+TASKS: Final = Answer(run.Tasks, tasks=_all(_TASK))
+REPORTED: Final = Answer(run.Reported)
+TOUCHED: Final = Answer(run.Touched, reasons=_PLAIN)
+ORDERED: Final = Answer(run.Ordered)
+DETAILS: Final = Answer(
+    run.RunDetails,
+    1,
+    summary=Maybe(_SUMMARY),
+    steps=_STEPS,
+    labels=_PLAIN,
+    notes=_all(Answer(run.Note)),
+)
+END: Final = Answer(run.RunEnd)
+PAGE: Final = Answer(run.RunPage, runs=_all(_SUMMARY))
+COMMITTED: Final = Answer(TxnCommitted)
+ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
+NOTE_PAGE: Final = Answer(engine.NotePage, notes=_all(Answer(run.Note)))
+PATHS: Final = Answer(engine.Paths, paths=_all(_PLAIN))
+LISTENERS: Final = Answer(engine.Listeners, listeners=_all(Answer(engine.Listener)))
+SYSTEM_ROWS: Final = Answer(engine.SystemRows, rows=_all(Answer(engine.SystemRow)))
+SECRET_BYTES: Final = Answer(SecretBytes)
