@@ -5,23 +5,21 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
-import pytest
 from hypothesis import settings
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import invariant, rule
 
 from cluster.levels import FIRST, NEWEST
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.queue import layouts as codes
 from cluster.primitives.queue.dedup import DEDUP_MS
 from cluster.state.commands import BELOW_FLOOR, EMPTY, OPEN_SESSION, SESSION_UNKNOWN
-from cluster.state.errors import StoreFull
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
 from flo.wire.outcomes import Outcome, Retries
 from flo.wire.queue_messages import DELIVERY_CONSUME
 from flo.wire.status import Reason
+from tests.property.machines import BatchMachine
 from tests.support.cases import examples
-from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import START_MS
 from tests.unit.state.queue_bench import Counts, QueueBench
 from tests.unit.state.queue_strategies import (
@@ -362,64 +360,20 @@ class Model:
         return 0, tuple(taken)
 
 
-class QueuesAgainstModel(RuleBasedStateMachine):
+class QueuesAgainstModel(BatchMachine):
     """Entries, the same entries again, restarts, copies and full disks, in any order."""
 
     level = FIRST
+    batches, steps_ms = queue_batches, queue_steps_ms
 
     def __init__(self) -> None:
-        super().__init__()
-        self.memory = MemoryStore()
-        self.bench = QueueBench(self.memory)
+        super().__init__(QueueBench())
         self.bench.rise(self.level)
         self.model = Model(self.level)
-        self.at_ms = 0
-        self.last_batch: list[Command] = []
-
-    @rule(batch=queue_batches, step_ms=queue_steps_ms)
-    def apply(self, batch: list[Command], step_ms: int) -> None:
-        self.at_ms += step_ms
-        self._run(batch)
-
-    @rule(batch=queue_batches)
-    def apply_with_a_late_clock(self, batch: list[Command]) -> None:
-        self._run(batch, back_ms=3)
-
-    @rule()
-    @precondition(lambda self: bool(self.last_batch))
-    def send_again(self) -> None:
-        self._run(self.last_batch)
-
-    @rule()
-    def restart(self) -> None:
-        before = self.bench.replica.digest()
-        self.bench.restart()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def crash(self) -> None:
-        """What was not stored is applied again."""
-        before = self.bench.replica.digest()
-        self.bench.crash()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def store(self) -> None:
-        self.bench.replica.store()
 
     @rule()
     def go_on_with_a_copy(self) -> None:
-        self.memory = self.bench.copy()
-
-    @rule(batch=queue_batches)
-    def find_the_disk_full(self, batch: list[Command]) -> None:
-        self.memory.full = True
-        self._run(batch)
-        before = self.bench.replica.digest()
-        with pytest.raises(StoreFull):
-            self.bench.replica.store()
-        assert self.bench.replica.digest() == before
-        self.memory.full = False
+        self.bench.copy()
 
     @invariant()
     def looks_agree(self) -> None:
@@ -452,8 +406,7 @@ class QueuesAgainstModel(RuleBasedStateMachine):
             ids = [key for key, _ in txn.scan(Table.META, b"id") if key.startswith(b"id")]
         assert len(ids) == len(queues)
 
-    def _run(self, batch: list[Command], *, back_ms: int = 0) -> None:
-        at_ms = self.at_ms - back_ms
+    def compare(self, batch: list[Command], at_ms: int) -> None:
         expected = self.model.run(START_MS + at_ms, batch)
         results = self.bench.run(*batch, at_ms=at_ms)
         for got, want in zip(results, expected, strict=True):
@@ -462,7 +415,6 @@ class QueuesAgainstModel(RuleBasedStateMachine):
                 # An answer leaves out what has gone since.
                 wanted = cast("tuple[Answered, ...]", want[1])
                 assert set(self.bench.messages(got)) <= {message[:5] for message in wanted}
-        self.last_batch = batch
 
 
 def _comparable(result: Result) -> Result:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import invariant, rule
 
 from cluster.primitives.kv import json_path
 from cluster.primitives.kv.bounds import DEFAULT_BYTES
@@ -28,12 +27,11 @@ from cluster.primitives.kv.layouts import (
     PUT,
 )
 from cluster.state.commands import BELOW_FLOOR, OPEN_SESSION, SESSION_UNKNOWN, Command, Result
-from cluster.state.errors import StoreFull
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
 from flo.wire.status import Reason
+from tests.property.machines import BatchMachine
 from tests.support.cases import examples
-from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import NAMESPACE, START_MS, Bench, put, set_history
 from tests.unit.state.strategies import TEXT_OF_8_BYTES, batches, steps_ms
 
@@ -279,57 +277,14 @@ class Model:
         return self.revision
 
 
-class StateMachineAgainstModel(RuleBasedStateMachine):
+class StateMachineAgainstModel(BatchMachine):
     """Entries, the same entries again, restarts and full disks, in any order."""
 
+    batches, steps_ms = batches, steps_ms
+
     def __init__(self) -> None:
-        super().__init__()
-        self.memory = MemoryStore()
-        self.bench = Bench(self.memory)
+        super().__init__(Bench())
         self.model = Model()
-        self.at_ms = 0
-        self.last_batch: list[Command] = []
-
-    @rule(batch=batches, step_ms=steps_ms)
-    def apply(self, batch: list[Command], step_ms: int) -> None:
-        self.at_ms += step_ms
-        self._run(batch)
-
-    @rule()
-    @precondition(lambda self: bool(self.last_batch))
-    def send_again(self) -> None:
-        self._run(self.last_batch)
-
-    @rule(batch=batches)
-    def apply_with_a_late_clock(self, batch: list[Command]) -> None:
-        self._run(batch, back_ms=3)
-
-    @rule()
-    def restart(self) -> None:
-        before = self.bench.replica.digest()
-        self.bench.restart()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def crash(self) -> None:
-        """What was not stored is applied again."""
-        before = self.bench.replica.digest()
-        self.bench.crash()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def store(self) -> None:
-        self.bench.replica.store()
-
-    @rule(batch=batches)
-    def find_the_disk_full(self, batch: list[Command]) -> None:
-        self.memory.full = True
-        self._run(batch)
-        before = self.bench.replica.digest()
-        with pytest.raises(StoreFull):
-            self.bench.replica.store()
-        assert self.bench.replica.digest() == before
-        self.memory.full = False
 
     @invariant()
     def reads_agree(self) -> None:
@@ -369,10 +324,8 @@ class StateMachineAgainstModel(RuleBasedStateMachine):
         ]
         assert sorted(indexed) == sorted(expected)
 
-    def _run(self, batch: list[Command], *, back_ms: int = 0) -> None:
-        at_ms = self.at_ms - back_ms
+    def compare(self, batch: list[Command], at_ms: int) -> None:
         assert self.bench.run(*batch, at_ms=at_ms) == self.model.run(START_MS + at_ms, batch)
-        self.last_batch = batch
 
 
 class NewClusterAgainstModel(StateMachineAgainstModel):
@@ -397,8 +350,7 @@ class EarlyWritesAgainstModel(NewClusterAgainstModel):
 
     def __init__(self) -> None:
         super().__init__()
-        self.memory = MemoryStore()
-        self.bench = Bench(self.memory)
+        self.bench = Bench()
         self.model = Model()
         self._run([put(b"k", value) for value in (b"", b"x" * 3000, b"1")])
         self.bench.rise(founds=True)

@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING, cast
 
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from hypothesis.stateful import invariant, rule
 
 from cluster.primitives.stream.rows import Id, previous_id
 from cluster.primitives.stream.trim import SWEPT_MIN
 from cluster.state.commands import EMPTY
+from tests.property.machines import ReplicaMachine
 from tests.property.stream_model import DUE, Model, ModelEntry, ModelGroup
 from tests.support.cases import examples
 from tests.unit.state import stream_kit as kit
@@ -58,12 +59,11 @@ pieces = st.lists(places, min_size=1, max_size=4)
 steps_ms = st.sampled_from([0, 0, 0, 1, 99, 500, 1000, 400_000])
 
 
-class StreamMachine(RuleBasedStateMachine):
+class StreamMachine(ReplicaMachine):
     """Commands go through the encoding of the log, as in life."""
 
     def __init__(self) -> None:
-        super().__init__()
-        self.bench = StreamBench()
+        super().__init__(StreamBench())
         self.model = Model()
         self.at_ms = 0
         self.sequence = 0
@@ -329,23 +329,6 @@ class StreamMachine(RuleBasedStateMachine):
             return
         self.model.begin(START_MS + self.at_ms)
         assert self.bench.one(self.latest[0], at_ms=self.at_ms) == self.latest[1]
-
-    @rule()
-    def restart(self) -> None:
-        before = self.bench.replica.digest()
-        self.bench.restart()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def crash(self) -> None:
-        """What was not stored is applied again."""
-        before = self.bench.replica.digest()
-        self.bench.crash()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def store(self) -> None:
-        self.bench.replica.store()
 
     @rule()
     def copy(self) -> None:

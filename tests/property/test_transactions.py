@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from hypothesis import settings, strategies
-from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule
+from hypothesis.stateful import Bundle, consumes, invariant, rule
 
 from cluster.partition.transactions import (
     PROPOSE,
@@ -24,6 +24,7 @@ from cluster.primitives.kv.queries import EXISTS, GET
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.primitives.view import View
 from flo.wire.status import Reason
+from tests.property.machines import ReplicaMachine
 from tests.support.cases import examples
 from tests.unit.node.kit import ManualClock
 from tests.unit.state.helpers import NAMESPACE, START_MS, Bench
@@ -111,12 +112,11 @@ OWN = 10**9
 """The version that the model gives to what a transaction has written; it is shown as 0."""
 
 
-class Machine(RuleBasedStateMachine):
+class Machine(ReplicaMachine):
     txns = Bundle("txns")
 
     def __init__(self) -> None:
-        super().__init__()
-        self.bench = Bench()
+        super().__init__(Bench())
         self.transactions = Transactions(0, ManualClock(), Budget())
         self.state: dict[bytes, Held] = {}
         self.open: list[Txn] = []
@@ -177,23 +177,6 @@ class Machine(RuleBasedStateMachine):
         self.open.remove(txn)
         assert self.call(TXN_ROLLBACK, txn.txn_id) == (0,)
         assert self.call(TXN_ROLLBACK, txn.txn_id) == (Reason.NO_SUCH_TRANSACTION,)
-
-    @rule()
-    def restart(self) -> None:
-        before = self.bench.replica.digest()
-        self.bench.restart()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def crash(self) -> None:
-        """What was not stored is applied again."""
-        before = self.bench.replica.digest()
-        self.bench.crash()
-        assert self.bench.replica.digest() == before
-
-    @rule()
-    def store(self) -> None:
-        self.bench.replica.store()
 
     @rule(txn=strategies.data())
     def ask_again(self, txn: strategies.DataObject) -> None:
