@@ -100,7 +100,7 @@ format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 
-generate: $(STAMP) ## write flo/sync from the asynchronous client, the lists of Redis commands and Ironflow's calls, alerts and dashboard
+generate: $(STAMP) ## write flo/sync and the blocking context from the asynchronous ones, the lists of Redis commands and Ironflow's calls, alerts and dashboard
 	@$(BIN)/python -m scripts.generate_sync
 	@$(BIN)/python -m scripts.generate_redis_commands
 	@$(BIN)/python -m scripts.generate_ironflow_table

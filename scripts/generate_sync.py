@@ -3,6 +3,9 @@
 Each public method of a class in CLASSES gets a twin with the same signature and docstring that
 hands the call to `flo.sync._runner`. A construct that this program does not know stops it: better
 than a twin that does something else.
+
+It also writes the methods of flo/functions/blocking.py that only forward to the asynchronous
+context of a durable function.
 """
 
 import ast
@@ -10,6 +13,7 @@ import re
 import subprocess
 import sys
 from dataclasses import dataclass, field
+from itertools import dropwhile
 from pathlib import Path
 from typing import TypeAlias
 
@@ -140,6 +144,14 @@ Example:
 """,
 }
 """Where the asynchronous text would not be true."""
+
+CONTEXT = Row("flo.functions.context", "Context", "flo.functions.blocking")
+"""Its twin is generated below CONTEXT_MARK, except for the methods that are defined above it."""
+
+CONTEXT_MARK = "# `make generate` writes the rest of this file from context.py: do not edit below."
+
+CONTEXT_ANY_THREAD = {"options", "set_outcome"}
+"""Plain methods of the context that the function's thread calls; its branch calls the others."""
 
 _HEADER = '''"""{title}
 
@@ -352,9 +364,7 @@ class _Twin:
         given = DOCSTRINGS.get(name) or ast.get_docstring(node)
         if not given:
             raise GenerateError(f"{name} has no docstring")
-        for pattern, replacement in REWRITES:
-            given = re.sub(pattern, replacement, given, flags=re.MULTILINE)
-        return given.strip()
+        return _rewritten(given)
 
     def _imports(self, body: str) -> str:
         row = self.row
@@ -379,6 +389,12 @@ class _Twin:
             lines += ["from typing import TYPE_CHECKING", "if TYPE_CHECKING:"]
             lines.append("    from ssl import SSLContext")
         return "\n".join(lines)
+
+
+def _rewritten(docstring: str) -> str:
+    for pattern, replacement in REWRITES:
+        docstring = re.sub(pattern, replacement, docstring, flags=re.MULTILINE)
+    return docstring.strip()
 
 
 def _imported(tree: ast.Module, module: str) -> dict[str, str]:
@@ -414,7 +430,7 @@ def _items(method: Function) -> ast.expr | None:
 
 def _arguments(arguments: ast.arguments) -> str:
     """The parameters, passed on as they are."""
-    passed = [each.arg for each in arguments.args if each.arg != "self"]
+    passed = [each.arg for each in arguments.posonlyargs + arguments.args if each.arg != "self"]
     if arguments.vararg is not None:
         passed.append(f"*{arguments.vararg.arg}")
     passed += [f"{each.arg}={each.arg}" for each in arguments.kwonlyargs]
@@ -459,12 +475,58 @@ def generate(rows: tuple[Row, ...] = CLASSES, root: Path = ROOT) -> dict[Path, s
     return found
 
 
+def generate_context(root: Path = ROOT) -> dict[Path, str]:
+    """The text of the blocking context's module, by its path below the root."""
+    path = _path(CONTEXT.twin)
+    written, mark, _ = (root / path).read_text().partition(CONTEXT_MARK)
+    if not mark:
+        raise GenerateError(f"{path} lacks the line: {CONTEXT_MARK}")
+    defined = {method.name for method in _methods_in(written)}
+    generated = [
+        _context_method(method)
+        for method in _methods_in((root / _path(CONTEXT.module)).read_text())
+        if method.name not in defined and not method.name.startswith("_")
+    ]
+    return {path: _formatted("\n".join([written + mark, "", *generated]))}
+
+
+def _methods_in(source: str) -> list[Function]:
+    """The methods of the class Context in the text of a module."""
+    cls = _Twin(CONTEXT, (), ast.parse(source), ROOT).definition
+    return [node for node in cls.body if isinstance(node, Function)]
+
+
+def _context_method(method: Function) -> str:
+    """Its docstring has the first paragraph and the example of the asynchronous one."""
+    decorators = [ast.unparse(each) for each in method.decorator_list]
+    if decorators not in ([], ["overload"], ["property"]) or method.returns is None:
+        raise GenerateError(f"Context.{method.name}: unknown kind of signature")
+    returned, later = re.subn(r"^_Later\[(.*)\]$", r"\1", ast.unparse(method.returns))
+    if re.search(r"\b(Async\w+|Awaitable|Coroutine|Future|Task|Run)\b", returned):
+        raise GenerateError(f"Context.{method.name} returns {returned}: write its twin by hand")
+    head = "".join(f"    @{each}\n" for each in decorators)
+    head += f"    def {method.name}({ast.unparse(method.args)}) -> {returned}:"
+    if decorators == ["overload"]:
+        return f"{head} ..."
+    call = f"self._wrapped.{method.name}" + ("" if decorators else f"({_arguments(method.args)})")
+    request = call.removesuffix("()") if call.endswith("()") else f"lambda: {call}"
+    if later or isinstance(method, ast.AsyncFunctionDef):
+        call = f"self._wait({request})"
+    elif not decorators and method.name not in CONTEXT_ANY_THREAD:
+        call = f"self._ask({request})"
+    if returned == "'Context'":
+        call = f"Context({call})"
+    summary, *rest = _rewritten(ast.get_docstring(method) or "").split("\n\n")
+    doc = _doc("\n\n".join([summary, *dropwhile(lambda part: "Example:" not in part, rest)]), 2)
+    return f"{head}\n{doc}\n        {'' if returned == 'None' else 'return '}{call}"
+
+
 def _path(module: str) -> Path:
     return Path(*module.split(".")).with_suffix(".py")
 
 
 def main() -> None:
-    for path, text in generate().items():
+    for path, text in (generate() | generate_context()).items():
         (ROOT / path).write_text(text)
 
 

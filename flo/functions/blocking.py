@@ -18,8 +18,8 @@ from typing import Any, ParamSpec, TypeVar, cast, overload
 
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
+from flo.functions import _steps as steps
 from flo.functions._replay import Replay
-from flo.functions._steps import NO_DEFAULT
 from flo.functions.app import Function, In, Out
 from flo.functions.context import Context as AsyncContext
 from flo.functions.outbox import Outbox
@@ -97,8 +97,67 @@ class Context:
         self._wrapped = wrapped
 
     @property
+    def outbox(self) -> Outbox:
+        """Writes that leave with the run's next report, exactly once."""
+        gateway = self._wrapped._replay.host.gateway
+        return Outbox(gateway, lambda letter: self._ask(lambda: self._wrapped._post(letter)))
+
+    def start(
+        self,
+        function: Function[In, Any] | str,
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> str:
+        """Starts a run that lives on its own, exactly once; returns its id.
+
+        Example:
+            def welcome(ctx: Context) -> str:
+                return ctx.start(greet, "Ada", delay="1h")
+        """
+        return self.outbox.start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+
+    def send(self, run: str, name: str, value: object = None) -> None:
+        """Sends a message to the run with this id, exactly once.
+
+        Example:
+            def approve(ctx: Context) -> None:
+                ctx.send(ctx.start(greet, "Ada"), "approval", True)
+        """
+        self._wait(lambda: self._wrapped.send(run, name, value))
+
+    def first(self, *rivals: Callable[[], _T]) -> _T:
+        """Calls each in its own thread, and returns or raises as the first that ends.
+
+        Example:
+            def ask(ctx: Context) -> str | None:
+                return ctx.first(lambda: ctx.receive("answer", str), lambda: ctx.sleep("1h"))
+        """
+        if not rivals or not all(map(callable, rivals)):
+            raise ValidationError("first needs functions: ctx.first(lambda: ctx.sleep(1), other)")
+        replay = self._wrapped._replay
+        return self._wait(lambda: self._wrapped.first(*(in_thread(replay, one) for one in rivals)))
+
+    def _ask(self, request: Callable[[], _T]) -> _T:
+        replay = self._wrapped._replay
+        replay.branch()
+        if replay.tree.is_closed and (pause_s := replay.late_pause_s()):
+            sleep(pause_s)
+        return cast(_T, _bridge.get().ask(request))
+
+    def _wait(self, request: Callable[[], Awaitable[_T]]) -> _T:
+        return cast(_T, self._ask(request))
+
+    # `make generate` writes the rest of this file from context.py: do not edit below.
+
+    @property
     def run_id(self) -> str:
-        """The id of the run."""
+        """The id of the run; also an idempotency key for other systems."""
         return self._wrapped.run_id
 
     @property
@@ -108,19 +167,15 @@ class Context:
 
     @property
     def random(self) -> Random:
-        """A generator that gives the same numbers in every replay."""
+        """A generator that gives each branch the same numbers in every replay; not for secrets."""
         return self._wrapped.random
 
     @property
     def secrets(self) -> Mapping[str, str]:
-        """The secrets that the function declares."""
+        """The secrets that the function declares, read anew each time that a worker takes the run.
+        The run does not keep them. A name that is not declared or not set raises KeyError.
+        """
         return self._wrapped.secrets
-
-    @property
-    def outbox(self) -> Outbox:
-        """Writes that leave with the run's next report, exactly once."""
-        gateway = self._wrapped._replay.host.gateway
-        return Outbox(gateway, lambda letter: self._ask(lambda: self._wrapped._post(letter)))
 
     def now(self) -> datetime:
         """The time in UTC at which the run first came here.
@@ -156,7 +211,8 @@ class Context:
     @overload
     def step(self, code: Callable[_P, _T], /, *args: _P.args, **keywords: _P.kwargs) -> _T: ...
     def step(self, code: Callable[..., Any], /, *args: Any, **keywords: Any) -> Any:
-        """Calls `code` in another thread of this worker, and keeps its result. Raises StepError.
+        """Calls `code` on this worker, a `def` in a thread, and keeps its result.
+        Raises StepError when its attempts are used up.
 
         Example:
             def total(ctx: Context) -> int:
@@ -167,7 +223,8 @@ class Context:
     def compensate(
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
-        """Registers an undo. If the function fails for good, its undos run, the last one first.
+        """Registers an undo. If the function fails for good, its undos run as steps, the last one
+        first, and then the run fails. A cancel or a missed deadline runs none.
 
         Example:
             def book(ctx: Context) -> None:
@@ -208,7 +265,7 @@ class Context:
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Any:
-        """Starts a run, and sleeps until its result. Raises StepError.
+        """Starts a run as `client.start` does, and sleeps until its result. Raises StepError.
 
         Example:
             def welcome(ctx: Context) -> str:
@@ -229,7 +286,8 @@ class Context:
     def map(
         self, function: Function[Any, Any] | str, values: Iterable[object], *, limit: int = 100
     ) -> list[Any]:
-        """Calls a function for each value, at most `limit` at once. Raises StepError.
+        """Calls a function for each value, at most `limit` (up to 1,000) at once; returns the
+        results in order. The first failure cancels the other calls, and raises StepError.
 
         Example:
             def welcome(ctx: Context) -> list[str]:
@@ -237,37 +295,8 @@ class Context:
         """
         return self._wait(lambda: self._wrapped.map(function, values, limit=limit))
 
-    def start(
-        self,
-        function: Function[In, Any] | str,
-        value: In | None = None,
-        *,
-        key: str | None = None,
-        delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
-        labels: Mapping[str, object] | None = None,
-    ) -> str:
-        """Starts a run that lives on its own, exactly once; returns its id.
-
-        Example:
-            def welcome(ctx: Context) -> str:
-                return ctx.start(greet, "Ada", delay="1h")
-        """
-        return self.outbox.start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
-        )
-
-    def send(self, run: str, name: str, value: object = None) -> None:
-        """Sends a message to the run with this id, exactly once.
-
-        Example:
-            def approve(ctx: Context) -> None:
-                ctx.send(ctx.start(greet, "Ada"), "approval", True)
-        """
-        self._wait(lambda: self._wrapped.send(run, name, value))
-
     def emit(self, name: str, data: object = None) -> str:
-        """Emits an event, exactly once; returns its id.
+        """Emits an event, exactly once, with the next report; returns its id.
 
         Example:
             def ship(ctx: Context) -> None:
@@ -314,7 +343,7 @@ class Context:
         kind: object = Any,
         *,
         timeout: Duration | None = None,
-        default: object = NO_DEFAULT,
+        default: object = steps.NO_DEFAULT,
     ) -> Any:
         """Sleeps until the run has a message of this name, and returns it as a `kind`.
 
@@ -362,31 +391,23 @@ class Context:
         *,
         match: Mapping[str, object] | None = None,
         timeout: Duration | None = None,
-        default: object = NO_DEFAULT,
+        default: object = steps.NO_DEFAULT,
     ) -> Any:
         """Sleeps until the next event of this name, and returns its data as a `kind`.
 
         Example:
             def paid(ctx: Context, order: int) -> int:
-                return ctx.wait_for("paid", dict, match={"order": order}, timeout="3d")["amount"]
+                payment = ctx.wait_for("paid", dict, match={"order": order}, timeout="3d")
+                return payment["amount"]
         """
-        wait = self._wrapped.wait_for
-        return self._wait(lambda: wait(event, kind, match=match, timeout=timeout, default=default))
-
-    def first(self, *rivals: Callable[[], _T]) -> _T:
-        """Calls each in its own thread, and returns or raises as the first that ends.
-
-        Example:
-            def ask(ctx: Context) -> str | None:
-                return ctx.first(lambda: ctx.receive("answer", str), lambda: ctx.sleep("1h"))
-        """
-        if not rivals or not all(map(callable, rivals)):
-            raise ValidationError("first needs functions: ctx.first(lambda: ctx.sleep(1), other)")
-        replay = self._wrapped._replay
-        return self._wait(lambda: self._wrapped.first(*(in_thread(replay, one) for one in rivals)))
+        return self._wait(
+            lambda: self._wrapped.wait_for(
+                event, kind, match=match, timeout=timeout, default=default
+            )
+        )
 
     def checkpoint(self) -> None:
-        """Returns when the cluster has stored all earlier steps.
+        """Returns when the cluster has stored all earlier steps, so that no crash repeats them.
 
         Example:
             def careful(ctx: Context) -> None:
@@ -403,13 +424,3 @@ class Context:
                 ctx.set_outcome("approved" if amount < 100 else "rejected")
         """
         self._wrapped.set_outcome(outcome)
-
-    def _ask(self, request: Callable[[], _T]) -> _T:
-        replay = self._wrapped._replay
-        replay.branch()
-        if replay.tree.is_closed and (pause_s := replay.late_pause_s()):
-            sleep(pause_s)
-        return cast(_T, _bridge.get().ask(request))
-
-    def _wait(self, request: Callable[[], Awaitable[_T]]) -> _T:
-        return cast(_T, self._ask(request))

@@ -129,7 +129,6 @@ class Context:
     ) -> _Later[_T]: ...
     def step(self, code: Callable[..., Any], /, *args: Any, **keywords: Any) -> _Later[Any]:
         """Calls `code` on this worker, a `def` in a thread, and keeps its result.
-
         Raises StepError when its attempts are used up.
 
         Example:
@@ -298,7 +297,7 @@ class Context:
         return await steps.emit(self._replay, self._place(StepKind.POST, f"emit {name}"), event)
 
     def sleep(self, duration: Duration) -> _Later[None]:
-        """Sleeps without holding a worker.
+        """Sleeps without holding a worker or a thread.
 
         Example:
             async def later(ctx: Context) -> None:

@@ -8,7 +8,17 @@ from textwrap import dedent
 
 import pytest
 
-from scripts.generate_sync import CLASSES, NO_TWIN, ROOT, WRITTEN, GenerateError, Row, generate
+from scripts.generate_sync import (
+    CLASSES,
+    CONTEXT,
+    NO_TWIN,
+    ROOT,
+    WRITTEN,
+    GenerateError,
+    Row,
+    generate,
+    generate_context,
+)
 
 # What has no meaning for a program without an event loop.
 ASYNCHRONOUS = re.compile(r"\b(await|async|asyncio|tasks?)\b|event loop's")
@@ -36,7 +46,7 @@ def signature_of(method: object) -> str:
 
 
 def test_the_generated_modules_are_up_to_date() -> None:
-    for path, text in generate().items():
+    for path, text in (generate() | generate_context()).items():
         assert (ROOT / path).read_text() == text, f"{path} is stale: run `make generate`"
 
 
@@ -53,7 +63,7 @@ def test_every_public_name_has_a_twin_with_the_same_signature(row: Row) -> None:
             assert signature_of(after) == signature_of(before), name
 
 
-@pytest.mark.parametrize("row", CLASSES, ids=lambda row: row.name)
+@pytest.mark.parametrize("row", [*CLASSES, CONTEXT], ids=lambda row: row.name)
 def test_docstrings_speak_of_blocking_calls(row: Row) -> None:
     twin = class_of(row.twin, row.name)
     for name in public_names(twin):
@@ -72,6 +82,15 @@ def test_the_client_takes_the_same_arguments() -> None:
     row = CLASSES[0]
     source, twin = class_of(row.module, row.name), class_of(row.twin, row.name)
     assert inspect.signature(twin) == inspect.signature(source)
+
+
+@pytest.mark.parametrize("name", ["start", "send", "first"])
+def test_the_handwritten_methods_of_the_context_take_the_same_arguments(name: str) -> None:
+    def parameters(module: str) -> list[object]:
+        found = inspect.signature(getattr(class_of(module, "Context"), name)).parameters
+        return [(each.name, each.kind, each.default) for each in found.values()]
+
+    assert parameters(CONTEXT.twin) == parameters(CONTEXT.module)
 
 
 def generated(directory: Path, body: str) -> str:
