@@ -3,7 +3,7 @@
 import asyncio
 import math
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
@@ -120,6 +120,8 @@ class Rounds:
     """Whoever sets it makes the present round the last."""
     before_fault: list[Callable[[], None]] = field(default_factory=list)
     """Called a moment before each round, by which loads have calls under way when it strikes."""
+    after_fault: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
+    """Awaited after each round, outside its span."""
 
     def checks(self) -> list[Check]:
         """Raises TooLittle."""
@@ -135,13 +137,6 @@ class Rounds:
             sectors = sum(loss.undone_sectors for loss in self.lost)
             evidence += f"; {_counted(sectors, 'unsynced sector')} lost with the power"
         return [Check("cluster", "Every fault has happened.", evidence)]
-
-    def lines(self) -> list[str]:
-        """For a report."""
-        return [
-            f"faults: {self.faults.total()}, leaders replaced: {self.replaced.total()}",
-            *(f"  {name:28}{count}" for name, count in sorted(self.faults.items())),
-        ]
 
     def check_enough(self, *, needs_new_leader: bool = True) -> None:
         """Raises TooLittle unless enough happened for a verdict to mean something."""
@@ -185,17 +180,11 @@ def schedule(settings: Settings) -> Iterator[Turn]:
 
 
 async def run_faults(
-    cluster: Subject,
-    load: Load,
-    settings: Settings,
-    rounds: Rounds,
-    say: Say,
-    *,
-    after: Callable[[], Awaitable[None]] | None = None,
+    cluster: Subject, load: Load, settings: Settings, rounds: Rounds, say: Say
 ) -> None:
-    """Injects and heals, until there were enough. After each round the cluster must settle,
-    calls must succeed again, and `after` is awaited. A node that ends by itself ends it at once."""
-    hurting = asyncio.create_task(_Hurting(cluster, load, settings, rounds, say).go(after))
+    """Injects and heals, until there were enough. After each round the cluster must settle, and
+    calls must succeed again. A node that ends by itself ends it at once."""
+    hurting = asyncio.create_task(_Hurting(cluster, load, settings, rounds, say).go())
     try:
         while not hurting.done():
             await asyncio.wait((hurting,), timeout=_WATCH_S)
@@ -215,13 +204,13 @@ class _Hurting:
     rounds: Rounds
     say: Say
 
-    async def go(self, after: Callable[[], Awaitable[None]] | None) -> None:
+    async def go(self) -> None:
         began = time.monotonic()
         for turn in islice(schedule(self.settings), self.settings.rounds_max):
             if self.rounds.is_over or time.monotonic() - began > self.settings.faults_s:
                 return
             await self._round(turn)
-            if after is not None:
+            for after in self.rounds.after_fault:
                 await after()
 
     async def _round(self, turn: Turn) -> None:
@@ -306,18 +295,4 @@ async def wait_for_leaders(cluster: Subject, among: list[int]) -> None:
     deadline = time.monotonic() + PATIENCE_S
     while len(await cluster.leaders(among)) < cluster.partitions:
         assert time.monotonic() < deadline, f"nodes {among} do not lead every partition"
-        await asyncio.sleep(_POLL_S)
-
-
-async def wait_until_level(cluster: Subject) -> None:
-    """Returns when every replica has all that its partition has; snapshots may bring it."""
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        applied: defaultdict[int, set[int]] = defaultdict(set)
-        for node in cluster.nodes:
-            for replica in await cluster.replicas(node):
-                applied[replica["partition"]].add(replica["applied_index"])
-        if all(len(indexes) == 1 for indexes in applied.values()):
-            return
-        assert time.monotonic() < deadline, "the replicas do not become level"
         await asyncio.sleep(_POLL_S)

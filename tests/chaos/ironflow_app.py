@@ -1,6 +1,6 @@
 """Functions for Ironflow's SDK, as a polling worker or as an endpoint under uvicorn.
 
-    python -m tests.chaos.ironflow_app DIRECTORY NAME SERVER_URL [PORT]
+    python -m tests.chaos.ironflow_app DIRECTORY SERVER_URL [PORT]
 
 Each body gives another output each time, and writes it to the ledger when it begins.
 """
@@ -18,6 +18,7 @@ import uvicorn
 from ironflow.serve import serve
 from ironflow.worker import NonRetryableError, Worker, function
 
+from bench.chaos.loads.run_worker import attach
 from tests.chaos.ironflow_ledger import Ledger
 from tests.histories.ironflow import BOOKED, SOLD_OUT, UNDO, UNDONE, Line, other
 
@@ -114,7 +115,7 @@ def functions(mode, ledger):
     return [order, trip, named("price")(child), named("note")(child)]
 
 
-def main(directory, name, url, port=None):
+def main(name, directory, url, port=None):
     logging.basicConfig(level=logging.WARNING, format=f"%(asctime)s {name} %(message)s")
     ledger = Ledger(Path(directory), name)
     if port is None:
@@ -133,4 +134,4 @@ def main(directory, name, url, port=None):
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main(attach(), *sys.argv[1:])

@@ -262,10 +262,6 @@ class Customers(Clerk):
         self.is_closing = False
         self._placed = 0
 
-    @property
-    def total(self) -> int:
-        return len(self.orders) + sum(len(each.swaps) for each in self.tallies.values())
-
     async def more(self) -> None:
         swaps = {each: len(each.swaps) for each in self.tallies.values()}
         await until("swaps go on", lambda: all(len(t.swaps) > n + 1 for t, n in swaps.items()))

@@ -4,40 +4,27 @@ import asyncio
 import re
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, aclosing
 from functools import partial
 from itertools import count, pairwise
-from pathlib import Path
-from random import Random
 
 from ironflow.rpc import v1
 
-from bench.chaos.cluster import ChaosCluster
-from bench.chaos.loads.queue_verdict import check_logs
-from bench.chaos.loads.run_remains import has_no_posts
-from bench.chaos.rounds import (
-    Rounds,
-    Say,
-    Settings,
-    TooLittle,
-    run_faults,
-    wait_for_leaders,
-    wait_until_level,
-)
-from flo import FloClient
+from bench.chaos.load import Scene
+from bench.chaos.loads.run_workers import Workers
+from bench.chaos.rounds import TooLittle
 from flo.functions._log import START, Log, event_of
 from flo.wire.engine_terms import EVENTS
-from tests.chaos.ironflow_ledger import Ledger
-from tests.chaos.ironflow_traffic import PATIENCE_S, Calls, until
-from tests.chaos.ironflow_workers import Processes
+from tests.chaos import sourcing_app
+from tests.chaos.ironflow_load import LEASE_S, SdkLoad
+from tests.chaos.ironflow_traffic import PATIENCE_S, until
 from tests.chaos.sourcing_app import EXTERNAL, OF_APP, PARTITIONED, PROJECTIONS, WHOLE
 from tests.chaos.sourcing_followers import STATES, TABLE, Group, Readers, Subscriber
 from tests.chaos.sourcing_front import Balancer, LateSaves
 from tests.chaos.sourcing_traffic import ACCOUNTS, Traffic
 from tests.histories import sourcing as judge
 from tests.histories.ironflow import NEAR_S, Line, judge_outputs
-from tests.integration.kit import check_replicas_agree
 
 _WRITERS = {"a": True, "b": True, "c": True, "d": False}
 """Whether each expects a version."""
@@ -47,84 +34,47 @@ _POLL_S = 0.2
 _END = re.compile(r"system\.run\.[^.]+\.(completed|failed|cancelled)")
 
 
-class _Workers(Processes):
-    """A process of `sourcing_app` for each URL."""
+class Sourcing(SdkLoad):
+    name = "sourcing"
 
-    def __init__(self, urls: Sequence[str], cluster: ChaosCluster, rng: Random) -> None:
-        super().__init__(urls, cluster.directory, rng)
-        self._endpoints = cluster.endpoints
-
-    def _program(self, place: int) -> Sequence[str]:
-        return "worker", "sourcing_app", self._endpoints
-
-
-async def run_sourcing(directory: Path, settings: Settings, say: Say, *, is_long: bool) -> str:
-    """Runs, judges, and returns a report.
-
-    Raises Violation for what was seen, AssertionError for runs, replicas or workers that do not
-    come back, Ineffective and TooLittle when it proves nothing; during the load, in a group.
-    """
-    cluster = ChaosCluster(directory, settings.shim)
-    async with cluster:
-        try:
-            await wait_for_leaders(cluster, cluster.nodes)
-            async with AsyncExitStack() as stack:
-                scene = _Scene(cluster, Random(settings.seed), is_long=is_long)
-                await scene.set_up(stack)
-                faults = partial(run_faults, cluster, scene.traffic, settings, scene.rounds, say)
-                lines = await scene.play(faults)
-                scene.workers.check_alive()
-            await wait_until_level(cluster)
-            await check_replicas_agree(cluster)
-        except BaseException:
-            say(await cluster.describe())
-            raise
-    check_logs(cluster.directory)
-    scene.rounds.check_enough(needs_new_leader=False)
-    hits = scene.hits()
-    if not all(hits.values()):
-        raise TooLittle(f"some work met no fault: {hits}")
-    lines += [
-        *(f"{what}: {times}" for what, times in hits.items()),
-        f"calls that failed: {dict(scene.calls.failed)}",
-        f"processes: {dict(Counter(each.name for each in scene.workers.faults))}",
-    ]
-    heading = f"seed {settings.seed}: entities, projections and subscriptions add up"
-    return "\n".join([heading, *(f"  {line}" for line in lines), *scene.rounds.lines()])
-
-
-class _Scene:
-    def __init__(self, cluster: ChaosCluster, rng: Random, *, is_long: bool) -> None:
-        self._cluster, self._rng, self._is_long = cluster, rng, is_long
-        self._urls = list(cluster.ironflow_urls.values())
-        self._ledger = Ledger(cluster.directory)
-        self.rounds = Rounds()
-        self.calls = calls = Calls(self._urls, rng)
+    def __init__(self, scene: Scene) -> None:
+        super().__init__(scene)
+        cluster = self._cluster = scene.cluster
+        calls, ports = self._calls, self._ports
         self.traffic = Traffic(calls, self._urls)
         self._readers, self._group = Readers(calls, self.traffic), Group(calls)
         self._rpcs = dict(zip(cluster.nodes, calls.rpcs, strict=True))
         self._streams = {node: Subscriber(calls) for node in cluster.nodes}
         self._sockets = {node: Subscriber(calls) for node in cluster.nodes}
         self._of_runs = Subscriber(calls, "system.run.>")
-        ports = [int(url.rpartition(":")[2]) for url in self._urls]
         self._late = LateSaves()
-        choices = [ports[n:] + ports[:n] for n in range(3 if is_long else 2)]
+        choices = [ports[n:] + ports[:n] for n in range(3 if self.is_long else 2)]
         self._fronts = [Balancer(each, self._late) for each in choices]
 
-    async def set_up(self, stack: AsyncExitStack) -> None:
-        await stack.enter_async_context(aclosing(self.calls))
+    async def work(self) -> None:
+        async with aclosing(self._calls), AsyncExitStack() as stack:
+            await self._set_up(stack)
+            await self._serve()
+            self._workers.check_alive()
+
+    async def _go_on(self) -> None:
+        await self.traffic.more()
+
+    async def _set_up(self, stack: AsyncExitStack) -> None:
         for front in self._fronts:
             await front.open()
             stack.push_async_callback(front.close)
-        urls = [f"http://127.0.0.1:{each.port}" for each in self._fronts]
-        self.workers = stack.enter_context(_Workers(urls, self._cluster, self._rng))
+        command = [sourcing_app.__name__, str(self._cluster.directory)]
+        places = [("worker", f"http://127.0.0.1:{each.port}") for each in self._fronts]
+        workers = Workers(self.scene, self.name, self.rng, command, places)
+        self._workers = stack.enter_context(workers)
         source = v1.CreateWebhookSourceRequest(name="Bank", event_prefix="bank")
-        self._source = await self.calls.rpc(lambda rpc: rpc.webhooks.create_source(source))
+        self._source = await self._calls.rpc(lambda rpc: rpc.webhooks.create_source(source))
         await self._group.create()
         await self._readers.create_table()
         await self._until("the first worker is ready", lambda: self._lines("ready"))
 
-    async def play(self, faults: Callable[..., Awaitable[None]]) -> list[str]:
+    async def _serve(self) -> None:
         async with asyncio.TaskGroup() as group:
             start = group.create_task
             following = [start(self._of_runs.by_socket(self._urls))]
@@ -138,18 +88,15 @@ class _Scene:
                 following.append(start(self._readers.keep_querying(node, self._rpcs[node])))
             await self._all_go_on()
             following.append(reading := start(self._readers.keep_reading()))
-            making += await self._trouble(group, faults)
+            making += await self._trouble(group)
             self.traffic.is_closing = True
             await self._until("the work ends", lambda: all(each.done() for each in making))
             reading.cancel()
-            lines = await self._judge()
+            await self._read_back()
             for each in following:
                 each.cancel()
-        return lines
 
-    async def _trouble(
-        self, group: asyncio.TaskGroup, faults: Callable[..., Awaitable[None]]
-    ) -> list[asyncio.Task[None]]:
+    async def _trouble(self, group: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
         """Returns when all faults are over, with the work that is still to end."""
         is_paused, is_hit, start = asyncio.Event(), asyncio.Event(), group.create_task
 
@@ -161,7 +108,7 @@ class _Scene:
             hold.unlink(missing_ok=True)
             is_hit.set()
             # In a long run, half of the faults come while the SDK still pauses after the last.
-            if not self._is_long or self._rng.random() < 0.5:
+            if not self.is_long or self.rng.random() < 0.5:
                 await self._all_go_on()
 
         # A paused run and half a rebuild wait for the first fault.
@@ -173,37 +120,33 @@ class _Scene:
         hold.touch()
         work.append(start(self._readers.rebuild(PARTITIONED)))
         await self._until("half is done", lambda: is_paused.is_set() and self._lines("held"))
-        if self._is_long:
+        if self.is_long:
             work += [start(self._keep_reviewing()), start(self._keep_rebuilding())]
-            troubling = start(self._keep_troubling())
-            await faults(after=after)
-            troubling.cancel()
-            await asyncio.wait([troubling])
-        else:
-            await faults(after=after)
+        self.scene.rounds.after_fault.append(after)
+        await self._under_faults(self._keep_troubling)
         holder = self._holder(WHOLE)
         self._ledger.path.with_name(f"hang-{holder}").touch()
         await self._until("a run hangs in the holder", lambda: self._lines("hung"))
-        self.workers.kill(holder)
+        self._workers.kill(holder)
         await self._all_go_on()
         return work
 
     async def _keep_troubling(self) -> None:
         while True:
-            await asyncio.sleep(self._rng.uniform(5, 15))
+            await asyncio.sleep(self.rng.uniform(5, 15))
             self._late.wanted = self._late.stored + 2
-            await asyncio.sleep(self._rng.uniform(10, 20))
-            holder = self._holder(self._rng.choice(PROJECTIONS))
-            if self._rng.random() < 0.5:
-                self.workers.kill(holder)
+            await asyncio.sleep(self.rng.uniform(10, 20))
+            holder = self._holder(self.rng.choice(PROJECTIONS))
+            if self.rng.random() < 0.5:
+                self._workers.kill(holder)
             else:
-                await self.workers.pause(holder)
+                await self._workers.pause(holder, LEASE_S)
 
     async def _keep_reviewing(self) -> None:
         for number in count():
             if self.traffic.is_closing:
                 return
-            pause = partial(asyncio.sleep, self._rng.uniform(0, 5))
+            pause = partial(asyncio.sleep, self.rng.uniform(0, 5))
             await self.traffic.review(f"review-{number}", pause)
 
     async def _keep_rebuilding(self) -> None:
@@ -211,8 +154,8 @@ class _Scene:
         due = 0.0
         while not self.traffic.is_closing:
             if time.monotonic() > due:
-                await self._readers.rebuild(self._rng.choice((WHOLE, OF_APP, TABLE)))
-                due = time.monotonic() + self._rng.uniform(10, 30)
+                await self._readers.rebuild(self.rng.choice((WHOLE, OF_APP, TABLE)))
+                due = time.monotonic() + self.rng.uniform(10, 30)
             await asyncio.sleep(_POLL_S)
 
     def _lines(self, kind: str, step: str = "") -> list[Line]:
@@ -220,12 +163,12 @@ class _Scene:
 
     def _holder(self, projection: str) -> str:
         """The living process that has last run it."""
-        living = list(self.workers.names.values())
+        living = self._workers.names
         names = [each.process for each in self._lines("applied", projection)]
         return next((each for each in reversed(names) if each in living), living[0])
 
     async def _until(self, what: str, condition: Callable[[], object]) -> None:
-        await until(what, lambda: self.workers.check_alive() or condition())
+        await until(what, lambda: self._workers.check_alive() or condition())
 
     async def _all_go_on(self) -> None:
         """Every projection, subscriber and table, the group and the runs."""
@@ -240,14 +183,14 @@ class _Scene:
         left = {*PROJECTIONS, judge.LAST_STEP, *self._cluster.nodes, *subscribers, self._group}
         before, deadline = progress(), time.monotonic() + PATIENCE_S
         while left := left - (progress() - before).keys():
-            self.workers.check_alive()
+            self._workers.check_alive()
             assert time.monotonic() < deadline, f"these do not go on: {left}"
             await asyncio.sleep(_POLL_S)
 
-    async def _log(self) -> list[judge.Entry]:
+    async def _read_log(self) -> list[judge.Entry]:
         """By Flo's own protocol, which none of the judged followers but the `App` uses."""
         entries, after = [], START
-        async with FloClient(self._cluster.endpoints, timeout_ms=1000 * _CATCH_UP_S) as client:
+        async with self._cluster.reach.client(timeout_ms=1000 * _CATCH_UP_S) as client:
             while records := await Log(client.runs._gateway, EVENTS).read(after):
                 for event in map(event_of, records):
                     about = event.data["key"], event.data.get("account", "")
@@ -277,20 +220,21 @@ class _Scene:
                 return
             await asyncio.sleep(_POLL_S)
 
-    async def _judge(self) -> list[str]:
-        async def has_posts() -> bool:
-            return not await has_no_posts(self._cluster)
+    async def _read_back(self) -> None:
+        self._runs = await self.traffic.ended_runs(self._has_posts)
+        self._log = await self._read_log()
+        await self._catch_up(self._log, len(self._runs))
+        self._entities = {each: await self.traffic.entity(each) for each in ACCOUNTS}
+        self._tables = {node: await self._readers.table(rpc) for node, rpc in self._rpcs.items()}
 
+    def _findings(self) -> dict[str, str]:
         traffic, readers, group = self.traffic, self._readers, self._group
-        runs, log = await traffic.ended_runs(has_posts), await self._log()
-        await self._catch_up(log, len(runs))
-        entities = {each: await traffic.entity(each) for each in ACCOUNTS}
-        judge.judge_entities(traffic.appends, entities, log)
+        runs, log, faults = self._runs, self._log, self._cluster_faults()
+        judge.judge_entities(traffic.appends, self._entities, log)
         judge.judge_webhooks(traffic.webhooks, log)
         judge.judge_states(readers.readings, log)
         repeated = judge.judge_effects(self._effects(), log)
-        tables = {node: await readers.table(rpc) for node, rpc in self._rpcs.items()}
-        judge.judge_tables(readers.queries, tables, log)
+        judge.judge_tables(readers.queries, self._tables, log)
         for kind, subscribers in (("Subscribe", self._streams), ("/ws", self._sockets)):
             for node, subscriber in subscribers.items():
                 seen = [each.event for each in subscriber.seen]
@@ -299,31 +243,43 @@ class _Scene:
         cut_off = {
             line.run
             for line in self._lines("body", judge.LAST_STEP)
-            if any(since - NEAR_S < line.at < to + NEAR_S for _, since, to in self.rounds.spans)
+            if any(each.since - NEAR_S < line.at < each.to + NEAR_S for each in faults)
         }
         unlisted = judge.judge_runs(runs, self._ends(), log, cut_off)
         booked = {run.id for run in runs if run.function == "book"}
         judge_outputs([each for each in self._ledger.read() if each.run in booked], runs)
         bodies = Counter((it.run, it.step) for it in self._ledger.read() if it.kind == "body")
         posts = sum(map(len, traffic.webhooks.values()))
-        return [
-            f"events: {len(log)}, runs: {len(runs)}, of which {len(traffic.paused)} were injected",
-            f"steps: {len(bodies)}, bodies that ran again: {bodies.total() - len(bodies)},"
-            f" last steps that were lost with a stream: {unlisted}",
-            f"appends: {traffic.total}, of which {traffic.counts['repeated']} were sent again,"
-            f" and {sum(not each.told.sequence for each in traffic.appends)} got no sequence",
-            f"webhooks: {len(traffic.webhooks)} deliveries in {posts} answered posts",
-            f"states read: {len(readers.readings)}, SQL queries: {len(readers.queries)}",
-            f"rebuilds: {dict(Counter(name for name, *_ in readers.rebuilds))}",
-            f"repeated for the external projection: {repeated},"
-            f" for the group: {group.handled.total() - len(log)}",
-        ]
+        if not all((hits := self._hits()).values()):
+            raise TooLittle(f"some work met no fault: {hits}")
+        return {
+            "Each append and each delivery of a webhook is in the log once.": (
+                f"events: {len(log)}; appends: {traffic.total},"
+                f" of which {traffic.counts['repeated']} were sent again,"
+                f" and {sum(not each.told.sequence for each in traffic.appends)} got no sequence;"
+                f" webhooks: {len(traffic.webhooks)} deliveries in {posts} answered posts"
+            ),
+            "Projections, subscribers and the group follow the log.": (
+                f"states read: {len(readers.readings)}, SQL queries: {len(readers.queries)},"
+                f" rebuilds: {dict(Counter(name for name, *_ in readers.rebuilds))};"
+                f" repeated for the external projection: {repeated},"
+                f" for the group: {group.handled.total() - len(log)}"
+            ),
+            "Each append starts one run, which ends with the outputs of its steps.": (
+                f"runs: {len(runs)}, of which {len(traffic.paused)} were injected;"
+                f" steps: {len(bodies)}, bodies that ran again: {bodies.total() - len(bodies)},"
+                f" last steps that were lost with a stream: {unlisted}"
+            ),
+            "Each kind of work has met a fault, and no process ends by itself.": (
+                f"{hits}; {self._workers}; calls that failed: {dict(self._calls.failed)}"
+            ),
+        }
 
-    def hits(self) -> dict[str, int]:
+    def _hits(self) -> dict[str, int]:
         """How often a fault or a competitor met each kind of work while it was under way."""
 
         def under_faults(spans: Sequence[Sequence[float]]) -> int:
-            faults = [since for _, since, _ in self.rounds.spans]
+            faults = [since for _, since, _ in self.scene.rounds.spans]
             return sum(any(since < at < to for at in faults) for since, to in spans)
 
         def moves(lines: Sequence[Line]) -> int:
@@ -343,3 +299,7 @@ class _Scene:
             ),
             "events that a member has dropped": self._group.dropped,
         }
+
+
+class LongSourcing(Sourcing):
+    is_long = True

@@ -1,6 +1,6 @@
 """A process with a StreamingWorker of Ironflow's SDK, its projections, and one of a Flo `App`.
 
-    python -m tests.chaos.sourcing_app DIRECTORY NAME SERVER_URL ENDPOINTS
+    python -m tests.chaos.sourcing_app DIRECTORY SERVER_URL
 
 Beside the lines of `ironflow_app`, it writes these to the ledger:
 
@@ -19,8 +19,9 @@ from pathlib import Path
 from ironflow.projection import create_projection
 from ironflow.worker import StreamingWorker, function
 
-from bench.chaos.loads.run_worker import serve
-from flo import App, Event, FloClient
+from bench.chaos.loads.run_worker import attach, serve
+from bench.chaos.reach import Reach
+from flo import App, Event
 from tests.chaos.ironflow_app import Execution
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import until
@@ -85,7 +86,7 @@ def flo_app(ledger):
     return app
 
 
-async def main(directory, name, url, endpoints):
+async def main(name, directory, url):
     logging.basicConfig(level=logging.WARNING, format=f"%(asctime)s {name} %(message)s")
     logging.getLogger("ironflow.worker").setLevel(logging.INFO)
     ledger = Ledger(Path(directory), name)
@@ -103,10 +104,10 @@ async def main(directory, name, url, endpoints):
     )
     async with asyncio.TaskGroup() as group:
         group.create_task(worker.start())
-        group.create_task(serve(FloClient(endpoints), flo_app(ledger)))
+        group.create_task(serve(Reach.inherited().client(), flo_app(ledger)))
         await until("the worker connects", lambda: worker.state == "connected")
         ledger.write(Line("ready", ""))
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:]))
+    asyncio.run(main(attach(), *sys.argv[1:]))

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from bench.chaos.rounds import Settings
-from tests.chaos.ironflow_accounts import run_ironflow
-from tests.chaos.kit import say
+from tests.chaos.ironflow_accounts import Ironflow, LongIronflow
+from tests.chaos.kit import good_run_of, say
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
 
 FIXED_SEED = 1
@@ -20,7 +20,7 @@ KILLS = (*NAMES, "kill all engines")
 async def test_one_kill_of_each_kind(tmp_path: Path) -> None:
     # A worker and the endpoint are killed first. Faults below half a second wait for no election.
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 0.4), names=NAMES)
-    say(await run_ironflow(tmp_path, settings, say, is_long=False))
+    await good_run_of(tmp_path, settings, Ironflow)
 
 
 @pytest.mark.long
@@ -34,4 +34,4 @@ async def test_for_minutes(
     settings = replace(for_minutes, names=(*names, *KILLS, *KILLS, "pause an engine"))
     with capsys.disabled():
         say(f"\nseed {settings.seed}, everything is kept in {tmp_path}")
-        say(await run_ironflow(tmp_path, settings, say, is_long=True))
+        await good_run_of(tmp_path, settings, LongIronflow)

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from bench.chaos.rounds import Settings
-from tests.chaos.kit import say
-from tests.chaos.sourcing_accounts import run_sourcing
+from tests.chaos.kit import good_run_of, say
+from tests.chaos.sourcing_accounts import LongSourcing, Sourcing
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
 
 FIXED_SEED = 1
@@ -21,7 +21,7 @@ KILLS = (*NAMES, "kill an engine")
 async def test_one_kill_of_each_kind(tmp_path: Path) -> None:
     # The holder of the leases is killed last. Faults below half a second wait for no election.
     settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 0.4), names=NAMES)
-    say(await run_sourcing(tmp_path, settings, say, is_long=False))
+    await good_run_of(tmp_path, settings, Sourcing)
 
 
 @pytest.mark.long
@@ -35,4 +35,4 @@ async def test_for_minutes(
     settings = replace(for_minutes, names=(*names, *KILLS, *KILLS, "pause an engine"))
     with capsys.disabled():
         say(f"\nseed {settings.seed}, everything is kept in {tmp_path}")
-        say(await run_sourcing(tmp_path, settings, say, is_long=True))
+        await good_run_of(tmp_path, settings, LongSourcing)

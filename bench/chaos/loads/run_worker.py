@@ -18,6 +18,7 @@ LEASE_S = 5
 KEEP_S = 8 * 3600
 """More than clocks leap while a customer still reads a run that has ended. Longer would only make
 the snapshots of a long run larger."""
+NAME_VARIABLE = "FLO_CHAOS_WORKER"
 _HARNESS = 0
 """Standard input is a socket, whose other end the harness holds."""
 _PR_SET_PDEATHSIG = 1
@@ -39,10 +40,16 @@ def sturdy(keep_s: int = KEEP_S) -> Options:
 
 def main(app: App) -> None:
     """Serves the app until the process is killed, or the harness has ended."""
+    attach()
+    asyncio.run(serve(Reach.inherited().client(), app))
+
+
+def attach() -> str:
+    """Makes this process end with the harness, and returns the name that the harness gave it."""
     if sys.platform == "linux":  # The kernel also ends a process that is stopped.
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
     threading.Thread(target=_end_with_harness, daemon=True).start()
-    asyncio.run(serve(Reach.inherited().client(), app))
+    return os.environ.get(NAME_VARIABLE, "")
 
 
 def _end_with_harness() -> None:

@@ -1,4 +1,4 @@
-"""Worker processes of `run_app` or `event_app`, and what is done to them."""
+"""The worker processes of a load, and what is done to them."""
 
 import asyncio
 import os
@@ -6,13 +6,15 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from random import Random
 
 from bench.chaos.load import Scene
-from bench.chaos.loads.run_worker import LEASE_S
+from bench.chaos.loads.run_worker import LEASE_S, NAME_VARIABLE
 
 _PACKAGES = Path(__file__).parents[3]
 _LOG_BYTES = 4000
@@ -48,22 +50,34 @@ class Process:
 
 
 class Workers:
-    """Three processes: one is killed again and again, one is paused, and one must outlast every
-    fault of the cluster. Used with `with`."""
+    """A process in each place; one that is killed is replaced. Used with `with`."""
 
-    def __init__(self, scene: Scene, name: str, rng: Random, command: list[str]) -> None:
-        """`name` is that of the load, and `command` a module with its arguments."""
+    def __init__(
+        self,
+        scene: Scene,
+        name: str,
+        rng: Random,
+        command: list[str],
+        places: Sequence[Sequence[str]] = (("worker",),) * 3,
+    ) -> None:
+        """`name` is that of the load, and `command` a module with its arguments. Each place is a
+        kind of process, followed by its further arguments."""
         self._scene = scene
-        self._command = command
+        self._command, self._places = command, places
         self._output = scene.cluster.directory / f"{name}-workers.out"
         self._log = scene.cluster.directory / f"{name}-workers.log"
         self._rng = rng
+        self._started = 0
         self.processes: list[Process] = []
+        self.names = [""] * len(places)
+        """By place: the kind and the number of the start, such as worker-4."""
         self.faults: Counter[str] = Counter()
+        self.spans: list[tuple[str, str, float, float]] = []
+        """Of each kill and pause: what it was, the name of its process, its start and its end."""
 
     def __enter__(self) -> "Workers":
         self._output.write_bytes(b"")
-        self.processes += (self._start() for _ in range(3))
+        self.processes += map(self._start, range(len(self._places)))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -73,9 +87,12 @@ class Workers:
     def __str__(self) -> str:
         return f"{self.faults['killed']} kills and {self.faults['paused']} pauses of workers"
 
-    def _start(self) -> Process:
-        environment = self._scene.cluster.reach.environment()
-        return Process(self._command, environment, self._output, self._log)
+    def _start(self, place: int) -> Process:
+        kind, *arguments = self._places[place]
+        self._started += 1
+        name = self.names[place] = f"{kind}-{self._started}"
+        environment = self._scene.cluster.reach.environment() | {NAME_VARIABLE: name}
+        return Process([*self._command, *arguments], environment, self._output, self._log)
 
     def check_alive(self) -> None:
         """Raises AssertionError."""
@@ -84,8 +101,33 @@ class Workers:
             said = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace")
             raise AssertionError(f"a worker has ended by itself, exit codes {codes}:\n{said}")
 
+    def kill(self, name: str, since: float | None = None) -> None:
+        """kill -9. `since`: from when the process has hung. Raises AssertionError."""
+        self.check_alive()
+        place, since = self.names.index(name), since or time.monotonic()
+        process = self.processes[place]
+        process.kill()
+        code = process.popen.returncode
+        assert code == -signal.SIGKILL, f"{name} has ended by itself with code {code}"
+        self.processes[place] = self._start(place)
+        self.faults["killed"] += 1
+        self.spans.append((f"kill of the {self._places[place][0]}", name, since, time.monotonic()))
+
+    async def pause(self, name: str, lease_s: float) -> None:
+        """Each pause lasts about as long as a lease, most of them longer."""
+        place, since = self.names.index(name), time.monotonic()
+        popen, what = self.processes[place].popen, f"pause of the {self._places[place][0]}"
+        popen.send_signal(signal.SIGSTOP)
+        try:
+            await asyncio.sleep(lease_s * self._rng.uniform(0.8, 1.6))
+        finally:
+            popen.send_signal(signal.SIGCONT)
+            self.spans.append((what, name, since, time.monotonic()))
+        self.faults["paused"] += 1
+
     async def hurt(self) -> None:
-        """Until it is cancelled. Each fault waits for a task, or most would hit an idle worker."""
+        """Until it is cancelled, kills the first process and pauses the second; the third must
+        outlast everything. Each fault waits for a task, or most would hit an idle worker."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_killing())
             group.create_task(self._keep_pausing())
@@ -93,24 +135,14 @@ class Workers:
     async def _keep_killing(self) -> None:
         while True:
             await self.processes[0].busy()
-            self.check_alive()
-            self.processes[0].kill()
-            self.processes[0] = self._start()
-            self.faults["killed"] += 1
+            self.kill(self.names[0])
             # A start of Python costs as much as a dozen runs.
             await asyncio.sleep(self._rng.uniform(3, 9) / self._scene.pace)
 
     async def _keep_pausing(self) -> None:
-        """Each pause lasts about as long as a lease, most of them longer."""
-        process = self.processes[1]
         while True:
-            await process.busy()
-            process.popen.send_signal(signal.SIGSTOP)
-            try:
-                await asyncio.sleep(LEASE_S * self._rng.uniform(0.8, 1.6))
-            finally:
-                process.popen.send_signal(signal.SIGCONT)
-            self.faults["paused"] += 1
+            await self.processes[1].busy()
+            await self.pause(self.names[1], LEASE_S)
             await asyncio.sleep(self._rng.uniform(1, 4) / self._scene.pace)
 
     def said(self) -> set[str]:
