@@ -15,8 +15,6 @@ Example:
 `flo.sync` has the same client for programs without an event loop.
 """
 
-# tidy: long as it only lists the public names.
-
 __distribution__ = "flo-cluster"
 
 from flo._rpc.health import ClientHealth, NodeHealth

@@ -1,7 +1,5 @@
 """Workflows, reached as `client.workflow`: steps in YAML or JSON, which the cluster runs."""
 
-# tidy: long as it is one class, whose methods each have an example.
-
 import asyncio
 import secrets
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 The function runs in a thread, and its branch in the event loop carries out what it asks for.
 """
 
-# tidy: long as it is the signatures and docstrings of one public class.
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
@@ -18,8 +16,8 @@ from typing import Any, ParamSpec, TypeVar, cast, overload
 
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions import _steps as steps
-from flo.functions._replay import Replay
+from flo.functions._runtime import steps
+from flo.functions._runtime.replay import Replay
 from flo.functions.app import Function, In, Out
 from flo.functions.context import Context as AsyncContext
 from flo.functions.outbox import Outbox

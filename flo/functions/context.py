@@ -3,8 +3,6 @@
 The methods return coroutines, so that an operation gets its id where it is called.
 """
 
-# tidy: long as it is the signatures and docstrings of one public class.
-
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime
 from functools import partial
