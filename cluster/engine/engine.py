@@ -163,10 +163,10 @@ class Engine:
             if working := [task for crew in crews for task in crew.held.values()]:
                 await asyncio.wait(working, timeout=FINISH_S)
         finally:
-            left = {crew: list(crew.held) for crew in crews if crew.held}
+            left = {crew: crew.keeper.leases for crew in crews if crew.held}
             tasks += [task for crew in crews for task in crew.interrupt()]
         with suppress(TimeoutError):
             async with asyncio.timeout(FINISH_S):
-                await asyncio.gather(*(crew.release(turns) for crew, turns in left.items()))
+                await asyncio.gather(*(crew.release(leases) for crew, leases in left.items()))
         if tasks:
             await asyncio.wait(tasks, timeout=FINISH_S)

@@ -2,17 +2,15 @@
 
 import asyncio
 import logging
-from contextlib import suppress
 from functools import partial
 
 from cluster.engine.handlers import GatewayOf, Handlers
 from cluster.engine.task import Turn
 from cluster.engine.work import Work
-from flo._rpc.retry_loop import EAGER_PAUSES, insist
-from flo.exceptions import FloError
+from flo.functions._store.leases import LeaseKeeper, give_back
 from flo.wire.messages.engine import EngineTake, EngineTask, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.messages.run import Lease, RunTouch
+from flo.wire.messages.run import Lease
 from flo.wire.run_terms import Suspects
 
 HELD_MAX = 256
@@ -23,10 +21,6 @@ _TAKE_MAX = 64
 _WAIT_MS = 5000
 """Short, since the take of an engine that is blocked meanwhile still gets runs."""
 _REPORT_S = 5.0
-_LOOK_S = 0.25
-_TOUCHES_PER_LEASE = 6
-_TOUCH_EVERY_S_MAX = 2.0
-"""A renewal also tells the engine that a run was cancelled."""
 
 _logger = logging.getLogger("flo.engine")
 
@@ -45,6 +39,7 @@ class Crew:
         self._loop = asyncio.get_running_loop()
         self._bytes = 0
         self._freed = asyncio.Event()
+        self.keeper = LeaseKeeper(self._gateway, partition, worker, _logger)
         self._renewing: asyncio.Task[None] | None = None
         self.held: dict[Turn, asyncio.Task[None]] = {}
 
@@ -76,10 +71,9 @@ class Crew:
             task.cancel()
         return tasks
 
-    async def release(self, turns: list[Turn]) -> None:
+    async def release(self, leases: list[Lease]) -> None:
         """Makes their runs ready again without counting an attempt."""
-        with suppress(FloError):  # Then their leases end.
-            await self._touch(turns, release=True)
+        await give_back(self._gateway, self._worker, leases)
 
     async def _ask(self, limit: int, suspects: Suspects, wait_ms: int) -> tuple[EngineTask, ...]:
         body = EngineTake(ENGINE, self._partition, self._worker, limit, suspects.value, wait_ms)
@@ -88,51 +82,18 @@ class Crew:
 
     def _begin(self, taken: EngineTask) -> Turn:
         work = Work(self._gateway_of(taken.namespace), taken.task, self._worker)
-        turn = Turn(work, self._loop.time())
+        turn = Turn(work)
         size = turn.size
         self._bytes += size
         task = self.held[turn] = self._loop.create_task(turn.run(self._handlers), name="flo engine")
+        self.keeper.hold(taken.task, turn, task)
         task.add_done_callback(partial(self._forget, turn, size))
         if self._renewing is None or self._renewing.done():
-            self._renewing = self._loop.create_task(self._renew(), name="flo engine leases")
+            self._renewing = self._loop.create_task(self.keeper.run(), name="flo engine leases")
         return turn
 
     def _forget(self, turn: Turn, size: int, _task: object) -> None:
         del self.held[turn]
+        self.keeper.forget(turn.work.task)
         self._bytes -= size
         self._freed.set()
-
-    async def _renew(self) -> None:
-        while self.held:
-            await asyncio.sleep(_LOOK_S)
-            try:
-                lost = await insist(lambda: self._touch(self._due()), pauses=EAGER_PAUSES)
-            except FloError as error:
-                _logger.warning("leases were not renewed: %s", error)
-                continue
-            for turn in lost:
-                task = self.held.get(turn)
-                if task is not None and not (turn.is_reporting or task.cancelling()):
-                    _logger.warning("%s is interrupted: it has ended, or lost its lease", turn)
-                    task.cancel()
-
-    def _due(self) -> list[Turn]:
-        soon = self._loop.time() + _LOOK_S / 2
-        return [
-            turn
-            for turn in self.held
-            if soon - turn.renewed_at
-            >= min(turn.work.task.lease_ms / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
-        ]
-
-    async def _touch(self, turns: list[Turn], *, release: bool = False) -> list[Turn]:
-        """Returns those whose tasks are over."""
-        if not turns:
-            return []
-        leases = tuple(Lease(each.work.task.run, each.work.task.task) for each in turns)
-        body = RunTouch(ENGINE, self._partition, self._worker, leases, 0, release)
-        sent_at = self._loop.time()
-        touched = await self._gateway.write(body, self._partition)
-        for turn in turns:
-            turn.renewed_at = sent_at
-        return [turn for turn, reason in zip(turns, touched.reasons, strict=True) if reason]

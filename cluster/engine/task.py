@@ -23,11 +23,10 @@ _logger = logging.getLogger("flo.engine")
 
 
 class Turn:
-    __slots__ = ("is_reporting", "renewed_at", "work")
+    __slots__ = ("is_reporting", "work")
 
-    def __init__(self, work: Work, now: float) -> None:
+    def __init__(self, work: Work) -> None:
         self.work = work
-        self.renewed_at = now
         self.is_reporting = False
 
     def __str__(self) -> str:

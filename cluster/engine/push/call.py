@@ -13,9 +13,10 @@ from flo.exceptions import FloError
 from flo.functions._store import push as pushing
 from flo.functions._store.endpoints import FLO, Endpoint
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.leases import LeaseKeeper, give_back, lease_of
 from flo.functions._store.secrets import reveal
 from flo.functions._store.values import cut, describe, text_of
-from flo.wire.messages.run import Lease, RunReport, Task
+from flo.wire.messages.run import RunReport, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import TEXT_BYTES_MAX, Next
 
@@ -35,18 +36,21 @@ class Call:
         self._endpoint = endpoint
         self._task = task
         self._worker = worker
-        self._lease = Lease(task.run, task.task)
         self._is_posted = False
-        self._is_reporting = False
+        self.is_reporting = False
 
     def __str__(self) -> str:
         task, namespace = self._task, text_of(self._gateway.namespace)
         return f"run {format_id(task.run)} of {text_of(task.function)!r} in {namespace!r}"
 
     async def run(self) -> None:
-        over = partial(self._interrupt, asyncio.current_task())
-        keep = pushing.keep(self._gateway, self._lease, self._task.lease_ms, over)
-        keeping = asyncio.create_task(keep, name="flo pusher lease")
+        running = asyncio.current_task()
+        assert running is not None
+        # An endpoint of an `App` ends the task before it answers, so a lost lease is usual.
+        slot = slot_of_id(self._task.run)
+        keeper = LeaseKeeper(self._gateway, slot, pushing.WORKER, _logger, loss_level=logging.DEBUG)
+        keeper.hold(self._task, self, running)
+        keeping = asyncio.create_task(keeper.run(), name="flo pusher lease")
         try:
             await (self._post_notice() if self._endpoint.dialect == FLO else self._post_job())
         except CallError as error:
@@ -61,11 +65,7 @@ class Call:
     async def abandon(self) -> None:
         """After a stop has cancelled `run`. An endpoint of an `App` goes on without the engine."""
         if not (self._is_posted and self._endpoint.dialect == FLO):
-            await pushing.give_back(self._gateway, self._lease)
-
-    def _interrupt(self, running: asyncio.Task[None] | None) -> None:
-        if running is not None and not self._is_reporting:
-            running.cancel()
+            await give_back(self._gateway, pushing.WORKER, [lease_of(self._task)])
 
     async def _key(self) -> str | None:
         """Read for each call, so that a new key counts at once."""
@@ -103,10 +103,10 @@ class Call:
         headers = ironflow.signed(await self._key(), body, int(time.time()))
         try:
             answer = await self._poster.post(endpoint.url, body, headers, timeout_ms)
-            self._is_reporting = True
+            self.is_reporting = True
             await ironflow.report(gateway, self._worker, job, ironflow.outcome_of(answer))
         except CallError as error:
-            self._is_reporting = True
+            self.is_reporting = True
             text = self._text_of(error)
             _logger.warning("%s: %s", self, text)
             # As a worker's failure, so that the function's rules of retry apply.
@@ -118,7 +118,7 @@ class Call:
     async def _fail(self, text: str) -> None:
         """Without the task's number, as reports of it may have been sent. If the task is over, the
         run has another holder or none, and this is refused."""
-        self._is_reporting = True
+        self.is_reporting = True
         run, error = self._task.run, cut(text, TEXT_BYTES_MAX)
         body = RunReport(self._gateway.namespace, run, 0, 1, self._worker, Next.AGAIN.value, error)
         with suppress(FloError):

@@ -14,8 +14,9 @@ from flo._rpc.retry_loop import PAUSES
 from flo.exceptions import FloError
 from flo.functions._store.endpoints import FLO, Endpoint, endpoint_of
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.push import give_back
-from flo.wire.messages.run import Lease, RunTake, Served, Task, Tasks
+from flo.functions._store.leases import give_back, lease_of
+from flo.functions._store.push import WORKER
+from flo.wire.messages.run import RunTake, Served, Task, Tasks
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import TAKE_MAX
 
@@ -173,7 +174,7 @@ class Pusher:
         from cluster.engine.push.poster import Poster
 
         if not (self._is_current(target) and self._room(target)):
-            self._spawn(give_back(target.gateway, Lease(task.run, task.task)))
+            self._spawn(give_back(target.gateway, WORKER, [lease_of(task)]))
             return
         self._poster = self._poster or Poster()
         call = Call(self._poster, target.gateway, target.endpoint, task, worker)

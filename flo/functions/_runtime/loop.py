@@ -2,13 +2,13 @@
 
 import asyncio
 import logging
-from collections.abc import Coroutine, Iterable, Sequence
+from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from flo._rpc.retry_loop import EAGER_PAUSES, insist
+from flo._rpc.retry_loop import insist
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
 from flo.functions._runtime.attempt import Attempt
@@ -17,16 +17,14 @@ from flo.functions._runtime.presence import Presence
 from flo.functions._runtime.projection_runner import Runner
 from flo.functions._runtime.registration import announce, define
 from flo.functions._store.gateway import BLOCK_MS
+from flo.functions._store.leases import LeaseKeeper, lease_of
 from flo.functions.app import App
-from flo.wire.messages.run import Lease, RunTake, RunTouch, Served, Task
-from flo.wire.run_terms import ITEMS_MAX, TAKE_MAX, Suspects
+from flo.wire.messages.run import RunTake, Served, Task
+from flo.wire.run_terms import TAKE_MAX, Suspects
 
 _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are seats. The rest goes back then."""
 _SUSPECTS_EVERY_S = 1.0
-_TOUCHES_PER_LEASE = 6
-_TOUCH_EVERY_S_MAX = 2.0
-"""A renewal also tells the worker that a run was cancelled."""
 _SEATLESS_MAX = 1000
 """Tasks that report, or wait without being able to sleep."""
 
@@ -47,7 +45,8 @@ class Crew:
         self._runners = [Runner(host, each) for each in app.projections.values()]
         self._presence = Presence(host, app, metadata)
         self._loop = asyncio.get_running_loop()
-        self._held: dict[int, dict[Attempt, asyncio.Task[None]]] = {}
+        self._working: set[asyncio.Task[None]] = set()
+        self._leases: dict[int, LeaseKeeper] = {}
         """By partition."""
         self._takers: list[asyncio.Task[None]] = []
         self._keepers: list[asyncio.Task[None]] = []
@@ -59,8 +58,8 @@ class Crew:
         self._spawn(self._takers, self._open())
         try:
             await self._stopped.wait()
-            if working := self._working():
-                await asyncio.wait(working)
+            if self._working:
+                await asyncio.wait(self._working)
             for runner in self._runners:
                 await runner.calm.wait()
         finally:
@@ -82,9 +81,6 @@ class Crew:
             taker.cancel()
         self._stopped.set()
 
-    def _working(self) -> list[asyncio.Task[None]]:
-        return [task for held in self._held.values() for task in held.values()]
-
     def _spawn(self, group: list[asyncio.Task[None]], work: Coroutine[Any, Any, None]) -> None:
         group.append(self._loop.create_task(work, name="flo worker"))
         group[-1].add_done_callback(self._ended)
@@ -104,8 +100,8 @@ class Crew:
                 served.setdefault(partition, []).append(Served(each._encoded_name, each.version))
         takes: list[RunTake] = []
         for partition, found in served.items():
-            self._held[partition] = {}
-            self._spawn(self._keepers, self._renew(partition))
+            self._leases[partition] = LeaseKeeper(gateway, partition, self._host.worker, _logger)
+            self._spawn(self._keepers, self._leases[partition].run())
             for at in range(0, len(found), TAKE_MAX):
                 some = tuple(found[at : at + TAKE_MAX])
                 takes.append(
@@ -121,8 +117,7 @@ class Crew:
     async def _room(self) -> int:
         host = self._host
         while True:
-            held = sum(map(len, self._held.values()))
-            room = host.concurrency - max(host.claimed, held - _SEATLESS_MAX)
+            room = host.concurrency - max(host.claimed, len(self._working) - _SEATLESS_MAX)
             if room > 0:
                 return min(room, TAKE_MAX)
             host.freed.clear()
@@ -156,16 +151,19 @@ class Crew:
 
     def _begin(self, partition: int, task: Task, patience_s: float | None) -> asyncio.Task[None]:
         attempt = Attempt(self._host, self._functions[task.function], task)
-        working = self._loop.create_task(self._serve(partition, attempt, patience_s))
-        self._held[partition][attempt] = working
-        working.add_done_callback(partial(self._forget, partition, attempt))
+        leases = self._leases[partition]
+        working = self._loop.create_task(self._serve(leases, attempt, patience_s))
+        self._working.add(working)
+        leases.hold(task, attempt, working)
+        working.add_done_callback(partial(self._forget, leases, attempt))
         return working
 
-    def _forget(self, partition: int, attempt: Attempt, _working: object) -> None:
-        del self._held[partition][attempt]
+    def _forget(self, leases: LeaseKeeper, attempt: Attempt, working: asyncio.Task[None]) -> None:
+        self._working.remove(working)
+        leases.forget(attempt.task)
         attempt.seat.leave()
 
-    async def _serve(self, partition: int, attempt: Attempt, patience_s: float | None) -> None:
+    async def _serve(self, leases: LeaseKeeper, attempt: Attempt, patience_s: float | None) -> None:
         if not attempt.seat.is_taken:
             with suppress(TimeoutError):
                 async with asyncio.timeout(patience_s):
@@ -175,49 +173,20 @@ class Crew:
             return
         attempt.is_reporting = True
         with suppress(FloError):  # Then its lease ends.
-            await insist(partial(self._touch, partition, [attempt], release=True))
-
-    async def _renew(self, partition: int) -> None:
-        held = self._held[partition]
-        lease_s = min(each._settings.lease_ms for each in self._functions.values()) / 1000
-        while True:
-            await asyncio.sleep(min(lease_s / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX))
-            try:
-                lost = await insist(partial(self._touch, partition, held), pauses=EAGER_PAUSES)
-            except FloError as error:
-                _logger.warning("leases were not renewed: %s", error)
-                continue
-            for attempt in lost:
-                if attempt in held and not (attempt.is_reporting or held[attempt].cancelling()):
-                    _logger.warning("%s is interrupted: it has ended, or lost its lease", attempt)
-                    held[attempt].cancel()
-
-    async def _touch(
-        self, partition: int, attempts: Iterable[Attempt], *, release: bool = False
-    ) -> list[Attempt]:
-        """Returns those whose tasks are over."""
-        lost: list[Attempt] = []
-        gateway, left = self._gateway, list(attempts)
-        while left:
-            some, left = left[:ITEMS_MAX], left[ITEMS_MAX:]
-            leases = tuple(Lease(each.task.run, each.task.task) for each in some)
-            body = RunTouch(gateway.namespace, partition, self._host.worker, leases, 0, release)
-            touched = await gateway.write(body, partition)
-            lost += [each for each, reason in zip(some, touched.reasons, strict=True) if reason]
-        return lost
+            await insist(partial(leases.release, [lease_of(attempt.task)]))
 
     async def _leave(self) -> None:
         """Tasks are left only if the worker was cancelled; others get their runs at once."""
-        left = {partition: list(held) for partition, held in self._held.items()}
-        tasks = [*self._takers, *self._keepers, *self._working()]
+        left = {keeper: keeper.leases for keeper in self._leases.values()}
+        tasks = [*self._takers, *self._keepers, *self._working]
         for task in tasks:
             task.cancel()
         try:
             await asyncio.wait(tasks)
             with suppress(FloError, TimeoutError):
                 async with asyncio.timeout(LEAVE_S):
-                    for partition, attempts in left.items():
-                        await self._touch(partition, attempts, release=True)
+                    for keeper, leases in left.items():
+                        await keeper.release(leases)
                     await self._presence.leave()
         finally:
             self._host.close()

@@ -17,6 +17,7 @@ from flo.functions._runtime.host import Host
 from flo.functions._store import push as pushing
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.leases import LeaseKeeper, give_back, touch
 from flo.functions._store.values import cut, text_of
 from flo.functions.app import App, Function
 from flo.functions.endpoint import Message, Receive, Send
@@ -130,7 +131,7 @@ class Route:
         """None if the task is over: a call that is sent again must not run the code again."""
         gateway = self._gateway
         with suppress(NotFoundError):
-            if await pushing.touch(gateway, lease):
+            if not await touch(gateway, slot_of_id(lease.run), pushing.WORKER, [lease]):
                 body = RunGet(gateway.namespace, lease.run, 0, whole=True)
                 found: RunDetails = await gateway.ask(body, slot_of_id(lease.run))
                 return found
@@ -149,16 +150,11 @@ class Route:
 
     async def _run(self, attempt: Attempt, lease: Lease) -> None:
         """Keeps the lease too, so that the task outlasts the engine that has posted it."""
-
-        def interrupt() -> None:
-            if not attempt.is_reporting:
-                _logger.warning("%s is interrupted: it has ended, or lost its lease", attempt)
-                working.cancel()
-
         working = asyncio.create_task(_work(attempt), name="flo endpoint")
         working.add_done_callback(lambda _: attempt.seat.leave())
-        keep = pushing.keep(self._gateway, lease, attempt.task.lease_ms, interrupt)
-        keeping = asyncio.create_task(keep, name="flo endpoint lease")
+        keeper = LeaseKeeper(self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger)
+        keeper.hold(attempt.task, attempt, working)
+        keeping = asyncio.create_task(keeper.run(), name="flo endpoint lease")
         try:
             await asyncio.wait([working])
         finally:
@@ -167,7 +163,7 @@ class Route:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(LEAVE_S):
                         await asyncio.wait([working])
-                        await pushing.give_back(self._gateway, lease)
+                        await give_back(self._gateway, pushing.WORKER, [lease])
         if not working.cancelled():
             working.result()
 

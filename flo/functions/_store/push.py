@@ -1,32 +1,19 @@
-"""What the engine and an endpoint of an `App` share: the signature, the call, and the lease."""
+"""What the engine and an endpoint of an `App` share: the signature and the call."""
 
-import asyncio
 import hmac
 import json
-import logging
-from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
 from typing import NamedTuple
 
-from flo._rpc.retry_loop import EAGER_PAUSES, insist
-from flo.exceptions import FloError
-from flo.functions._store.gateway import Gateway
 from flo.wire.limits import U64_MAX
-from flo.wire.messages.run import Lease, RunTouch
-from flo.wire.messages.run_ids import format_id, parse_id, slot_of_id
+from flo.wire.messages.run_ids import parse_id
 
 SIGNING_KEY = "IRONFLOW_SIGNING_KEY"
 """The secret of a namespace with which the engine signs its calls, in both dialects."""
+WORKER = b"push"
+"""Who holds the lease of a pushed task: the engine and the endpoint both renew it."""
 SIGNATURE_HEADER = "flo-signature"
 SIGNED_WITHIN_S = 300
 NOTICE_BYTES_MAX = 16 << 10
-
-_TOUCHES_PER_LEASE = 6
-_TOUCH_EVERY_S_MAX = 2.0
-"""A renewal also tells that a run was cancelled."""
-
-_logger = logging.getLogger("flo.worker")
 
 
 class Notice(NamedTuple):
@@ -76,28 +63,3 @@ def flaw_of_signature(given: str, key: str, body: bytes, now_s: float) -> str | 
     if abs(now_s - int(time)) > SIGNED_WITHIN_S:
         return f"the signature's time is off by more than {SIGNED_WITHIN_S} s: compare the clocks"
     return None
-
-
-async def touch(gateway: Gateway, lease: Lease, *, release: bool = False) -> bool:
-    """Renews a lease, or gives its run back. False if the task is over. Raises FloError."""
-    slot = slot_of_id(lease.run)
-    body = RunTouch(gateway.namespace, slot, b"push", (lease,), 0, release)
-    return not (await gateway.write(body, slot)).reasons[0]
-
-
-async def give_back(gateway: Gateway, lease: Lease) -> None:
-    """Makes the run ready again without counting an attempt."""
-    with suppress(FloError):  # Then its lease ends.
-        await touch(gateway, lease, release=True)
-
-
-async def keep(gateway: Gateway, lease: Lease, lease_ms: int, over: Callable[[], object]) -> None:
-    """Renews a lease until it is cancelled, or until it calls `over`."""
-    while True:
-        await asyncio.sleep(min(lease_ms / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX))
-        try:
-            if not await insist(partial(touch, gateway, lease), pauses=EAGER_PAUSES):
-                over()
-                return
-        except FloError as error:
-            _logger.warning("the lease of run %s was not renewed: %s", format_id(lease.run), error)

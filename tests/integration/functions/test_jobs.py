@@ -18,8 +18,8 @@ from flo import (
     RequestTimeoutError,
     ValidationError,
 )
-from flo.functions._runtime import loop as _crew
 from flo.functions._runtime import presence as _presence
+from flo.functions._store import leases
 from tests.integration.functions.kit import error_of, in_state
 from tests.support.waiting import until
 
@@ -145,7 +145,7 @@ async def test_priority_delay_labels_and_pause_decide_what_is_taken(node, client
 
 
 async def test_a_lease_outlasts_jumps_and_a_cancel_interrupts(node, client, app, monkeypatch):
-    monkeypatch.setattr(_crew, "_TOUCH_EVERY_S_MAX", 0.02)
+    monkeypatch.setattr(leases, "_TOUCH_EVERY_S_MAX", 0.02)
     ended = asyncio.Event()
 
     @app.function(lease="2m")

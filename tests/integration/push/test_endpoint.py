@@ -9,6 +9,7 @@ import pytest
 from fastapi import FastAPI
 
 from flo import App, Context, FloClient
+from flo.functions._store import leases
 from flo.functions._store import push as _pushing
 from flo.functions._store import secrets as _secrets
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
@@ -83,7 +84,7 @@ async def test_a_missing_or_wrong_key_names_the_remedy(client, app, port):
 
 
 async def test_failures_timeouts_and_cancels_are_as_on_a_worker(client, app, port, monkeypatch):
-    monkeypatch.setattr(_pushing, "_TOUCH_EVERY_S_MAX", 0.02)
+    monkeypatch.setattr(leases, "_TOUCH_EVERY_S_MAX", 0.02)
     told = []
 
     @app.function(attempts=2, backoff=0)

@@ -10,7 +10,7 @@ from cluster.engine.engine import Engine
 from cluster.engine.push import pusher
 from cluster.testing import ClockedNode
 from flo import App
-from flo.functions._store import push as _pushing
+from flo.functions._store import leases
 from flo.functions._store.endpoints import endpoint_of
 from flo.wire.messages.run import RunTake
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
@@ -74,7 +74,7 @@ async def test_calls_are_bounded_and_endpoints_that_hang_hold_up_no_other(
 async def test_the_engine_renews_the_lease_and_hangs_up_on_a_cancelled_run(
     node, client, port, monkeypatch
 ):
-    monkeypatch.setattr(_pushing, "_TOUCH_EVERY_S_MAX", 0.02)
+    monkeypatch.setattr(leases, "_TOUCH_EVERY_S_MAX", 0.02)
     calls = []
 
     async def handle(request):
@@ -148,7 +148,7 @@ def engines(monkeypatch):
 
 
 async def test_a_task_outlasts_its_engine(engines, node, client, app, port, monkeypatch):
-    monkeypatch.setattr(_pushing, "_TOUCH_EVERY_S_MAX", 0.02)
+    monkeypatch.setattr(leases, "_TOUCH_EVERY_S_MAX", 0.02)
     calls, go = [], asyncio.Event()
 
     @app.function

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from contextlib import suppress
-from itertools import compress, pairwise
+from itertools import pairwise
 
 from cluster.engine.ironflow.calls import Message, Site
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
@@ -12,10 +12,10 @@ from cluster.engine.ironflow.runs.job_tokens import Job
 from cluster.engine.ironflow.runs.jobs import job_of
 from flo.exceptions import FloError
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import Lease, RunTake, RunTouch, Served, Task
+from flo.functions._store.leases import touch
+from flo.wire.messages.run import Lease, RunTake, Served, Task
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import ITEMS_MAX
 
 LEASE_MS_MAX = 120_000
 """Four heartbeats of the SDKs' default. A worker does not say how often it sends one."""
@@ -102,17 +102,12 @@ class Feed:
             group = self.partition_of(job), min(lease_ms or self.lease_ms, 1000 * job.lease_s)
             groups.setdefault(group, []).append(job)
 
-        async def write(at: int, ms: int, piece: list[Job]) -> list[Job]:
-            leases = tuple([Lease(each.run, each.task) for each in piece])
-            body = RunTouch(self._gateway.namespace, at, self.worker, leases, ms, release)
-            answer = await self._gateway.write(body, at)
-            return list(compress(piece, answer.reasons))
+        async def write(at: int, ms: int, group: list[Job]) -> list[Job]:
+            leases = [Lease(each.run, each.task) for each in group]
+            over = set(await touch(self._gateway, at, self.worker, leases, ms=ms, release=release))
+            return [job for job, lease in zip(group, leases, strict=True) if lease in over]
 
-        writes = [
-            write(at, ms, group[first : first + ITEMS_MAX])
-            for (at, ms), group in groups.items()
-            for first in range(0, len(group), ITEMS_MAX)
-        ]
+        writes = [write(at, ms, group) for (at, ms), group in groups.items()]
         lost = [await writes[0]] if len(writes) == 1 else await asyncio.gather(*writes)
         return [job for each in lost for job in each]
 
