@@ -1,13 +1,21 @@
 """What every kind of worker does with the ways in which a handler can end."""
 
 import asyncio
+import re
 import sys
 from contextlib import asynccontextmanager, suppress
 from uuid import uuid4
 
 import pytest
 
-from flo import ActionRegisterOptions, App, QueueConfigureOptions, StreamGroupCreateOptions
+from flo import (
+    ActionRegisterOptions,
+    App,
+    DeleteOptions,
+    DequeueOptions,
+    QueueConfigureOptions,
+    StreamGroupCreateOptions,
+)
 from flo.jobs import Defaults, Hooks, create_runner, define_jobs, flo_driver, job
 from tests.support.waiting import until
 
@@ -21,7 +29,7 @@ async def queue(client, handler, limit_s):
     await client.queue.configure("work", QueueConfigureOptions(retry_ms=1))
     await client.queue.enqueue("work", b"")
     return client.new_queue_worker(
-        queue="work", handler=lambda _: handler(), message_timeout=limit_s
+        queue="work", handler=lambda _: handler(), message_timeout=limit_s, concurrency=1
     )
 
 
@@ -58,12 +66,19 @@ async def jobs(client, handler, _limit_s, hooks=None):
     async def work(_: int) -> None:
         await handler()
 
-    runtime = define_jobs([work], context={}, driver=flo_driver(client))
+    runtime = define_jobs([work], context={}, driver=flo_driver(client, prefix=client.namespace))
     await runtime.work.enqueue(1)
     return create_runner(runtime, poll_interval_ms=10, hooks=hooks)
 
 
 KINDS = [queue, stream, action, function, jobs]
+LOST = {
+    queue: "its lease had ended",
+    stream: "its lease had ended",
+    action: "the report was not accepted",
+    function: "WARNING.* run ",
+    jobs: "was taken away",
+}
 
 
 async def raises():
@@ -204,6 +219,43 @@ async def test_stop_waits_for_the_handler(client, caplog, kind):
         may_end.set()
     assert has_waited
     assert (handler.calls, handler.was_cancelled, failures(caplog)) == (1, False, [])
+
+
+async def take_the_lease_away(client, kind):
+    if kind is queue:
+        await client.queue.nack("work", [1])
+        assert (await client.queue.dequeue("work", 1, DequeueOptions(block_ms=5000))).messages
+        await client.queue.enqueue("work", b"")
+    elif kind is stream:
+        while not (await client.stream.group_claim("work", "group", "other", 1)).records:
+            pass  # Until the record has been pending for 1 ms.
+        await client.stream.append("work", b"")
+    elif kind is jobs:
+        driver = flo_driver(client, prefix=client.namespace)
+        (held,) = await driver.members(driver.keys.active, 1)
+        lease = b"{.}" + driver.keys.lease + held
+        await client.kv.delete(lease, DeleteOptions(namespace="redis0"))
+        await driver.recover_expired_leases(0)
+    else:
+        (held,) = await client.runs.list("work")
+        await client.runs.get(held.id).cancel()
+        await client.action.invoke("work", b"")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_a_lost_lease_is_a_warning_and_the_worker_goes_on(client, caplog, kind):
+    may_end = asyncio.Event()
+    handler = Handler(may_end.wait)
+    async with working(await kind(client, handler, LONG_S)) as running:
+        await handler.called(1)
+        try:
+            await take_the_lease_away(client, kind)
+        finally:
+            may_end.set()
+        await until(lambda: re.search(LOST[kind], caplog.text), timeout_s=WAIT_S)
+        await handler.called(2)
+        assert not running.done()
+    assert not failures(caplog)
 
 
 @pytest.mark.parametrize("kind", KINDS)
