@@ -4,14 +4,15 @@ import asyncio
 import copy
 import json
 import logging
-from collections.abc import AsyncGenerator, Iterable, Mapping
+import os
+import socket
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from math import inf
 from time import perf_counter
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast, overload
 
 from flo._export.exporter import export_objects
 from flo._export.importer import import_objects
-from flo._new_locks import LockFactory
-from flo._new_workers import WorkerFactory
 from flo._rpc.auth import checked_key, connector_of
 from flo._rpc.caller import Caller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
@@ -20,36 +21,56 @@ from flo._rpc.lifecycle import Link, LinkSettings
 from flo._rpc.observer import ClientObserver
 from flo._rpc.tls import context_of
 from flo._rpc.transport import Connector
+from flo._util.durations import amount_of, rounded
 from flo._validation.checks import number_of, whole
 from flo._validation.names import encode_namespace
 from flo.actions import ActionOperations, WorkerOperations
 from flo.argument_types import Duration
+from flo.election import Election
 from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
 from flo.export_types import ImportResult
-from flo.functions._client import FunctionCalls
+from flo.functions._sourcing.subscription import Subscription
+from flo.functions._store.arguments import span_ms
+from flo.functions._store.event_records import new_event
+from flo.functions._store.gateway import result_codec
+from flo.functions.app import App, Function, In, Out
+from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
 from flo.functions.projections import ProjectionOperations
+from flo.functions.run import Run
+from flo.functions.run_types import Emitted
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
 from flo.functions.secrets import SecretOperations
+from flo.functions.worker import FunctionWorker
 from flo.keys import KeyOperations
 from flo.kv import KVOperations
+from flo.lock import Lock, Terms
 from flo.namespaces import NamespaceOperations
 from flo.queue import QueueOperations
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.streams import StreamOperations
 from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest, Ping
+from flo.wire.run_terms import DEFAULT_PRIORITY
+from flo.worker import ActionWorker, QueueWorker, StreamWorker
+from flo.worker_types import (
+    WORKER_BLOCK_MS_DEFAULT,
+    QueueMessageHandler,
+    StreamRecordHandler,
+)
 from flo.workflows import WorkflowOperations
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+
 IN_FLIGHT_MAX_DEFAULT = 10_000
+_LOCK_TTL_S = (0.1, 86_400)
 
 _logger = logging.getLogger("flo")
 
 
-class FloClient(WorkerFactory, LockFactory, FunctionCalls):
+class FloClient:
     """A client of one cluster.
 
     One client serves a whole program: thousands of tasks may call it at once, over one connection
@@ -322,6 +343,366 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         caller = self._open_caller()
         return await import_objects(caller, objects, source, overwrite=overwrite)
 
+    @overload
+    async def start(
+        self,
+        function: Function[In, Out],
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Out]: ...
+    @overload
+    async def start(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Any]: ...
+    async def start(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+    ) -> Run[Any]:
+        """Starts a run of a function with `value` as its input; it waits for a worker if need be.
+
+        key: the same key is the same run of this function, for as long as that is kept.
+        delay: seconds, or text such as "10m", before a worker may take it.
+        priority: 0 to 255; the highest is taken first.
+        labels: only a worker with all of these gets the run.
+
+        Raises ValidationError for an input that does not fit the function's annotation, and
+        NotFoundError for a name that is not defined.
+
+        Example:
+            run = await client.start(greet, "Ada", key="ada")
+            print(await run.result())  # Hello, Ada
+        """
+        gateway = self.runs._gateway
+        body = gateway.new_start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        codec = result_codec(function)
+        started = await gateway.start(function, body)
+        return Run(gateway, body.run, codec, existed=started.existed)
+
+    @overload
+    async def call(
+        self,
+        function: Function[In, Out],
+        value: In | None = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Out: ...
+    @overload
+    async def call(
+        self,
+        function: str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Any: ...
+    async def call(
+        self,
+        function: Function[Any, Any] | str,
+        value: object = None,
+        *,
+        key: str | None = None,
+        delay: Duration = 0,
+        priority: int = DEFAULT_PRIORITY,
+        labels: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Starts a run and returns its result: `start`, then `Run.result`.
+
+        Example:
+            print(await client.call(greet, "Ada", timeout="1m"))  # Hello, Ada
+        """
+        if timeout is not None:
+            span_ms("timeout", timeout)
+        run = await self.start(
+            function, value, key=key, delay=delay, priority=priority, labels=labels
+        )
+        return await run.result(timeout)
+
+    async def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
+        """Stores an event. It starts the functions with `on=`, ends waits, and cancels runs.
+
+        data: anything that can be an input, up to 512 KiB as JSON.
+        key: for 24 hours, the same name and key are the same event, whatever the data.
+
+        Raises ValidationError.
+
+        Example:
+            emitted = await client.emit("order.placed", {"id": 7}, key="order-7")
+            print(emitted.id, emitted.runs)
+        """
+        gateway = self.runs._gateway
+        return await gateway.events.emit(new_event(name, data, gateway.now_ms(), key))
+
+    def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
+        """The events that fit a pattern, in their order, from the start of the block on.
+
+        pattern: a name in which `*` stands for one segment between dots, and a last `>` for the
+            rest. The prefixes `entity:`, `topic:` and `system.` choose other topics than events.
+        replay: begins with so many of the last events that fit, up to 100,000.
+        after: begins behind the event with this `sequence`; 0 is before the oldest.
+
+        Raises ValidationError.
+
+        Example:
+            async with client.subscribe("order.*") as orders:
+                await client.emit("order.placed", {"id": 7})
+                async for event in orders:
+                    print(event.name)  # order.placed
+                    break
+        """
+        return Subscription(self.runs._gateway, pattern, replay, after)
+
+    def new_worker(
+        self,
+        app: App,
+        *,
+        concurrency: int = 10,
+        labels: Mapping[str, object] | None = None,
+        worker_id: str | None = None,
+    ) -> FunctionWorker:
+        """A worker that serves the functions of an app.
+
+        concurrency: how many runs it works on at once, 1 to 10,000. Sleeping runs do not count.
+        labels: what it offers to runs that ask for labels.
+        worker_id: its name in listings; by default the host's with a random end.
+
+        Raises ValidationError.
+
+        Example:
+            worker = client.new_worker(app, concurrency=100)
+            await worker.close()  # instead of: await worker.run()
+        """
+        return FunctionWorker(
+            self.runs._gateway, app, concurrency=concurrency, labels=labels, worker_id=worker_id
+        )
+
+    def new_endpoint(
+        self, app: App, *, url: str, signing_key: str | None = None, unsigned: bool = False
+    ) -> FunctionEndpoint:
+        """An ASGI application that serves the functions of an app in place of a worker.
+
+        url: where the nodes reach it.
+        signing_key: the value of the namespace's secret IRONFLOW_SIGNING_KEY, which signs calls.
+        unsigned: serves calls without a signature, in place of `signing_key`.
+
+        Raises ValidationError.
+
+        Example:
+            endpoint = client.new_endpoint(app, url="https://shop.example/flo", signing_key="key")
+            # uvicorn shop:endpoint
+        """
+        return FunctionEndpoint(self, app, url, signing_key, unsigned)
+
+    def new_action_worker(
+        self,
+        *,
+        worker_id: str | None = None,
+        concurrency: int = 10,
+        action_timeout: Duration = 300.0,
+        block_ms: Duration = WORKER_BLOCK_MS_DEFAULT,
+        auto_touch: bool = False,
+        labels: dict[str, Any] | None = None,
+    ) -> ActionWorker:
+        """A worker that runs actions; add their handlers with `@worker.action(name)`.
+
+        worker_id: must differ from that of every other worker; by default the host's name with a
+            random end.
+        concurrency: how many handlers run at once, 1 to 10,000.
+        action_timeout: seconds after which a handler is cancelled, and its run fails.
+        block_ms: how long one request waits for a task; the worker asks again.
+        auto_touch: whether the worker renews the leases of running handlers.
+        labels: the worker also gets runs that ask for some of these.
+
+        Raises ValidationError.
+
+        Example:
+            worker = client.new_action_worker(concurrency=4, labels={"gpu": True})
+            await worker.close()  # instead of: await worker.run()
+        """
+        return ActionWorker(
+            self,
+            worker_id=worker_id,
+            concurrency=concurrency,
+            action_timeout=action_timeout,
+            block_ms=block_ms,
+            auto_touch=auto_touch,
+            labels=labels,
+        )
+
+    def new_queue_worker(
+        self,
+        *,
+        queue: str,
+        handler: QueueMessageHandler,
+        concurrency: int = 10,
+        batch_size: int = 10,
+        block_ms: Duration = WORKER_BLOCK_MS_DEFAULT,
+        message_timeout: Duration = 300.0,
+        return_on_disconnect: bool = False,
+    ) -> QueueWorker:
+        """A worker that handles the messages of a queue.
+
+        handler: is awaited with a `QueueContext` for each message. When it returns, the message is
+            acknowledged. When it raises, the message is delivered again after a pause of 1 s, which
+            doubles with each failure, up to 5 min (settings of the queue), and is a dead letter
+            after five deliveries; after `NonRetryableError` at once.
+        concurrency: how many messages are handled at once, 1 to 1,000.
+        batch_size: how many are taken at a time at most, 1 to 100. It takes no more than it can
+            begin within about half a second.
+        block_ms: how long one request waits for messages; the worker asks again.
+        message_timeout: seconds after which a handler is cancelled, which is a failure.
+        return_on_disconnect: whether others get what it has as soon as its connection ends, so that
+            a crash costs no time. Otherwise they get it when its leases end, within 30 s, and a cut
+            in the network makes nobody repeat what it is doing.
+
+        Raises ValidationError.
+
+        Example:
+            async def handle(ctx: QueueContext) -> None:
+                print(ctx.json())
+
+            worker = client.new_queue_worker(queue="mail", handler=handle)
+            await worker.close()  # instead of: await worker.run()
+        """
+        return QueueWorker(
+            self,
+            handler,
+            queue=queue,
+            concurrency=concurrency,
+            batch_size=batch_size,
+            block_ms=block_ms,
+            message_timeout=message_timeout,
+            return_on_disconnect=return_on_disconnect,
+        )
+
+    def new_stream_worker(
+        self,
+        *,
+        stream: str = "",
+        streams: Sequence[str] = (),
+        group: str,
+        handler: StreamRecordHandler,
+        consumer: str | None = None,
+        worker_id: str | None = None,
+        concurrency: int = 10,
+        batch_size: int = 10,
+        block_ms: Duration = WORKER_BLOCK_MS_DEFAULT,
+        message_timeout: Duration = 300.0,
+        redeliver_pending_on_reconnect: bool = True,
+        claim_min_idle_ms: Duration = 0,
+        return_on_disconnect: bool = False,
+    ) -> StreamWorker:
+        """A worker that handles the records of a stream, or of several, as a consumer of a group.
+
+        streams: in place of `stream`, or more; `ctx.stream` says which one a record is of.
+        handler: as for `new_queue_worker`, with a `StreamContext`; the limit is ten deliveries. In
+            exclusive and key-shared groups, what must come later waits for what has failed.
+        consumer, worker_id: its name in the group; by default the host's with a random end. One
+            that begins again under its name also takes up what it had not acknowledged.
+        concurrency, batch_size, block_ms, message_timeout, return_on_disconnect: as there;
+            `batch_size` up to 1,000.
+        redeliver_pending_on_reconnect: whether it takes up what was given to it, and got lost with
+            a connection or an earlier run; else that comes back when its lease ends.
+        claim_min_idle_ms: not 0: takes over what was delivered to others so long ago, even if they
+            work on it. What workers had when they died comes back without it, within 30 s.
+
+        Raises ValidationError.
+
+        Example:
+            async def handle(ctx: StreamContext) -> None:
+                print(ctx.json())
+
+            worker = client.new_stream_worker(stream="events", group="printers", handler=handle)
+            await worker.close()  # instead of: await worker.run()
+        """
+        return StreamWorker(
+            self,
+            handler,
+            stream=stream,
+            streams=streams,
+            group=group,
+            consumer=consumer,
+            worker_id=worker_id,
+            concurrency=concurrency,
+            batch_size=batch_size,
+            block_ms=block_ms,
+            message_timeout=message_timeout,
+            redeliver_pending_on_reconnect=redeliver_pending_on_reconnect,
+            claim_min_idle_ms=claim_min_idle_ms,
+            return_on_disconnect=return_on_disconnect,
+        )
+
+    def lock(
+        self,
+        name: str,
+        ttl: Duration = 30,
+        *,
+        wait: Duration | None = None,
+        owner: str | None = None,
+    ) -> Lock:
+        """A lock that one holder at a time has, in the whole cluster.
+
+        The block begins when the lock is taken. It is renewed meanwhile; if that fails, the body is
+        ended, and LockLostError raised. docs/client/locks.md says what that promises.
+
+        ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
+            0.1 s to a day.
+        wait: how long to wait for the lock before LockNotAcquiredError; 0: not at all, None: for
+            ever.
+        owner: what others are told of the holder; by default its host and process.
+
+        Raises ValidationError.
+
+        Example:
+            async with client.lock("report", ttl="30s", wait="10s") as lock:
+                await client.kv.put("report:by", str(lock.token).encode())
+        """
+        return Lock(self._open_caller, self.kv, f"lock:{name}", self._terms(ttl, wait, owner))
+
+    def election(self, name: str, ttl: Duration = 15, *, candidate: str | None = None) -> Election:
+        """An election: of all candidates with this name, one leads.
+
+        ttl: after what time another one leads when the leader has died; as of `lock`.
+        candidate: what others are told of this one, such as its address; by default its host and
+            process.
+
+        Raises ValidationError.
+
+        Example:
+            async with client.election("scheduler", candidate="10.0.0.5:8080") as term:
+                print(await client.election("scheduler").leader())
+        """
+        lock = Lock(
+            self._open_caller, self.kv, f"election:{name}", self._terms(ttl, None, candidate)
+        )
+        return Election(self._open_caller, self.kv, lock)
+
     async def __aenter__(self) -> "FloClient":
         return await self.connect()
 
@@ -369,6 +750,17 @@ class FloClient(WorkerFactory, LockFactory, FunctionCalls):
         self.workflow: WorkflowOperations = WorkflowOperations(self._open_caller, namespace)
         self.keys: KeyOperations = KeyOperations(self._open_caller)
         self.namespaces: NamespaceOperations = NamespaceOperations(self._open_caller)
+
+    def _terms(self, ttl: Duration, wait: Duration | None, owner: str | None) -> Terms:
+        ttl_s = amount_of(ttl, 1000)
+        if ttl_s is None or not _LOCK_TTL_S[0] <= ttl_s <= _LOCK_TTL_S[1]:
+            raise ValidationError(f"ttl of {ttl!r}: give 0.1 s to a day, as 30 or '30s'")
+        wait_s = inf if wait is None else amount_of(wait, 1000)
+        if wait_s is None or wait_s < 0:
+            raise ValidationError(f"wait of {wait!r}: give seconds, or text such as '10s'")
+        namespace = encode_namespace(self.namespace)
+        owner = owner or f"{socket.gethostname()}:{os.getpid()}"
+        return Terms(namespace, rounded(ttl_s * 1000), wait_s, owner)
 
 
 def _status_object(document: bytes) -> dict[str, object]:

@@ -6,36 +6,61 @@ them again after a lost connection. Reads see every write that returned before t
 `FloError`; see `flo.exceptions` for what an error says about the write.
 """
 
-from collections.abc import Sequence
+import asyncio
+import json
+from collections.abc import AsyncGenerator, Callable, Sequence
+from functools import partial
 from typing import cast
 
-from flo._kv_ranges import RangeOperations
-from flo._kv_transactions import TransactionOperations
+from flo._kv_watch import START, Watch, places_after
+from flo._rpc.caller import Caller
 from flo._util.counters import marked
-from flo._validation.checks import options_of
+from flo._validation.checks import options_of, whole
 from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of, wait_ms_of
-from flo._validation.names import decode_key, encode_key, encode_prefix
+from flo._validation.names import (
+    decode_key,
+    encode_key,
+    encode_namespace,
+    encode_prefix,
+    encode_text,
+)
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
-from flo.exceptions import BadRequestError, NotFoundError, ValidationError
+from flo.exceptions import (
+    BadRequestError,
+    NoSuchTransactionError,
+    NotFoundError,
+    ProtocolError,
+    ValidationError,
+)
+from flo.kv_txn import Transaction
+from flo.kv_txn_block import TransactionBlock
+from flo.kv_types import KVChange
 from flo.types import (
     DeleteOptions,
+    GetJsonResult,
     GetOptions,
     GetResult,
+    HistoryOptions,
     IncrResult,
+    KVBeginResult,
     KVExistsOptions,
     KVExpireOptions,
     KVIncrOptions,
+    KVJsonOptions,
     KVMGetOptions,
     MGetEntry,
     PutOptions,
     PutResult,
     ScanOptions,
     ScanResult,
+    VersionEntry,
     WaitFor,
 )
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.limits import (
+    HISTORY_ENTRIES_MAX,
+    JSON_PATH_BYTES_MAX,
     MGET_KEYS_MAX,
     V1_SCAN_LIMIT_MAX,
     V2_SCAN_LIMIT_MAX,
@@ -57,16 +82,32 @@ from flo.wire.messages.core import (
     Value,
     Values,
 )
+from flo.wire.messages.kv import (
+    History,
+    KvHistory,
+    KvJsonDelete,
+    KvJsonGet,
+    KvJsonSet,
+    TxnBegin,
+    TxnBegun,
+)
+from flo.wire.messages.kv_watch import KvDeletePrefix, KvPrefixDeleted, KvTtl, KvTtlLeft, KvWatch
 from flo.wire.status import Ran, Reason
 
+_DELETES_AT_ONCE = 512
 
-class KVOperations(TransactionOperations, RangeOperations):
+
+class KVOperations:
     """The key-value operations of one client.
 
     Example:
         await client.kv.put("greeting", b"hello")
         print(await client.kv.exists("greeting"))  # True
     """
+
+    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+        self._caller = caller
+        self._default_namespace = namespace
 
     async def get(
         self,
@@ -379,3 +420,391 @@ class KVOperations(TransactionOperations, RangeOperations):
             stale=stale,
         )
         return cast(Exists, answer).exists
+
+    async def ttl(
+        self, key: str | bytes, *, namespace: str | None = None, timeout_ms: Duration | None = None
+    ) -> int | None:
+        """How many milliseconds a key still lives; None if it does not expire.
+
+        Raises NotFoundError when the key does not exist.
+
+        Example:
+            await client.kv.put("session:9", b"token", PutOptions(ttl_ms=60_000))
+            print(await client.kv.ttl("session:9") > 50_000)  # True
+        """
+        space = self._namespace(namespace)
+        encoded = encode_key(space, key)
+        caller = self._caller()
+        left = await caller.call(
+            KvTtl(space, encoded),
+            partition=caller.partition_of(space, encoded),
+            timeout_ms=timeout_ms,
+        )
+        return cast(KvTtlLeft, left).left_ms
+
+    async def delete_many(
+        self,
+        keys: Sequence[str | bytes],
+        *,
+        namespace: str | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> int:
+        """Deletes any number of keys; returns how many existed.
+
+        Each is deleted on its own, so after an error some are gone and others are not.
+
+        Example:
+            print(await client.kv.delete_many(["user:7", "user:8"]))  # 0
+        """
+        if isinstance(keys, str | bytes):
+            raise ValidationError(f"keys of {keys!r}: give a list of keys")
+        space = self._namespace(namespace)
+        encoded = [encode_key(space, key) for key in keys]
+        caller = self._caller()
+
+        async def delete(key: bytes) -> int:
+            partition = caller.partition_of(space, key)
+            deleted = await caller.call(
+                KvDelete(space, key), partition=partition, is_write=True, timeout_ms=timeout_ms
+            )
+            return bool(cast(Deleted, deleted).existed)
+
+        count = 0
+        for start in range(0, len(encoded), _DELETES_AT_ONCE):
+            some = encoded[start : start + _DELETES_AT_ONCE]
+            count += _sum(await asyncio.gather(*map(delete, some), return_exceptions=True))
+        return count
+
+    async def delete_prefix(
+        self,
+        prefix: str | bytes,
+        *,
+        everything: bool = False,
+        namespace: str | None = None,
+        timeout_ms: Duration | None = None,
+    ) -> int:
+        """Deletes all keys that begin with a prefix; returns how many there were.
+
+        An empty prefix means the whole namespace, and needs `everything`. Keys are deleted in
+        steps, each within the time-out: what is written meanwhile may stay, and after an error some
+        keys are gone. Queues and streams stay.
+
+        Example:
+            await client.kv.put("session:9", b"token")
+            print(await client.kv.delete_prefix("session:"))  # 1
+        """
+        space = self._namespace(namespace)
+        encoded = encode_prefix(space, prefix, "prefix")
+        if not encoded and not everything:
+            raise ValidationError(
+                "an empty prefix would delete all keys of the namespace: add everything=True if"
+                " you mean that"
+            )
+        caller = self._caller()
+
+        async def delete(partition: int) -> int:
+            count, last = 0, b""
+            while True:
+                deleted = await caller.call(
+                    KvDeletePrefix(partition, space, encoded, last),
+                    partition=partition,
+                    is_write=True,
+                    timeout_ms=timeout_ms,
+                )
+                some, end = cast(KvPrefixDeleted, deleted)
+                count += some
+                if end is None:
+                    return count
+                last = end
+
+        partitions = range(caller.partition_count)
+        return _sum(await asyncio.gather(*map(delete, partitions), return_exceptions=True))
+
+    async def watch(
+        self,
+        key: str | bytes | None = None,
+        *,
+        prefix: str | bytes | None = None,
+        after: str | int | None = None,
+        tail: bool = False,
+        mark_current: bool = False,
+        namespace: str | None = None,
+    ) -> AsyncGenerator[KVChange, None]:
+        """Yields the present value of a key, then its changes, forever; or those of all keys with a
+        prefix.
+
+        Each change has the newest state of its key, so several quick changes may come as one; the
+        last always comes. Goes on through any outage, as long as the client is open; only permanent
+        refusals end it.
+
+        after: the position of an earlier change, or for a key the version that is known; only what
+        has changed since is told.
+        tail: begins with what changes after the first question to the server.
+        mark_current: adds an item, with `current` set, once everything present was told.
+
+        After a long break, some changes may no longer be known. Then an item with `compacted` set
+        says so, and all present keys follow; a key alone needs none.
+
+        Example:
+            await client.kv.put("config/color", b"blue")
+            async for change in client.kv.watch(prefix="config/"):
+                print(change.key, change.value)  # config/color b'blue'
+                break
+        """
+        if (key is None) == (prefix is None):
+            raise ValidationError("watch: give either a key or a prefix")
+        if tail and after is not None:
+            raise ValidationError("watch: after and tail cannot be combined")
+        space, caller = self._namespace(namespace), self._caller()
+        if key is not None:
+            name = encode_key(space, key)
+            partitions = [caller.partition_of(space, name)]
+        else:
+            name = encode_prefix(space, prefix or b"", "prefix")
+            partitions = list(range(caller.partition_count))
+        places = places_after(after, len(partitions))
+        requests = [
+            KvWatch(partition, space, name, key is not None, None if tail else place)
+            for partition, place in zip(partitions, places, strict=True)
+        ]
+        watch = Watch(self._caller, requests, mark_current=mark_current)
+        try:
+            # From within the first list of all keys, there is nothing to go on from.
+            watch.begin(compacted=after is not None and START in places)
+            while True:
+                yield await watch.next()
+        finally:
+            await watch.end()
+
+    async def history(
+        self,
+        key: str | bytes,
+        options: HistoryOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> list[VersionEntry]:
+        """Returns the last versions of a key, newest first; none if it was never written.
+
+        A key keeps up to 64 versions before the current one, as many as fit in 64 KiB, unless its
+        namespace has another bound. Those of a deleted key are kept for up to an hour.
+        Large values can shorten the list.
+
+        Example:
+            await client.kv.put("price", b"10")
+            await client.kv.put("price", b"12")
+            for entry in await client.kv.history("price", HistoryOptions(limit=5)):
+                print(entry.version, entry.at_ms, entry.value)
+        """
+        given = options_of(options, HistoryOptions)
+        if not 1 <= given.limit <= HISTORY_ENTRIES_MAX:
+            raise ValidationError(f"history limit of {given.limit}: 1 to {HISTORY_ENTRIES_MAX}")
+        namespace = self._namespace(given.namespace)
+        encoded = encode_key(namespace, key)
+        caller = self._caller()
+        try:
+            history = await caller.call(
+                KvHistory(namespace, encoded, given.limit),
+                partition=caller.partition_of(namespace, encoded),
+                timeout_ms=timeout_ms,
+            )
+        except NotFoundError:
+            return []
+        return [
+            marked(VersionEntry(version, at_ms, value), is_counter=is_counter)
+            for version, at_ms, value, is_counter in cast(History, history).entries
+        ]
+
+    async def json_get(
+        self,
+        key: str | bytes,
+        path: str = "$",
+        options: KVJsonOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> GetJsonResult[object] | None:
+        """Reads a part of a JSON document; None when there is no such key, or nothing at the path.
+
+        A path is `$`, then `.field`, `['field']` and `[index]` in any number. Raises
+        BadRequestError when the value of the key is no JSON document.
+
+        Example:
+            await client.kv.json_set("user:7", "$", '{"name": "Ada", "tags": ["new"]}')
+            found = await client.kv.json_get("user:7", "$.tags[0]")
+            print(found.value)  # new
+        """
+        namespace = self._namespace(options_of(options, KVJsonOptions).namespace)
+        encoded = encode_key(namespace, key)
+        caller = self._caller()
+        try:
+            result = await caller.call(
+                KvJsonGet(namespace, encoded, _path(path)),
+                partition=caller.partition_of(namespace, encoded),
+                timeout_ms=timeout_ms,
+            )
+        except NotFoundError as error:
+            if error.reason is not Reason.NOT_FOUND:
+                raise
+            return None
+        version, document, _ = cast(Value, result)
+        return GetJsonResult(_parsed(document), version, document)
+
+    async def json_set(
+        self,
+        key: str | bytes,
+        path: str,
+        json_value: Payload,
+        options: KVJsonOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> PutResult:
+        """Sets a part of a JSON document, and returns the new version. Text is JSON already; a dict
+        or a list becomes JSON.
+
+        `$` replaces the whole document or creates the key. Otherwise the key and the path must
+        exist, except the last step: a new field, or the index after the last. The rest of the
+        document stays byte for byte, as does its time to live; concurrent changes to different
+        fields are all kept. Raises NotFoundError, and BadRequestError for invalid JSON, which names
+        the line and the column.
+
+        Example:
+            await client.kv.json_set("user:7", "$", {"name": "Ada"})
+            await client.kv.json_set("user:7", "$.name", '"Ada L."')
+            await client.kv.json_set("user:7", "$.tags", '["new"]')
+        """
+        document = payload_of(json_value, "json_value")
+        namespace = self._namespace(options_of(options, KVJsonOptions).namespace)
+        encoded = encode_key(namespace, key)
+        caller = self._caller()
+        stored = await caller.call(
+            KvJsonSet(namespace, encoded, _path(path), document),
+            partition=caller.partition_of(namespace, encoded),
+            is_write=True,
+            timeout_ms=timeout_ms,
+        )
+        return PutResult(cast(Stored, stored).version or 0)
+
+    async def json_del(
+        self,
+        key: str | bytes,
+        path: str = "$",
+        options: KVJsonOptions | None = None,
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> PutResult | None:
+        """Deletes a part of a JSON document, and returns the new version.
+
+        `$` deletes the key, and returns None. Raises NotFoundError if there is nothing at the path.
+
+        Example:
+            await client.kv.json_set("user:7", "$", '{"name": "Ada", "age": 36}')
+            await client.kv.json_del("user:7", "$.age")
+            print((await client.kv.json_get("user:7")).value)  # {'name': 'Ada'}
+        """
+        namespace = self._namespace(options_of(options, KVJsonOptions).namespace)
+        encoded = encode_key(namespace, key)
+        caller = self._caller()
+        left = await caller.call(
+            KvJsonDelete(namespace, encoded, _path(path)),
+            partition=caller.partition_of(namespace, encoded),
+            is_write=True,
+            timeout_ms=timeout_ms,
+        )
+        version = cast(Stored, left).version
+        return None if version is None else PutResult(version)
+
+    def transaction(
+        self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
+    ) -> TransactionBlock:
+        """Returns a block that runs a transaction on keys in the partition of `routing_key`.
+
+        It begins with the block, commits at its end, and rolls back after an exception. Errors of
+        `begin` and `commit` are raised from the block: after a ConflictError, nothing was changed.
+        `timeout_ms` applies to `begin`. Each call makes one transaction.
+
+        Example:
+            async with client.kv.transaction("{order:7}") as txn:
+                await txn.put("{order:7}:state", b"paid")
+                await txn.incr("{order:7}:payments")
+        """
+        return TransactionBlock(partial(self.begin, routing_key, timeout_ms=timeout_ms))
+
+    async def begin(
+        self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
+    ) -> Transaction:
+        """Begins a transaction that lasts until `commit` or `rollback`; see `flo.kv_txn`.
+
+        As a context manager it rolls back at the end of its block, unless `commit` was called. Use
+        `transaction` for a block that commits.
+
+        Example:
+            async with await client.kv.begin("{order:7}") as txn:
+                await txn.put("{order:7}:state", b"paid")
+                await txn.commit()
+        """
+        namespace = self._default_namespace
+        encoded = encode_key(namespace, routing_key, "routing key")
+        caller = self._caller()
+        partition = caller.partition_of(namespace, encoded)
+        # If a retry begins a second one, the first is unused and expires.
+        begun = await caller.call(
+            TxnBegin(namespace, encoded), partition=partition, timeout_ms=timeout_ms
+        )
+        opened = KVBeginResult(*cast(TxnBegun, begun))
+        return Transaction(self._caller, namespace, partition, opened)
+
+    def resume(self, txn_id: int) -> Transaction:
+        """Returns an open transaction by its id, also if another connection or program has begun
+        it.
+
+        This sends nothing: the first operation shows whether the transaction is still open. It uses
+        this client's namespace. As a context manager it behaves like one from `begin`. Raises
+        NoSuchTransactionError for a number that is no id in this cluster.
+
+        Example:
+            begun = await client.kv.begin("{order:7}")
+            await client.kv.resume(begun.id).put("{order:7}:state", b"paid")
+            print((await client.kv.resume(begun.id).commit()).op_count)  # 1
+        """
+        whole("txn_id", txn_id)
+        if not 0 < txn_id < 1 << 64:
+            raise ValidationError(f"transaction {txn_id}: give an id that begin has given")
+        caller = self._caller()
+        # The upper 16 bits of an id are its partition.
+        partition = txn_id >> 48
+        if partition >= caller.partition_count:
+            raise NoSuchTransactionError(
+                f"there is no transaction {txn_id}", reason=Reason.NO_SUCH_TRANSACTION, ran=Ran.NO
+            )
+        opened = KVBeginResult(txn_id, 0)
+        return Transaction(
+            self._caller, self._default_namespace, partition, opened, is_resumed=True
+        )
+
+    def _namespace(self, override: str | None) -> bytes:
+        return self._default_namespace if override is None else encode_namespace(override)
+
+
+def _sum(outcomes: list[int | BaseException]) -> int:
+    """The sum of all counts. Raises the first error."""
+    count = 0
+    for each in outcomes:
+        if isinstance(each, BaseException):
+            raise each
+        count += each
+    return count
+
+
+def _path(path: str) -> bytes:
+    encoded = encode_text(path, "path")
+    if len(encoded) > JSON_PATH_BYTES_MAX:
+        raise ValidationError(f"path of {len(encoded)} bytes: at most {JSON_PATH_BYTES_MAX}")
+    return encoded
+
+
+def _parsed(document: bytes) -> object:
+    try:
+        value: object = json.loads(document)
+    except ValueError as error:
+        # A number with more digits than Python converts, which is still valid JSON.
+        raise ProtocolError(f"the JSON in the answer cannot be read: {error}") from error
+    return value

@@ -214,11 +214,8 @@ class _Twin:
     row: Row
     rows: tuple[Row, ...]
     tree: ast.Module
-    root: Path
     used: set[str] = field(default_factory=set[str])
     """Names that signatures mention."""
-    parts: list[ast.Module] = field(default_factory=list[ast.Module])
-    """Modules of classes that this one inherits from."""
 
     @property
     def definition(self) -> ast.ClassDef:
@@ -230,9 +227,10 @@ class _Twin:
     def source(self) -> str:
         cls = self.definition
         methods = [node for node in cls.body if isinstance(node, Function)]
-        methods += self._inherited(self.tree, cls)
         is_root = any(method.name == "connect" for method in methods)
         variable = _variable(cls)
+        if cls.bases and not variable:
+            raise GenerateError(f"{cls.name} inherits methods: define them in the class")
         self.used |= {"Generic", variable} if variable else set()
         name = f"{cls.name}[{variable}]" if variable else cls.name
         bases = f"(Generic[{variable}])" if variable else ""
@@ -253,21 +251,6 @@ class _Twin:
         if "def list(" in body:  # From Python 3.14 on, annotations would see that method.
             body = re.sub(r"(?<![\w.])list\[", "builtins.list[", body)
         return _formatted(header + self._imports(body) + "\n\n" + body)
-
-    def _inherited(self, tree: ast.Module, cls: ast.ClassDef) -> list[Function]:
-        """The methods of the parts that a class is made of; what they import is noted."""
-        found: list[Function] = []
-        modules = _imported(tree, self.row.module)
-        for base in [] if _variable(cls) else cls.bases:
-            name = ast.unparse(base)
-            part = ast.parse((self.root / _path(modules[name])).read_text())
-            self.parts.append(part)
-            (definition,) = (
-                node for node in part.body if isinstance(node, ast.ClassDef) and node.name == name
-            )
-            found += [node for node in definition.body if isinstance(node, Function)]
-            found += self._inherited(part, definition)
-        return found
 
     def _root_init(self, methods: list[Function]) -> str:
         (init,) = (method for method in methods if method.name == "__init__")
@@ -379,8 +362,6 @@ class _Twin:
             lines.append("from types import TracebackType")
         twins = {each.name: each.twin for each in self.rows}
         known = {"Iterator": "collections.abc"} | _imported(self.tree, row.module)
-        for part in self.parts:
-            known |= _imported(part, row.module)
         known |= twins
         names = sorted(name for name in self.used - {row.name} if name in known)
         lines += [f"from {known[name]} import {name}" for name in names]
@@ -470,7 +451,7 @@ def generate(rows: tuple[Row, ...] = CLASSES, root: Path = ROOT) -> dict[Path, s
     found: dict[Path, str] = {}
     for row in rows:
         tree = ast.parse((root / _path(row.module)).read_text())
-        found[_path(row.twin)] = _Twin(row, rows + WRITTEN, tree, root).source()
+        found[_path(row.twin)] = _Twin(row, rows + WRITTEN, tree).source()
     return found
 
 
@@ -491,7 +472,7 @@ def generate_context(root: Path = ROOT) -> dict[Path, str]:
 
 def _methods_in(source: str) -> list[Function]:
     """The methods of the class Context in the text of a module."""
-    cls = _Twin(CONTEXT, (), ast.parse(source), ROOT).definition
+    cls = _Twin(CONTEXT, (), ast.parse(source)).definition
     return [node for node in cls.body if isinstance(node, Function)]
 
 

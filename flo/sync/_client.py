@@ -261,50 +261,6 @@ class FloClient:
             self._wrapped.import_objects(objects, source=source, overwrite=overwrite)
         )
 
-    def lock(
-        self,
-        name: str,
-        ttl: Duration = 30,
-        *,
-        wait: Duration | None = None,
-        owner: str | None = None,
-    ) -> Lock:
-        """A lock that one holder at a time has, in the whole cluster.
-
-        The block begins when the lock is taken, and it is renewed meanwhile. If that fails, `check`
-        raises LockLostError, and so does the end of the block. docs/client/locks.md says what that
-        promises.
-
-        ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
-            0.1 s to a day.
-        wait: how long to wait for the lock before LockNotAcquiredError; 0: not at all, None: for
-            ever.
-        owner: what others are told of the holder; by default its host and process.
-
-        Raises ValidationError.
-
-        Example:
-            with client.lock("report", ttl="30s", wait="10s") as lock:
-                lock.check()  # before each step that needs the lock
-                client.kv.put("report:by", str(lock.token).encode())
-        """
-        return Lock(self._wrapped.lock(name, ttl, wait=wait, owner=owner), self._runner)
-
-    def election(self, name: str, ttl: Duration = 15, *, candidate: str | None = None) -> Election:
-        """An election: of all candidates with this name, one leads.
-
-        ttl: after what time another one leads when the leader has died; as of `lock`.
-        candidate: what others are told of this one, such as its address; by default its host and
-            process.
-
-        Raises ValidationError.
-
-        Example:
-            with client.election("scheduler", candidate="10.0.0.5:8080") as term:
-                print(client.election("scheduler").leader())
-        """
-        return Election(self._wrapped.election(name, ttl, candidate=candidate), self._runner)
-
     @overload
     def start(
         self,
@@ -480,6 +436,50 @@ class FloClient:
             ),
             self._runner,
         )
+
+    def lock(
+        self,
+        name: str,
+        ttl: Duration = 30,
+        *,
+        wait: Duration | None = None,
+        owner: str | None = None,
+    ) -> Lock:
+        """A lock that one holder at a time has, in the whole cluster.
+
+        The block begins when the lock is taken, and it is renewed meanwhile. If that fails, `check`
+        raises LockLostError, and so does the end of the block. docs/client/locks.md says what that
+        promises.
+
+        ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
+            0.1 s to a day.
+        wait: how long to wait for the lock before LockNotAcquiredError; 0: not at all, None: for
+            ever.
+        owner: what others are told of the holder; by default its host and process.
+
+        Raises ValidationError.
+
+        Example:
+            with client.lock("report", ttl="30s", wait="10s") as lock:
+                lock.check()  # before each step that needs the lock
+                client.kv.put("report:by", str(lock.token).encode())
+        """
+        return Lock(self._wrapped.lock(name, ttl, wait=wait, owner=owner), self._runner)
+
+    def election(self, name: str, ttl: Duration = 15, *, candidate: str | None = None) -> Election:
+        """An election: of all candidates with this name, one leads.
+
+        ttl: after what time another one leads when the leader has died; as of `lock`.
+        candidate: what others are told of this one, such as its address; by default its host and
+            process.
+
+        Raises ValidationError.
+
+        Example:
+            with client.election("scheduler", candidate="10.0.0.5:8080") as term:
+                print(client.election("scheduler").leader())
+        """
+        return Election(self._wrapped.election(name, ttl, candidate=candidate), self._runner)
 
     def __enter__(self) -> "FloClient":
         return self.connect()

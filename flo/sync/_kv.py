@@ -236,54 +236,6 @@ class KVOperations:
         """
         return self._runner.run(self._wrapped.exists(key, options, timeout_ms=timeout_ms))
 
-    def transaction(
-        self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
-    ) -> TransactionBlock:
-        """Returns a block that runs a transaction on keys in the partition of `routing_key`.
-
-        It begins with the block, commits at its end, and rolls back after an exception. Errors of
-        `begin` and `commit` are raised from the block: after a ConflictError, nothing was changed.
-        `timeout_ms` applies to `begin`. Each call makes one transaction.
-
-        Example:
-            with client.kv.transaction("{order:7}") as txn:
-                txn.put("{order:7}:state", b"paid")
-                txn.incr("{order:7}:payments")
-        """
-        return TransactionBlock(
-            self._wrapped.transaction(routing_key, timeout_ms=timeout_ms), self._runner
-        )
-
-    def begin(self, routing_key: str | bytes, *, timeout_ms: Duration | None = None) -> Transaction:
-        """Begins a transaction that lasts until `commit` or `rollback`; see `flo.kv_txn`.
-
-        As a context manager it rolls back at the end of its block, unless `commit` was called. Use
-        `transaction` for a block that commits.
-
-        Example:
-            with client.kv.begin("{order:7}") as txn:
-                txn.put("{order:7}:state", b"paid")
-                txn.commit()
-        """
-        return Transaction(
-            self._runner.run(self._wrapped.begin(routing_key, timeout_ms=timeout_ms)), self._runner
-        )
-
-    def resume(self, txn_id: int) -> Transaction:
-        """Returns an open transaction by its id, also if another connection or program has begun
-        it.
-
-        This sends nothing: the first operation shows whether the transaction is still open. It uses
-        this client's namespace. As a context manager it behaves like one from `begin`. Raises
-        NoSuchTransactionError for a number that is no id in this cluster.
-
-        Example:
-            begun = client.kv.begin("{order:7}")
-            client.kv.resume(begun.id).put("{order:7}:state", b"paid")
-            print((client.kv.resume(begun.id).commit()).op_count)  # 1
-        """
-        return Transaction(self._runner.call(lambda: self._wrapped.resume(txn_id)), self._runner)
-
     def ttl(
         self, key: str | bytes, *, namespace: str | None = None, timeout_ms: Duration | None = None
     ) -> int | None:
@@ -467,3 +419,51 @@ class KVOperations:
             print((client.kv.json_get("user:7")).value)  # {'name': 'Ada'}
         """
         return self._runner.run(self._wrapped.json_del(key, path, options, timeout_ms=timeout_ms))
+
+    def transaction(
+        self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
+    ) -> TransactionBlock:
+        """Returns a block that runs a transaction on keys in the partition of `routing_key`.
+
+        It begins with the block, commits at its end, and rolls back after an exception. Errors of
+        `begin` and `commit` are raised from the block: after a ConflictError, nothing was changed.
+        `timeout_ms` applies to `begin`. Each call makes one transaction.
+
+        Example:
+            with client.kv.transaction("{order:7}") as txn:
+                txn.put("{order:7}:state", b"paid")
+                txn.incr("{order:7}:payments")
+        """
+        return TransactionBlock(
+            self._wrapped.transaction(routing_key, timeout_ms=timeout_ms), self._runner
+        )
+
+    def begin(self, routing_key: str | bytes, *, timeout_ms: Duration | None = None) -> Transaction:
+        """Begins a transaction that lasts until `commit` or `rollback`; see `flo.kv_txn`.
+
+        As a context manager it rolls back at the end of its block, unless `commit` was called. Use
+        `transaction` for a block that commits.
+
+        Example:
+            with client.kv.begin("{order:7}") as txn:
+                txn.put("{order:7}:state", b"paid")
+                txn.commit()
+        """
+        return Transaction(
+            self._runner.run(self._wrapped.begin(routing_key, timeout_ms=timeout_ms)), self._runner
+        )
+
+    def resume(self, txn_id: int) -> Transaction:
+        """Returns an open transaction by its id, also if another connection or program has begun
+        it.
+
+        This sends nothing: the first operation shows whether the transaction is still open. It uses
+        this client's namespace. As a context manager it behaves like one from `begin`. Raises
+        NoSuchTransactionError for a number that is no id in this cluster.
+
+        Example:
+            begun = client.kv.begin("{order:7}")
+            client.kv.resume(begun.id).put("{order:7}:state", b"paid")
+            print((client.kv.resume(begun.id).commit()).op_count)  # 1
+        """
+        return Transaction(self._runner.call(lambda: self._wrapped.resume(txn_id)), self._runner)

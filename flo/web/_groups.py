@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING, cast
 
-from flo._group_admin import group_name
 from flo._validation.names import decode_key
 from flo.stream_types import (
     FIRST_ID,
@@ -13,6 +12,7 @@ from flo.stream_types import (
     StreamGroupTouchOptions,
     StreamID,
 )
+from flo.streams import group_name
 from flo.web._answers import Document, malformed, not_found
 from flo.web._inputs import REQUIRED, Field, Integer, ListOf, Name, Record, Span
 from flo.web._queues import ASKED, REMOVED

@@ -52,6 +52,12 @@ def _kept(was: object, now: object, _name: str) -> bool:
     return was is None or (now is not None and set(_items(was)) <= set(_items(now)))
 
 
+def _bases(was: object, now: object, name: str) -> bool:
+    """The list of bd2eafb also names three classes of private modules, which are no promise."""
+    private = {"WorkerFactory", "LockFactory", "FunctionCalls"}
+    return _kept([each for each in _items(was) if each not in private] or None, now, name)
+
+
 def _choices(was: object, now: object, name: str) -> bool:
     """None is anything."""
     return now is None or (was is not None and _kept(was, now, name))
@@ -106,7 +112,7 @@ def _call(was: object, now: object, _name: str) -> bool:
 _RULES: dict[str, Callable[[object, object, str], bool]] = {
     "attributes": _kept,
     "await": _never,
-    "bases": _kept,
+    "bases": _bases,
     "call": _call,
     "choices": _choices,
     "default": _default,

@@ -12,8 +12,8 @@ from cluster.control.hosting import Hosting
 from cluster.control.upgrade import Upgrade
 from cluster.membership.reconciler import Steward
 from cluster.raft import steps
+from cluster.raft.group import RaftGroup
 from cluster.raft.membership import Membership
-from cluster.raft.standing import Standing
 from tests.simulation.node import SimData
 
 
@@ -32,7 +32,7 @@ def own_term_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
     def may(self: Any) -> bool:
         return self.accepts_proposals and self._core.commit_index >= self.members.current.entry
 
-    patch.setattr(Standing, "may_reconfigure", property(may))
+    patch.setattr(RaftGroup, "may_reconfigure", property(may))
 
 
 def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
@@ -41,7 +41,7 @@ def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
     def may(self: Any) -> bool:
         return self.accepts_proposals and self._core.commit_index >= self._core.noop_index
 
-    patch.setattr(Standing, "may_reconfigure", property(may))
+    patch.setattr(RaftGroup, "may_reconfigure", property(may))
     _bold_steering(patch)
 
 

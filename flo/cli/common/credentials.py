@@ -9,9 +9,9 @@ from flo._rpc.endpoints import asks_for_tls, parse_endpoints
 from flo._util.api_keys import ROOT_PREFIX, looks_like_key, root_key_of_file
 from flo._util.happy_eyeballs import own_addresses
 from flo._util.key_files import FILE_BYTES_MAX, SECRET_LENGTH_MIN, read_lines
-from flo.cli.config.client import KEY_ENVIRONMENT
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.load import Configuration
+from flo.cli.config.table import KEY_ENVIRONMENT
 from flo.exceptions import InvalidEndpointError, ValidationError
 
 if TYPE_CHECKING:

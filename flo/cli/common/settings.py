@@ -20,11 +20,10 @@ from flo.cli.common.credentials import (
 )
 from flo.cli.common.parameters import TAKES_UNITS
 from flo.cli.common.terminal import echo
-from flo.cli.config.client import KEY_ENVIRONMENT
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.load import DEFAULT, Configuration, Given, load, settings_of, unknown_variables
 from flo.cli.config.setting import Kind, Setting
-from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG
+from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMENT
 from flo.client import FloClient
 from flo.exceptions import InvalidEndpointError
 

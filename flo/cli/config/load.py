@@ -4,10 +4,9 @@ this order."""
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from flo.cli.config.client import KEY_ENVIRONMENT
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.setting import Setting, Value
-from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, SETTINGS
+from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMENT, SETTINGS
 from flo.cli.config.values import ValueProblemError, from_text, from_toml
 
 if TYPE_CHECKING:

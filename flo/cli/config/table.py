@@ -5,14 +5,13 @@ with `cluster.config` and with docs/configuration.md.
 """
 
 from flo._rpc.caller import TIMEOUT_MS_MAX
-from flo.cli.config.access import ACCESS, TLS
-from flo.cli.config.client import CLIENT_ACCESS
-from flo.cli.config.members import MEMBERS
-from flo.cli.config.members import PARTITIONS_MAX as PARTITIONS_MAX
 from flo.cli.config.setting import COUNT_MAX, Kind, Setting
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
 """They name the configuration file, and are no settings themselves."""
+KEY_ENVIRONMENT = "FLO_KEY"
+"""Holds the API key, which is no setting: it must not be printed, nor stand in the file."""
+PARTITIONS_MAX = 1024
 
 _NODE = (
     Setting(
@@ -78,7 +77,59 @@ _NODE = (
         flag="--data-dir",
         metavar="DIR",
     ),
-    *MEMBERS,
+    Setting(
+        "node",
+        "cluster",
+        Kind.LIST,
+        None,
+        "Peer addresses of the founding nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P.",
+        unset="this node alone",
+        flag="--cluster",
+        metavar="NODES",
+        parameter="members",
+    ),
+    Setting(
+        "node",
+        "join",
+        Kind.LIST,
+        None,
+        "Peer addresses of nodes of a running cluster, which a new node joins.",
+        unset="none",
+        flag="--join",
+        metavar="H:P,...",
+    ),
+    Setting(
+        "node",
+        "zone",
+        Kind.TEXT,
+        None,
+        "Zone of this node, such as a rack; replicas are kept in different zones.",
+        unset="as cluster says",
+        flag="--zone",
+        metavar="NAME",
+    ),
+    Setting(
+        "node",
+        "partitions",
+        Kind.WHOLE,
+        8,
+        "Number of partitions of a new cluster; an existing data directory keeps its own.",
+        flag="--partitions",
+        metavar="N",
+        most=PARTITIONS_MAX,
+        parameter="partition_count",
+    ),
+    Setting(
+        "node",
+        "replication",
+        Kind.WHOLE,
+        None,
+        "Replicas of each partition at the founding; `flo cluster set` changes it later.",
+        unset="3, or all",
+        flag="--replication",
+        metavar="N",
+        most=65_535,
+    ),
     Setting(
         "node",
         "secret_file",
@@ -305,6 +356,81 @@ _DATABASES = Setting(
     parameter="redis_databases",
 )
 
+_ACCESS = (
+    Setting(
+        "node",
+        "access",
+        Kind.TEXT,
+        "optional",
+        "When clients need a key: optional, once one is created, or required, from the start.",
+        flag="--access",
+        metavar="WHEN",
+        choices=("optional", "required"),
+    ),
+    Setting(
+        "node",
+        "open",
+        Kind.SWITCH,
+        False,
+        "The network is private: do not warn that clients need no key.",
+        flag="--open",
+        parameter="is_open",
+    ),
+    Setting(
+        "node",
+        "trusted_networks",
+        Kind.LIST,
+        None,
+        "Networks whose clients of Flo's protocol need no key, as 10.1.0.0/16 write shop.",
+        unset="none",
+        flag="--trusted-networks",
+        metavar="NETS",
+    ),
+    Setting(
+        "node",
+        "plain_listen",
+        Kind.TEXT,
+        None,
+        "With TLS, a second address without it, for Flo's protocol alone.",
+        unset="none",
+        flag="--plain-listen",
+        metavar="H:P",
+    ),
+)
+
+_TLS = (
+    Setting(
+        "tls",
+        "certificate",
+        Kind.TEXT,
+        None,
+        "PEM file with the certificate and its chain; clients then need TLS.",
+        unset="no TLS",
+        flag="--tls-certificate",
+        metavar="FILE",
+    ),
+    Setting(
+        "tls",
+        "key",
+        Kind.TEXT,
+        None,
+        "PEM file with the certificate's private key, without a password.",
+        unset="no TLS",
+        flag="--tls-key",
+        metavar="FILE",
+    ),
+    Setting(
+        "tls",
+        "client_ca",
+        Kind.TEXT,
+        None,
+        "PEM file with authorities; clients then need a certificate from one of them.",
+        unset="none",
+        flag="--tls-client-ca",
+        metavar="FILE",
+    ),
+)
+
 _HTTP = (
     Setting(
         "http",
@@ -367,7 +493,50 @@ _CLIENT = (
         metavar="text|json",
         choices=("text", "json"),
     ),
+    Setting(
+        "client",
+        "key_file",
+        Kind.TEXT,
+        None,
+        "File with the API key.",
+        unset="none",
+        flag="--key-file",
+        metavar="FILE",
+    ),
+    Setting("client", "tls", Kind.SWITCH, False, "Connect with TLS.", flag="--tls"),
+    Setting(
+        "client",
+        "tls_ca",
+        Kind.TEXT,
+        None,
+        "PEM file with the authorities to trust; implies TLS.",
+        unset="the system's",
+        flag="--tls-ca",
+        metavar="FILE",
+    ),
+    Setting(
+        "client",
+        "tls_cert",
+        Kind.TEXT,
+        None,
+        "PEM file with the client's certificate; implies TLS.",
+        unset="none",
+        flag="--tls-cert",
+        metavar="FILE",
+        variable="FLO_CLIENT_CERT",
+    ),
+    Setting(
+        "client",
+        "tls_key",
+        Kind.TEXT,
+        None,
+        "PEM file with that certificate's private key.",
+        unset="in the certificate's file",
+        flag="--tls-key",
+        metavar="FILE",
+        variable="FLO_CLIENT_CERT_KEY",
+    ),
 )
 
-SETTINGS = (*_NODE, *ACCESS, *TLS, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT, *CLIENT_ACCESS)
+SETTINGS = (*_NODE, *_ACCESS, *_TLS, *_LIMITS, *_WAL, _DATABASES, *_HTTP, *_CLIENT)
 TABLES = ("node", "tls", "limits", "wal", "redis", "http", "client")

@@ -149,20 +149,10 @@ def test_what_it_does_not_know_stops_it(tmp_path: Path, method: str, complaint: 
         generated(tmp_path, method)
 
 
-def test_what_a_class_inherits_is_its_own(tmp_path: Path) -> None:
-    (tmp_path / "parts.py").write_text(
-        "from numbers import Number\n\n\nclass Part:\n"
-        '    async def count(self, first: Number) -> int:\n        """Counts."""\n'
-    )
-    (tmp_path / "things.py").write_text(
-        'from parts import Part\n\n\nclass Things(Part):\n    """Things."""\n\n'
-        '    async def read(self) -> int:\n        """Reads."""\n'
-    )
-    row = Row("things", "Things", "sync_things")
-    text = generate((row,), tmp_path)[Path("sync_things.py")]
-    assert "from numbers import Number" in text
-    assert "def count(self, first: Number) -> int:" in text
-    assert "def read(self) -> int:" in text
+def test_a_class_that_inherits_methods_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "things.py").write_text('class Things(Part):\n    """Things."""\n')
+    with pytest.raises(GenerateError, match="Things inherits methods"):
+        generate((Row("things", "Things", "sync_things"),), tmp_path)
 
 
 def test_any_arguments_are_passed_on(tmp_path: Path) -> None:
