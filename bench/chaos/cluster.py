@@ -347,11 +347,6 @@ class ChaosCluster(LocalCluster):
             Check("cluster", "No node has ended by itself or logged a traceback.", nodes),
         ]
 
-    def count_in_logs(self, text: str) -> int:
-        """How often the nodes have said something."""
-        logs = self.directory.glob("node-*.log")
-        return sum(log.read_text(errors="replace").count(text) for log in logs)
-
     async def describe(self) -> str:
         """How things stand: what each node says, and the links between them."""
         lines: list[str] = []

@@ -8,7 +8,7 @@ from functools import partial
 
 from cluster.engine.followers_events import EventFollower
 from cluster.engine.followers_streams import StreamFollower
-from cluster.engine.handlers import GatewayOf, Push
+from cluster.engine.work import GatewayOf, Push
 from flo._rpc.retry_loop import PAUSES
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system

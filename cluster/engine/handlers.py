@@ -5,14 +5,10 @@ import importlib
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
-from cluster.engine.work import Handler
-from flo.functions._store.gateway import Gateway
+from cluster.engine.work import GatewayOf, Handler, Push
 from flo.functions._store.values import text_of
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 
-GatewayOf: TypeAlias = Callable[[bytes], Gateway]
-Push: TypeAlias = Callable[[Gateway, bytes], Awaitable[None]]
-"""Serves the endpoint of a function until it is cancelled."""
 Follow: TypeAlias = Callable[[GatewayOf, int, Push], Awaitable[None]]
 
 

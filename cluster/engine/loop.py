@@ -4,9 +4,9 @@ import asyncio
 import logging
 from functools import partial
 
-from cluster.engine.handlers import GatewayOf, Handlers
+from cluster.engine.handlers import Handlers
 from cluster.engine.task import Turn
-from cluster.engine.work import Work
+from cluster.engine.work import GatewayOf, Work
 from flo.functions._store.leases import LeaseKeeper, give_back
 from flo.wire.messages.engine import EngineTake, EngineTask, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE

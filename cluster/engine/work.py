@@ -7,6 +7,10 @@ from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import RunReport, Task
 from flo.wire.run_terms import Next
 
+GatewayOf: TypeAlias = Callable[[bytes], Gateway]
+Push: TypeAlias = Callable[[Gateway, bytes], Awaitable[None]]
+"""Serves the endpoint of a function until it is cancelled."""
+
 
 class Work(NamedTuple):
     """One task. The gateway is that of the run's namespace."""

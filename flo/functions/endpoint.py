@@ -1,10 +1,11 @@
 """The endpoint of an app: an ASGI application to which the engine posts tasks."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, MutableMapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from copy import copy
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
+from flo._util.asgi import Message, Receive, Send
 from flo.exceptions import FloError, ValidationError
 from flo.functions._store.endpoints import FLO, Endpoint, check_url, set_endpoint
 from flo.functions.app import App, Function
@@ -13,10 +14,6 @@ from flo.functions.worker import check_app
 if TYPE_CHECKING:
     from flo.client import FloClient
     from flo.functions._runtime.push_handler import Route
-
-Message: TypeAlias = MutableMapping[str, Any]
-Receive: TypeAlias = Callable[[], Awaitable[Message]]
-Send: TypeAlias = Callable[[Message], Awaitable[None]]
 
 
 class FunctionEndpoint:

@@ -2,12 +2,13 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, MutableMapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import aclosing
 from functools import cache
 from typing import Any, TypeAlias, TypeVar, cast
 from urllib.parse import quote
 
+from flo._util.asgi import Message, Receive, Send
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.web import _json
@@ -36,9 +37,6 @@ from flo.web._site import Site
 from flo.web._table import FILES, TABLE
 from flo.wire.messages.redis import DATABASES
 
-Message: TypeAlias = MutableMapping[str, Any]
-Receive: TypeAlias = Callable[[], Awaitable[Message]]
-Send: TypeAlias = Callable[[Message], Awaitable[None]]
 Application: TypeAlias = Callable[[Message, Receive, Send], Awaitable[None]]
 
 _T = TypeVar("_T")

@@ -5,6 +5,7 @@ import re
 import tomllib
 from collections.abc import Iterator
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -158,6 +159,34 @@ def test_no_module_is_dead() -> None:
         if any(name.rpartition(".")[2] in path.read_text() for name in dead):
             dead -= imported(tree_of(path))
     assert not dead
+
+
+def imported_at_run_time(node: ast.AST) -> Iterator[str]:
+    """Also inside functions, but not under `if TYPE_CHECKING`."""
+    if isinstance(node, ast.Import):
+        yield from (alias.name for alias in node.names)
+    elif isinstance(node, ast.ImportFrom):
+        yield from (f"{node.module}.{alias.name}" for alias in node.names)
+    elif not (isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"):
+        for child in ast.iter_child_nodes(node):
+            if not isinstance(child, ast.expr):
+                yield from imported_at_run_time(child)
+
+
+def test_imports_make_no_cycle() -> None:
+    modules = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): tree
+        for path, tree in trees()
+    }
+    graph = {
+        module: {
+            name if name in modules else name.rpartition(".")[0]
+            for name in imported_at_run_time(tree)
+        }
+        for module, tree in modules.items()
+    }
+    order = list(TopologicalSorter(graph).static_order())  # A CycleError names the modules.
+    assert order.index("flo.kv") < order.index("flo.client")
 
 
 def test_the_product_names_no_machine_and_no_workplace() -> None:

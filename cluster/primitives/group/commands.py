@@ -10,7 +10,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import letters
-from cluster.primitives.group.counts import EVERYBODY
 from cluster.primitives.group.kept import take_kept
 from cluster.primitives.group.layouts import (
     WAIT_FOR_KEYS,
@@ -21,6 +20,7 @@ from cluster.primitives.group.lease import admit, end_lease, hold_lease, renew_l
 from cluster.primitives.group.rows import (
     DELAYED,
     DUE,
+    EVERYBODY,
     KEY_SHARED,
     LEASE_TIMER,
     LEASED,

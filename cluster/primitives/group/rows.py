@@ -56,6 +56,9 @@ FIRST_TOKEN: Final = 1
 
 NO_SLOT: Final = 2**32 - 1
 
+EVERYBODY: Final = 2**32
+"""More than the number of calls that can be blocked."""
+
 ENTRY_TIMER: Final = 3
 """Timer kind of a leased or delayed entry; the timer holds the entry's key."""
 LEASE_TIMER: Final = 6

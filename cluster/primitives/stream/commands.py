@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import HISTORY
-from cluster.primitives.group.counts import EVERYBODY
 from cluster.primitives.group.kept import keep_settings
+from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
 from cluster.primitives.stream.keys import live_stream, remove_key, renew_key
 from cluster.primitives.stream.rows import (

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from flo._rpc.retry_loop import insist
+from flo._util.asgi import Message, Receive, Send
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._runtime.attempt import Attempt
@@ -20,7 +21,6 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import LeaseKeeper, give_back, touch
 from flo.functions._store.values import cut, text_of
 from flo.functions.app import App, Function
-from flo.functions.endpoint import Message, Receive, Send
 from flo.functions.worker import CONCURRENCY_MAX
 from flo.wire.messages.run import Lease, RunDetails, RunGet, RunSummary, Task
 from flo.wire.messages.run_ids import slot_of_id

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, lru_cache
 from math import inf
 from os import urandom
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
 from flo._rpc.caller import Caller
 from flo._rpc.retry_loop import persist
@@ -13,6 +13,7 @@ from flo._validation.names import encode_key
 from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, ValidationError
 from flo.functions._store.arguments import labels_of, name_of, span_ms
+from flo.functions._store.events import EventLog
 from flo.functions._store.values import UNKNOWN, Codec
 from flo.wire.limits import U8_MAX
 from flo.wire.messages import run as wire
@@ -24,9 +25,6 @@ from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
 from flo.wire.run_terms import DEFAULT_PRIORITY, ITEMS_MAX, LABELS_MAX, Define
 from flo.wire.status import Ran, Reason
-
-if TYPE_CHECKING:
-    from flo.functions._store.events import EventLog
 
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
@@ -68,9 +66,7 @@ class Gateway:
         return self._caller().partition_count
 
     @cached_property
-    def events(self) -> "EventLog":
-        from flo.functions._store.events import EventLog
-
+    def events(self) -> EventLog:
         return EventLog(self)
 
     def now_ms(self) -> int:

@@ -6,11 +6,9 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from cluster.primitives.group import counts as group_counts
 from cluster.primitives.group import rows as group_rows
 from cluster.primitives.group import take as group_take
 from cluster.primitives.group import work as group_work
-from cluster.primitives.group.counts import EVERYBODY, own_topic
 from cluster.primitives.group.layouts import WAIT_FOR_KEYS, WAIT_FOR_LEASE, WAIT_FOR_RECORDS
 from cluster.primitives.group.lease import (
     GIVEN_BACK_MAX,
@@ -19,6 +17,8 @@ from cluster.primitives.group.lease import (
     STANDBY_MS,
     standby_topic,
 )
+from cluster.primitives.group.rows import EVERYBODY
+from cluster.primitives.group.work import own_topic
 from cluster.state.commands import EMPTY, GROUP_LOCKED
 from cluster.state.store import Table
 from flo.wire.status import Reason
@@ -368,7 +368,7 @@ class TestKeyShared:
     def test_newer_records_wait_while_older_ones_may_be_beyond_the_scan(
         self, key_shared: StreamBench, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(group_counts, "LOOKED_MAX", 2)
+        monkeypatch.setattr(group_work, "LOOKED_MAX", 2)
         append(key_shared, b"k", *(b"%d" % number for number in range(5)))
         take(key_shared, b"one", 1)
         take(key_shared, b"two")

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.commands import drop_group
-from cluster.primitives.group.counts import EVERYBODY
 from cluster.primitives.group.kept import take_kept
+from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.group.work import open_group
 from cluster.primitives.redis.database import check_reply
 from cluster.primitives.redis.numbers import to_int

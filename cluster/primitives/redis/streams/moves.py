@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from cluster.primitives.group.counts import EVERYBODY
+from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.group.work import open_group
 from cluster.primitives.objects import name_id
 from cluster.primitives.redis.database import WRITE_COST
