@@ -164,7 +164,8 @@ async def test_a_committed_entry_wins_over_a_later_term(old, tmp_path):
     shutil.rmtree(old[2] / "wal")
     shutil.copytree(old[1] / "wal", old[2] / "wal")
     with log_of(old[1]) as wal:
-        append(wal.group(0), posting(counting(0, 100)), term=99)
+        log = wal.group(0)
+        append(log, posting(counting(0, 100)), term=log.last_term + 9)
     with log_of(old[2]) as wal:
         append(wal.group(0), posting(counting(0, 1)), commits=True)
     async with restored([old[1], old[2]], tmp_path / "new") as nodes:
