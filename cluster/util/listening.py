@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
-_BACKLOG = 100
+_BACKLOG = 1024
+"""After a failover, all clients of a node connect to the others at once."""
 
 
 async def listen(

@@ -150,3 +150,12 @@ async def test_a_stop_that_is_cancelled_frees_the_port() -> None:
     await asyncio.wait((stopping,))
     assert stopping.cancelled()
     assert not open_at(port)
+
+
+async def test_a_burst_of_connections_waits_in_the_backlog() -> None:
+    server = await listen(asyncio.get_running_loop(), asyncio.Protocol, HOST, 0)
+    with ExitStack() as stack:
+        stack.callback(server.close)
+        # The loop does not run meanwhile, so none is accepted. macOS allows only 128.
+        for _ in range(120):
+            stack.enter_context(socket.create_connection((HOST, port_of(server)), timeout=10))
