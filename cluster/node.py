@@ -169,7 +169,11 @@ class NodeCore:
         )
         topology = Topology(config, data.directory.founding, data.directory.document)
         handler = NodePeerHandler(
-            data.directory, topology, self._clock, takeover_wait_s=config.limits.takeover_wait_s
+            data.directory,
+            topology,
+            self._clock,
+            takeover_wait_s=config.limits.takeover_wait_s,
+            election_timeout_s=config.election_timeout_s,
         )
         identity = partial(own_identity, data.directory, str(config.client_address))
         self._network = PeerNetwork(
@@ -178,6 +182,8 @@ class NodeCore:
                 listen=config.peer_listen,
                 peers=topology.peer_addresses(),
                 secret=config.secret,
+                # A closed link starts elections, so it must outlast every allowed pause.
+                dead_after_s=4 * config.election_timeout_s,
             ),
             handler,
             addresses_of=topology.addresses_of,

@@ -92,14 +92,16 @@ class Assembly:
         self._data = data
         self._devices = devices
         self._handler = handler
+        self.timing = handler.timing
         self._on_failure = on_failure
+        group_config = group_config or GroupConfig(0, config.node_id, (config.node_id,))
         self._maker = PartitionMaker(
             topology,
             data,
             devices,
             limits=config.limits,
             pulses=handler.pulses,
-            group_config=group_config or GroupConfig(0, config.node_id, (config.node_id,)),
+            group_config=group_config.with_timeout(config.election_timeout_s),
             transfer_config=transfer_config,
         )
         self._clock = devices.clock
@@ -127,6 +129,7 @@ class Assembly:
             call_soon_threadsafe=devices.call_soon_threadsafe,
             on_failure=self._on_failure,
             executor=devices.executor,
+            timing=self.timing,
         )
         self.compaction = Compaction(
             wal=data.wal,
@@ -160,7 +163,12 @@ class Assembly:
             self._add(number)
         self.clocks = ClockWatch(config.node_id, self.partitions, clock, self._handler.clocks)
         self.leadership = Leadership(
-            config.node_id, self.groups, devices.network, clock, self.request_turn
+            config.node_id,
+            self.groups,
+            devices.network,
+            clock,
+            self.request_turn,
+            timing=self.timing,
         )
 
     def _serve(self) -> Admission:

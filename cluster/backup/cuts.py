@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.backup.holds import APPEND, COMMIT_S, HOLD, HOLD_S, LEADS, RELEASE
+from cluster.backup.holds import APPEND, HOLD, HOLD_S, LEADS, RELEASE, commit_s
 from cluster.backup.node_calls import busy, no_replica, unreadable
 from cluster.control.topology import CONTROL
 from flo.wire.messages.backup import CutMade, Mark
@@ -95,7 +95,7 @@ class Cut:
         self._ask_leaders(HOLD, HOLD_S, self._append)
 
     def _append(self) -> None:
-        self._ask_leaders(APPEND, COMMIT_S, self._committed)
+        self._ask_leaders(APPEND, commit_s(self._calls.timing, self._calls.now()), self._committed)
 
     def _committed(self) -> None:
         if CONTROL in self._wanted:

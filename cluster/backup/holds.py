@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from cluster.control.devices import Devices
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
+    from cluster.raft.timing import Timing
     from cluster.raft.types import NodeId
 
 LEADS: Final = 0x1F0A0
@@ -30,11 +31,21 @@ APPEND: Final = 0x1F0A2
 RELEASE: Final = 0x1F0A3
 
 HOLD_S: Final = 0.15
-"""With the commit that follows, a write waits less than 200 ms."""
+"""With the commit that follows, a write waits less than 200 ms where nodes are near."""
 COMMIT_S: Final = 3.0
-"""How long the entries of a cut may take to be committed."""
+"""How long the entries of a cut may take to be committed, beyond the usual time."""
 _REST_FACTOR: Final = 2
 """After a hold, writes have so many times its duration before the next one."""
+
+
+def _hold_s(timing: Timing) -> float:
+    """A hold must last for a round trip between the asked node and the leader farthest from it,
+    which is at most two of those that this node measures."""
+    return HOLD_S + 2 * timing.round_trip_s
+
+
+def commit_s(timing: Timing, now: float) -> float:
+    return COMMIT_S + timing.commit_s(now)
 
 
 class Order(NamedTuple):
@@ -69,7 +80,10 @@ class Holds:
         devices: Devices,
         request_turn: Callable[[int], None],
         digests: Digests,
+        *,
+        timing: Timing,
     ) -> None:
+        self._timing = timing
         self._node_id = node_id
         self._groups = groups
         self._clock = devices.clock
@@ -80,6 +94,7 @@ class Holds:
         self._held: dict[Partition, int] = {}
         """With the term in which this node led each when the hold began."""
         self._since = 0.0
+        self._hold_s = HOLD_S
         self._rests_until = 0.0
         self._appended: list[_Appended] = []
 
@@ -98,13 +113,13 @@ class Holds:
             if refusal is not None:
                 tell(refusal)
                 return
-        self._token, self._since = order.token, now
+        self._token, self._since, self._hold_s = order.token, now, _hold_s(self._timing)
         for number in order.partitions:
             partition = self._groups[number]
             partition.is_held = True
             self._held[partition] = partition.group.term
         if self._call_later is not None:
-            self._call_later(HOLD_S, lambda: self._release(order.token))
+            self._call_later(self._hold_s, lambda: self._release(order.token))
         tell((0,))
 
     def append(self, order: Order, tell: Tell) -> None:
@@ -113,7 +128,8 @@ class Holds:
         if refusal is None:
             try:
                 marks = [self._append_to(each, order) for each in self._held]
-                until = self._clock.monotonic() + COMMIT_S
+                now = self._clock.monotonic()
+                until = now + commit_s(self._timing, now)
                 self._appended.append(_Appended(list(self._held), marks, tell, until))
             except (LogFullError, WalFailed):
                 message = f"the disk of node {self._node_id} is full, or has failed"
@@ -127,7 +143,7 @@ class Holds:
         tell((0,))
 
     def tick(self) -> None:
-        if self._held and self._clock.monotonic() >= self._since + HOLD_S:
+        if self._held and self._clock.monotonic() >= self._since + self._hold_s:
             self._release(self._token)
         if self._appended:
             appended, self._appended = self._appended, []
@@ -141,7 +157,8 @@ class Holds:
     def _lapse(self, order: Order) -> Result | None:
         """The refusal if any command may have been appended since the hold began."""
         if self._token != order.token:
-            return refused(Reason.SHARD_BUSY, f"a leader's hold of {HOLD_S:g} s has run out")
+            message = f"a leader's hold of {self._hold_s:.2f} s has run out"
+            return refused(Reason.SHARD_BUSY, message)
         for partition, term in self._held.items():
             if partition.group.term != term:
                 return _deposed(partition.partition_id)
@@ -165,7 +182,7 @@ class Holds:
         if token != self._token:
             return
         now = self._clock.monotonic()
-        self._rests_until = now + _REST_FACTOR * min(now - self._since, HOLD_S)
+        self._rests_until = now + _REST_FACTOR * min(now - self._since, self._hold_s)
         held, self._held, self._token = self._held, {}, 0
         for partition in held:
             partition.is_held = False

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Container
 
     from cluster.primitives.view import Result
+    from cluster.raft.timing import Timing
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
     from cluster.routing.forwarding import Forwarding
@@ -61,8 +62,14 @@ class NodeCalls(CallOwner):
     """`replicas` are the partitions that this node holds. Call `tick` often."""
 
     def __init__(
-        self, node_id: NodeId, replicas: Container[int], forwarding: Forwarding, clock: Clock
+        self,
+        node_id: NodeId,
+        replicas: Container[int],
+        forwarding: Forwarding,
+        clock: Clock,
+        timing: Timing,
     ) -> None:
+        self.timing = timing
         self._node_id = node_id
         self._replicas = replicas
         self._fields: dict[int, tuple[Shape, ...]] = {}
@@ -86,11 +93,12 @@ class NodeCalls(CallOwner):
         timeout_s: float,
         done: Callable[[Outcome], None],
     ) -> None:
-        """`at`: the node, and a partition that it holds. `done` gets a success or a `Refusal`."""
+        """`at`: the node, and a partition that it holds. `done` gets a success or a `Refusal`.
+        `timeout_s` leaves out the round trip."""
         node, partition = at
         call = _NodeCall(self, partition, code, args, done)
         call.stale, call.fields = True, self._fields[code]
-        self._deadlines.set(call, self.now() + timeout_s)
+        self._deadlines.set(call, self.now() + timeout_s + self.timing.round_trip_s)
         if node == self._node_id:
             call.forwarded_to = node
             if partition in self._replicas:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
     from cluster.raft.configuration import Configuration
+    from cluster.raft.timing import Timing
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import Forwarding
     from cluster.services.router import Router
@@ -47,6 +48,7 @@ class Parts(Protocol):
     dispatcher: Dispatcher
     forwarding: Forwarding
     router: Router
+    timing: Timing
 
     def request_turn(self, partition: int) -> None: ...
 
@@ -61,10 +63,17 @@ class Backups:
         self._dispatcher = parts.dispatcher
         self._rng = devices.rng
         self._control = control_relay(parts.dispatcher)
-        self._calls = calls = NodeCalls(topology.node_id, groups, parts.forwarding, devices.clock)
+        self._calls = calls = NodeCalls(
+            topology.node_id, groups, parts.forwarding, devices.clock, parts.timing
+        )
         self._digests = Digests(devices)
         self._holds = holds.Holds(
-            topology.node_id, groups, devices, parts.request_turn, self._digests
+            topology.node_id,
+            groups,
+            devices,
+            parts.request_turn,
+            self._digests,
+            timing=parts.timing,
         )
         self._copies = copies = Copies(groups, data.wal, parts.compaction, devices.clock)
         calls.serve(holds.LEADS, holds.ORDER, self._holds.leads, holds.LED)

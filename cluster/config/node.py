@@ -31,11 +31,13 @@ _REPLICATION = 3
 _DATABASE_MAX = 15
 _LEVEL_WAIT_S_MAX = 31_536_000
 """A year."""
+_ELECTION_TIMEOUT_MS_MIN, _ELECTION_TIMEOUT_MS_MAX = 500, 30_000
 
 
 @dataclass(frozen=True, slots=True, init=False)
 class NodeConfig:
-    """One node. Fields hold parsed values; the constructor also takes what a person types.
+    """One node. Fields hold parsed values; the constructor also takes what a person types,
+    and raises ConfigError for invalid settings.
 
     data_dir: where the node keeps its data; created if missing.
     node_id: one of those in `members`; by default the one with this machine's host name, or 1.
@@ -69,6 +71,9 @@ class NodeConfig:
         is the client port + 123, as `flo node` has it.
     request_timeout_ms: how long a request of a client that names no deadline is tried. The
         official SDKs wait 5 s by default: a refusal must reach them before they hang up.
+    election_timeout_ms: the least election timeout, to which measured round trips and syncs are
+        added. A node may pause for nearly so long before others take over its partitions. The
+        same on all nodes.
     level_wait_s: after an upgrade, how long all nodes have run the new release before it stores
         what the former one cannot read. Until then the former one can be started again.
     v1_append: "raw" stores what a client of protocol v1 appends to a stream as it comes, as flo-go
@@ -98,6 +103,7 @@ class NodeConfig:
     advertise: Address | None
     ironflow_port: int
     request_timeout_ms: int
+    election_timeout_ms: int
     level_wait_s: float
     v1_append: str
     v1_assignment: str
@@ -131,6 +137,7 @@ class NodeConfig:
         advertise: Address | str | None = None,
         ironflow_port: int | None = 0,
         request_timeout_ms: int = 4_500,
+        election_timeout_ms: int = _ELECTION_TIMEOUT_MS_MIN,
         level_wait_s: float = 3_600.0,
         v1_append: str = "raw",
         v1_assignment: str = "caller",
@@ -142,7 +149,6 @@ class NodeConfig:
         join: Iterable[Address | str] | str = (),
         zone: str = "",
     ) -> None:
-        """Raises ConfigError for invalid settings."""
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
         values: dict[str, object] = place._asdict() | {
@@ -160,6 +166,7 @@ class NodeConfig:
             "advertise": optional_address("advertise", advertise),
             "ironflow_port": place.ironflow_port(ironflow_port, listen),
             "request_timeout_ms": request_timeout_ms,
+            "election_timeout_ms": election_timeout_ms,
             "level_wait_s": level_wait_s,
             "v1_append": v1_append,
             "v1_assignment": v1_assignment,
@@ -176,7 +183,9 @@ class NodeConfig:
             object.__setattr__(self, name, value)
         for name in ("node_id", "partition_count", "replication", "request_timeout_ms"):
             check_whole(name, getattr(self, name))
+        check_whole("election_timeout_ms", self.election_timeout_ms)
         self._check_founding()
+        self._check_times()
         check_access(self.access, is_open=self.is_open, secret=self.secret)
         ports = {"listen": self.listen.port, "peer_listen": self.peer_listen.port}
         ports["ironflow_port"] = self.ironflow_port
@@ -191,16 +200,6 @@ class NodeConfig:
             raise ConfigError(
                 f"advertise {self.advertise} has port 0: clients need the real port", "advertise"
             )
-        if self.request_timeout_ms < 1:
-            raise ConfigError(
-                f"request_timeout_ms must be at least 1, not {self.request_timeout_ms}",
-                "request_timeout_ms",
-            )
-        if not 0 <= self.level_wait_s <= _LEVEL_WAIT_S_MAX:
-            raise ConfigError(
-                f"level_wait_s must be 0 to {_LEVEL_WAIT_S_MAX}, not {self.level_wait_s}",
-                "level_wait_s",
-            )
         if self.v1_append not in ("raw", "auto"):
             raise ConfigError(
                 f'v1_append must be "raw" or "auto", not {self.v1_append!r}', "v1_append"
@@ -213,6 +212,24 @@ class NodeConfig:
         self.limits.check_order("value_bytes_max", "calls_bytes_max")
         self.limits.check_order("answer_bytes_max", "connection_unsent_bytes_max")
         self.limits.check_order("answer_bytes_max", "answers_bytes_max")
+
+    def _check_times(self) -> None:
+        if self.request_timeout_ms < 1:
+            raise ConfigError(
+                f"request_timeout_ms must be at least 1, not {self.request_timeout_ms}",
+                "request_timeout_ms",
+            )
+        if not _ELECTION_TIMEOUT_MS_MIN <= self.election_timeout_ms <= _ELECTION_TIMEOUT_MS_MAX:
+            raise ConfigError(
+                f"election_timeout_ms must be {_ELECTION_TIMEOUT_MS_MIN} to"
+                f" {_ELECTION_TIMEOUT_MS_MAX}, not {self.election_timeout_ms}",
+                "election_timeout_ms",
+            )
+        if not 0 <= self.level_wait_s <= _LEVEL_WAIT_S_MAX:
+            raise ConfigError(
+                f"level_wait_s must be 0 to {_LEVEL_WAIT_S_MAX}, not {self.level_wait_s}",
+                "level_wait_s",
+            )
 
     def _check_founding(self) -> None:
         ids = [member.node_id for member in self.members]
@@ -254,6 +271,10 @@ class NodeConfig:
         object.__setattr__(copy, "partition_count", partition_count)
         object.__setattr__(copy, "replication", replication)
         return copy
+
+    @property
+    def election_timeout_s(self) -> float:
+        return self.election_timeout_ms / 1000
 
     @property
     def own(self) -> Member:

@@ -26,7 +26,8 @@ logger = logging.getLogger("flo.members")
 
 _LOOK_EVERY_S: Final = 1.0
 _LAG_S: Final = 0.25
-"""A replica has caught up when it has applied what was committed one or two such times ago."""
+"""A replica has caught up when it has applied what was committed one or two such times ago,
+each longer by the time of a commit."""
 
 
 class _Marks:
@@ -36,8 +37,8 @@ class _Marks:
         self.old = self.new = index
         self.at = now
 
-    def follow(self, index: int, now: float) -> int:
-        if now >= self.at + _LAG_S:
+    def follow(self, index: int, now: float, lag_s: float) -> int:
+        if now >= self.at + lag_s:
             self.old, self.new, self.at = self.new, index, now
         return self.old
 
@@ -92,7 +93,8 @@ class Steering:
             elif number not in self._moving:
                 self._moving[number] = _Marks(group.commit_index, now)
             else:
-                self._steer(partition, self._moving[number].follow(group.commit_index, now))
+                lag_s = _LAG_S + self._pulses.timing.commit_s(now)
+                self._steer(partition, self._moving[number].follow(group.commit_index, now, lag_s))
         if news:
             self._on_committed(news)
 

@@ -1,8 +1,9 @@
 """What nodes tell each other once a second: the time, and where nodes can be reached.
 
-    [NEWS, unix milliseconds, [[node id, [peer address, ...]], ...]]
+    [NEWS, unix milliseconds, [[node id, [peer address, ...]], ...], timing]
 
 A node whose address has changed tells the new one to those that it finds. They tell the others.
+Releases before 0.13.0 neither send nor read the timing (`cluster/raft/timing.py`).
 """
 
 from typing import TYPE_CHECKING, Final, cast
@@ -12,6 +13,7 @@ from cluster.util.addresses import Address, AddressError, parse_address
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
+    from cluster.raft.timing import Timing
     from cluster.raft.types import NodeId
     from cluster.upkeep.clocks import PeerClocks
     from cluster.util.clock import Clock
@@ -20,7 +22,10 @@ NEWS: Final = 48
 
 
 class PeerNews:
-    def __init__(self, topology: "Topology", clocks: "PeerClocks", clock: "Clock") -> None:
+    def __init__(
+        self, topology: "Topology", clocks: "PeerClocks", clock: "Clock", timing: "Timing"
+    ) -> None:
+        self._timing = timing
         self._topology = topology
         self._clocks = clocks
         self._clock = clock
@@ -30,7 +35,7 @@ class PeerNews:
         topology = self._topology
         known = {**topology.told_addresses, topology.node_id: topology.own_peer_addresses}
         rows = [[node_id, [str(each) for each in known[node_id]]] for node_id in sorted(known)]
-        return [NEWS, self._clock.wall_ms(), rows]
+        return [NEWS, self._clock.wall_ms(), rows, self._timing.tell(self._clock.monotonic())]
 
     def hear(self, teller: "NodeId", message: list[object]) -> None:
         """Takes the message of a peer. Raises MalformedMessageError."""
@@ -40,6 +45,9 @@ class PeerNews:
                 for row in cast("list[object]", rows):
                     node_id, addresses = _row(row)
                     self._topology.learn_peer_addresses(node_id, addresses, teller)
+                if len(message) > 3:
+                    own, now = self._topology.node_id, self._clock.monotonic()
+                    self._timing.hear(teller, own, message[3], now)
             case _:
                 raise MalformedMessageError("news of an unknown form")
 

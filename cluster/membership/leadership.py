@@ -4,6 +4,8 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
+from cluster.raft.timing import Timing
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -22,6 +24,8 @@ _DRAIN_S = 1.0
 """How long to wait for open transactions to end, since a change of leader would lose them."""
 _MOVE_S = 1.0
 """How long the transfer may take after that: an election timeout."""
+_SLOW_MAX_S = 2.0
+"""With it, a hand-over still ends within the 5 s that clients and supervisors wait."""
 _CLOSE = 100
 
 
@@ -48,14 +52,18 @@ class Leadership:
         network: "MessageSender",
         clock: "Clock",
         request_turn: "Callable[[int], None]",
+        *,
+        timing: Timing | None = None,
     ) -> None:
+        self._timing = timing or Timing()
         self._node_id = node_id
         self._partitions = partitions
         self._network = network
         self._clock = clock
         self._request_turn = request_turn
         self._next_check = clock.monotonic() + _CHECK_EVERY_S
-        self._level: dict[int, int] = {}
+        self._level: dict[int, tuple[int, float]] = {}
+        """Per partition, the level of its preferred leader, and when that last rose."""
         self._leave_again_at: dict[int, float] = {}
         """Per partition, when a node with a full disk may transfer leadership again. The pause is
         for the case that the next leader's disk is no better."""
@@ -91,13 +99,14 @@ class Leadership:
                 and preferred not in self.resting | self.draining
                 and partition.group.is_ready
                 and self._network.connected(preferred)
-                and self._keeps_up(number, partition, preferred)
+                and not self._timing.has_slower_disk(preferred, now)
+                and self._keeps_up(number, partition, preferred, now)
             )
             if not ready:
                 self._unstable_until[number] = now + _STABLE_S
             elif now >= self._unstable_until.get(number, 0.0):
                 self._unstable_until[number] = now + 6 * _STABLE_S
-                partition.transactions.pause_begins(now + _DRAIN_S + _MOVE_S)
+                partition.transactions.pause_begins(self._moved_by(now))
                 self._drains[number] = _Drain(preferred, now + _DRAIN_S)
                 self._go_on(number, now)
 
@@ -115,10 +124,14 @@ class Leadership:
         """Transfers a leadership that this node must give up, unless that is under way."""
         partition, now = self._partitions[number], self._clock.monotonic()
         if number not in self._drains and now >= self._move_again_at.get(number, 0.0):
-            self._move_again_at[number] = now + _DRAIN_S + _MOVE_S
-            partition.transactions.pause_begins(now + _DRAIN_S + _MOVE_S)
+            self._move_again_at[number] = until = self._moved_by(now)
+            partition.transactions.pause_begins(until)
             self._drains[number] = _Drain(peer, now + _DRAIN_S, is_urgent=True)
             self._go_on(number, now)
+
+    def _moved_by(self, now: float) -> float:
+        """When a transfer that begins to drain now has succeeded or failed."""
+        return now + _DRAIN_S + _MOVE_S + 2 * self._timing.commit_s(now)
 
     def _go_on(self, number: int, now: float) -> None:
         """Transfers leadership once no transaction is open, or gives up for now after
@@ -135,7 +148,9 @@ class Leadership:
             del self._drains[number]
             partition.transactions.pause_begins(0.0)
 
-    def _keeps_up(self, number: int, partition: "LocalPartition", peer: "NodeId") -> bool:
+    def _keeps_up(
+        self, number: int, partition: "LocalPartition", peer: "NodeId", now: float
+    ) -> bool:
         """Whether `peer` is close to the end of the log and makes progress, so that a transfer can
         succeed.
 
@@ -144,18 +159,21 @@ class Leadership:
         is.
         """
         level, last = partition.group.level_of(peer), partition.group.last_index
-        moves = level == last or level > self._level.get(number, 0)
-        self._level[number] = level
-        return moves and last - level < _CLOSE
+        known, rose_at = self._level.get(number, (0, 0.0))
+        if level == last or level > known:
+            rose_at = now
+        self._level[number] = level, rose_at
+        return now - rose_at <= self._timing.commit_s(now) and last - level < _CLOSE
 
     async def hand_over_all(self, timeout_s: float) -> None:
         """Transfers each partition that this node leads to the most up-to-date connected replica.
 
-        Returns when this node leads none, or after `timeout_s`. The remaining partitions elect a
-        new leader when the connections close.
+        Returns when this node leads none, or after `timeout_s` and the time for two commits (at
+        most `_SLOW_MAX_S`). The remaining partitions elect a new leader when the connections close.
         """
         now = self._clock.monotonic()
-        until, drain_until = now + timeout_s, now + min(_DRAIN_S, timeout_s / 2)
+        until = now + timeout_s + min(2 * self._timing.commit_s(now), _SLOW_MAX_S)
+        drain_until = now + min(_DRAIN_S, timeout_s / 2)
         while now < until:
             parts = self._partitions.values()
             led = [each for each in parts if each.group.is_leader and not each.broken]

@@ -14,6 +14,8 @@ from cluster.membership.gossip import NEWS, PeerNews
 from cluster.raft.configuration import FOUNDING
 from cluster.raft.messages import KINDS, PULSE, MalformedMessageError
 from cluster.raft.pulses import Pulses
+from cluster.raft.timing import Timing
+from cluster.raft.types import ELECTION_TIMEOUT_S
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
 from cluster.routing.forwarding import FORWARD_KINDS
 from cluster.services.access import ACCESS
@@ -55,6 +57,7 @@ class NodePeerHandler:
         clock: "Clock",
         *,
         takeover_wait_s: float = 10.0,
+        election_timeout_s: float = ELECTION_TIMEOUT_S,
     ) -> None:
         self._places = Places(clock, takeover_wait_s)
         self.configurations = ConfigurationNews(topology)
@@ -66,10 +69,11 @@ class NodePeerHandler:
         self._topology = topology
         self._clock = clock
         self.clocks = PeerClocks(clock)
-        self.news = PeerNews(topology, self.clocks, clock)
+        self.timing = Timing()
+        self.news = PeerNews(topology, self.clocks, clock, self.timing)
         self.reports = Reports(clock)
-        self.pulses = Pulses()
-        self.broadcast = Broadcast(clock)
+        self.pulses = Pulses(self.timing, election_timeout_s)
+        self.broadcast = Broadcast(clock, self.timing)
         self._partitions: Mapping[int, LocalPartition] = {}
         self._takes_part: set[int] = set()
         self._forwarding: Forwarding
@@ -154,6 +158,7 @@ class NodePeerHandler:
         self._upgrade.disconnected(node_id)
         self.clocks.forget(node_id)
         self.pulses.disconnected(node_id)
+        self.timing.forget(node_id)
         self.reports.disconnected(node_id)
         self._forwarding.unheard.discard(node_id)
         if self._access is not None:

@@ -26,6 +26,7 @@ from cluster.storage.wal_errors import WalFull
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
+    from cluster.raft.timing import Timing
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.wal import Wal
     from cluster.storage.wal_buffer import SyncTicket
@@ -69,6 +70,7 @@ class SyncPolicy:
     FAST_S = 0.0005
     WINDOW = 32
     STALL_S = 0.05
+    HANG_S = 0.25
 
     def __init__(self) -> None:
         self._shortest_s = inf
@@ -81,13 +83,15 @@ class SyncPolicy:
         """Notes the duration of a sync."""
         self.durations.add(seconds)
         self._stalls = self._stalls + 1 if seconds > self.STALL_S else 0
-        if self._stalls == 2:
-            # Two stalls in a row are no accident: do not block the loop for the rest of the window.
+        if self._stalls == 2 or seconds > self.HANG_S:
+            # Two stalls in a row are no accident, and a second hang would cost this node its
+            # partitions: do not block the loop for the rest of the window.
             self.in_thread = True
         self._shortest_s = min(self._shortest_s, seconds)
         self._count += 1
         if self._count == self.WINDOW:
-            self.in_thread = self._shortest_s > (self.FAST_S if self.in_thread else self.SLOW_S)
+            is_slow = self._shortest_s > (self.FAST_S if self.in_thread else self.SLOW_S)
+            self.in_thread = is_slow or self._stalls >= 2
             self._shortest_s, self._count = inf, 0
 
 
@@ -104,7 +108,9 @@ class Turns:
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
         on_failure: Callable[[BaseException], None],
         executor: Executor,
+        timing: "Timing",
     ) -> None:
+        self._timing = timing
         self._wal = wal
         self._network = network
         self._clock = clock
@@ -150,10 +156,12 @@ class Turns:
 
     @property
     def disk_is_stuck(self) -> bool:
-        """True when a sync takes so long that this node should lead no partition."""
+        """True when a sync takes so long that this node should lead no partition. If all disks
+        are slow, another leader is no better."""
         if self._in_flight is None:
             return False
-        return self._clock.monotonic() - self._in_flight_since > _STUCK_S
+        stuck_s = _STUCK_S + 2 * self._timing.fastest_peer_sync_s()
+        return self._clock.monotonic() - self._in_flight_since > stuck_s
 
     def stop(self) -> None:
         """Prevents further turns. A sync in progress ends in its thread, and its result is
@@ -231,16 +239,19 @@ class Turns:
         if self.policy.in_thread or again is not None:
             self._in_flight, self._found_no_space = ticket, None
             self._in_flight_since = self._clock.monotonic()
+            self._timing.sync_begins(self._in_flight_since)
             self._covered = {**self._waiting, **news}
             self._waiting = {}
             future = self._executor.submit(self._timed_sync, ticket)
             future.add_done_callback(self._synced_in_thread)
             return
         try:
-            self.policy.took(self._timed_sync(ticket))
+            seconds = self._timed_sync(ticket)
         except WalFull:
             self._keep(ticket, news)
         else:
+            self.policy.took(seconds)
+            self._timing.sync_ended(self._clock.monotonic(), seconds)
             self._wal.complete(ticket)
 
     def _keep(self, ticket: "SyncTicket", covered: "dict[Partition, None]") -> None:
@@ -262,6 +273,8 @@ class Turns:
         ticket, self._in_flight = self._in_flight, None
         if ticket is None or self._stopped:
             return
+        now = self._clock.monotonic()
+        self._timing.sync_ended(now, now - self._in_flight_since)
         covered, self._covered = self._covered, {}
         error = future.exception()
         if isinstance(error, WalFull):

@@ -4,16 +4,24 @@ A replica that cannot hear the leader must not depose it (Raft thesis section 9.
 DESIGN.md): before it raises its term it asks whether it could win. A peer agrees if the candidate's
 log is up to date and the peer has no connected leader that it heard within the minimum timeout.
 When the connection to the leader breaks, or its node falls silent, followers campaign in order of
-rank, without waiting for a timeout.
+rank, without waiting for a timeout. Timeouts grow with the measured round trips and syncs, and
+with each election that fails.
 """
 
 from dataclasses import dataclass
 from math import inf
 from random import Random
+from typing import Final
 
 from cluster.raft.membership import Membership
+from cluster.raft.messages import PrevoteReply
 from cluster.raft.pulses import Pulses
 from cluster.raft.types import GroupConfig, NodeId
+
+_ROUNDS_KEPT: Final = 16
+"""A grant counts until so many later rounds have begun, which takes about four seconds."""
+_ROUND_DOUBLINGS_MAX: Final = 2
+_ELECTION_DOUBLINGS_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -35,13 +43,25 @@ class Election:
         """At the last `watch`, pulses vouched for the leader: there is no deadline."""
         self._is_silent = False
         self._pulses = pulses
+        self.timing = pulses.timing
         self._group_id = config.group_id
         self._config = config
         self._rng = rng
         self._deadline = inf
         self._round = 0
-        self._granted: set[NodeId] | None = None
-        """Peers that granted the current pre-vote; None when there is none."""
+        self._first_round = 0
+        self._asked_in = 0
+        """The first round of the current pre-vote, and this replica's term then."""
+        self._granted: dict[NodeId, int] | None = None
+        """Peers whose last reply was a grant, with its round; None when there is no pre-vote."""
+        self._retries = 0
+        self._votes = 0
+        """Votes given since a leader was last known."""
+        self._voted_for: NodeId = 0
+        """The candidate of the election in progress; 0 if there is none."""
+        self._result_soonest = self._result_latest = 0.0
+        """When that election has failed for others, and for this replica, on instant disks and
+        links."""
         self._heard_leader_at = -inf
         self._has_given_way = False
 
@@ -55,12 +75,29 @@ class Election:
     def restart_deadline(self, now: float) -> None:
         """Waits a whole random timeout, since a leader was heard, a vote given, or leadership
         lost."""
-        low, high = self._config.election_min_s, self._config.election_max_s
-        self._deadline = now + low + (high - low) * self._rng.random()
+        self._deadline = now + self._random_timeout_s() + 2 * self.timing.round_trip_s
         self._granted = None
         self._has_given_way = False
 
+    def voted(self, now: float, candidate: NodeId) -> None:
+        """Gives the election time to end: twice as much as the last one, if that had no result."""
+        backoff = 1 << min(self._votes, _ELECTION_DOUBLINGS_MAX)
+        self._votes += 1
+        self._voted_for = candidate
+        self._result_soonest = now + backoff * self._config.election_min_s
+        self._result_latest = now + backoff * self._random_timeout_s()
+
+    def _random_timeout_s(self) -> float:
+        low, high = self._config.election_min_s, self._config.election_max_s
+        return low + (high - low) * self._rng.random()
+
+    def peer_lost(self, peer: NodeId) -> None:
+        """Stops waiting for an election whose messages may be lost."""
+        if self._voted_for in (peer, self._config.node_id):
+            self._voted_for = 0
+
     def heard_leader(self, now: float) -> None:
+        self._votes = self._voted_for = 0
         self._has_given_way = False
         self._heard_leader_at = now
         if not self.is_vouched:
@@ -88,33 +125,53 @@ class Election:
         soon = now + rank * self._config.failover_step_s
         self._deadline = soon if self.is_vouched else min(self._deadline, soon)
         self.is_vouched = self._is_silent = False
+        self._retries = 0
 
     def leading(self) -> None:
         """A leader has no deadline."""
+        self._votes = self._voted_for = 0
         self._deadline = inf
         self._granted = None
         self.is_vouched = self._is_silent = False
 
     def is_due(self, now: float) -> bool:
-        return now >= self._deadline and not self.is_vouched
+        if now < self._deadline or self.is_vouched:
+            return False
+        return not self._is_electing(now, self._result_latest)
+
+    def _is_electing(self, now: float, until: float) -> bool:
+        """Whether the last vote may still make a leader. It needs two records in a row at most:
+        the candidate's vote, and those of a majority."""
+        if not self._voted_for or self._pulses.is_silent(self._voted_for):
+            return False
+        return now < until + 2 * self.timing.commit_s(now, self._members.peers)
 
     # --- asking ---
 
-    def start_round(self, now: float) -> int:
-        """Begins a pre-vote round and returns its number. Without a majority it is repeated after a
-        while."""
+    def start_round(self, now: float, term: int) -> int:
+        """Begins a pre-vote round and returns its number. Without a majority it is repeated, after
+        a pause that grows."""
         self._round += 1
-        self._granted = {self._config.node_id}
+        if self._granted is None or term != self._asked_in:
+            self._granted, self._first_round, self._asked_in = {}, self._round, term
+            self._retries = 0
+        backoff = 1 << min(self._retries // 2, _ROUND_DOUBLINGS_MAX)
+        self._retries += 1
         low, high = self._config.prevote_retry_s
-        self._deadline = now + low + (high - low) * self._rng.random()
+        self._deadline = now + backoff * (low + (high - low) * self._rng.random())
         return self._round
 
-    def count_grant(self, peer: NodeId, round_number: int) -> bool:
-        """Counts a grant; true once the round is won, and only once."""
-        if self._granted is None or round_number != self._round:
+    def count_reply(self, peer: NodeId, reply: PrevoteReply, term: int) -> bool:
+        """True once the pre-vote is won, and only once. A reply to an earlier round counts too, as
+        a round trip may take longer than a round."""
+        granted, first = self._granted, max(self._first_round, self._round - _ROUNDS_KEPT)
+        if granted is None or term != self._asked_in or not first <= reply.round <= self._round:
             return False
-        self._granted.add(peer)
-        if len(self._granted) < self._members.majority:
+        if not reply.granted:
+            granted.pop(peer, None)
+            return False
+        granted[peer] = reply.round
+        if len([each for each in granted.values() if each >= first]) + 1 < self._members.majority:
             return False
         self._granted = None
         return True
@@ -132,7 +189,12 @@ class Election:
             return
         if peer in voters[: voters.index(own)]:
             self._has_given_way, self._granted = True, None
-            self._deadline = now + self._config.election_min_s / 2
+            self._deadline = now + self._config.election_min_s / 2 + 2 * self.timing.round_trip_s
+
+    def awaits_result(self, now: float, asker: NodeId) -> bool:
+        """Whether a pre-vote must be refused because an election is in progress. It is over if its
+        candidate asks again."""
+        return asker != self._voted_for and self._is_electing(now, self._result_soonest)
 
     def has_live_leader(self, now: float, leader: NodeId, term: int) -> bool:
         """Whether a pre-vote must be refused because a connected leader is alive."""

@@ -24,6 +24,7 @@ class Follower:
         "next",
         "node",
         "number",
+        "probed_at",
         "resets_after",
         "rests",
         "votes",
@@ -39,6 +40,8 @@ class Follower:
     def begin(self, next_index: int, now: float, sequence: int) -> None:
         self.next = next_index
         self.heard_at = now
+        self.probed_at = now
+        """When it last answered a probe, for which it needs no disk."""
         self.has_replied = False
         """It has replied since `heard_at`."""
         self.is_content = False

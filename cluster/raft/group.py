@@ -22,6 +22,7 @@ from cluster.raft.reads import ReadIndex, ReadReady, Token
 from cluster.raft.replication import Replication
 from cluster.raft.steps import Step
 from cluster.raft.teaching import Teaching
+from cluster.raft.timing import SYNC_MAX_S, Timing
 from cluster.raft.types import (
     GroupConfig,
     LogFullError,
@@ -75,10 +76,9 @@ class RaftGroup:
         self._log = log
         self._clock = clock
         self._heartbeat_due = False
-        self._next_heartbeat = self._next_probe = 0.0
+        self._next_heartbeat = self._next_probe = self._transfer_until = 0.0
         self._pulses = pulses or Pulses()
         self._transfer_to = 0
-        self._transfer_until = 0.0
         self._lost_reads: list[Token] = []
         self._outbox = Outbox(wal, log)
         self.members = members = Membership(config, configuration, log.configurations)
@@ -91,6 +91,7 @@ class RaftGroup:
             window_bytes=config.window_bytes,
             message_bytes=config.message_bytes,
             has_room=has_room,
+            timing=self._pulses.timing,
         )
         self._teaching = Teaching(
             config.group_id, log=log, outbox=self._outbox, replication=self._replication
@@ -164,7 +165,8 @@ class RaftGroup:
         else:
             self._election.watch(now, self._core.leader, self._core.term)
             rests = self._election.is_vouched
-            if self._election.is_due(now):
+            # With an unsynced vote it could not win, and its notices would keep others waiting.
+            if self._election.is_due(now) and self._log.hard_state_durable:
                 self._campaign(now)
         return rests and self.applied_index == self._log.last_index and self._outbox.is_empty
 
@@ -183,6 +185,7 @@ class RaftGroup:
         self.members.linked.remove(peer)
         self._core.peer_disconnected(peer)
         self._replication.peer_disconnected(peer)
+        self._election.peer_lost(peer)
         if peer == self._transfer_to:
             self._transfer_to = 0
         if self.is_leader:
@@ -193,14 +196,16 @@ class RaftGroup:
     def transfer_leadership(self, peer: NodeId) -> bool:
         """Stops proposing and makes `peer` the leader once it has the whole log.
 
-        If `peer` does not take over within an election timeout, or disconnects, this replica
-        continues.
+        If `peer` does not take over within an election timeout and the time for two commits, or
+        disconnects, this replica continues.
         """
         is_fit = peer in self.members.linked and self._replication.counts(peer)
         if not self.is_leader or not is_fit:
             return False
         self._transfer_to = peer
-        self._transfer_until = self._clock.monotonic() + self.config.election_max_s
+        now = self._clock.monotonic()
+        commit_s = self.timing.commit_s(now, self.members.peers)
+        self._transfer_until = now + self.config.election_max_s + 2 * commit_s
         return True
 
     # --- output, in the order of a turn ---
@@ -273,6 +278,10 @@ class RaftGroup:
             self._lost_reads += self._reads.drop_all()
             # Row 26: the deadline of a deposed leader has passed, but it must not campaign at once.
             self._election.restart_deadline(self._clock.monotonic())
+
+    @property
+    def timing(self) -> Timing:
+        return self._pulses.timing
 
     @property
     def term(self) -> int:
@@ -385,24 +394,35 @@ class RaftGroup:
         if self._transfer_to and now >= self._transfer_until:
             self._transfer_to = 0
         may_rest = not (self._transfer_to or self._reads.unconfirmed or self._reads.has_waiting)
-        heard_at = self._replication.look_around(now, self._pulses, may_rest=may_rest)
-        if now - heard_at >= self.config.leader_fallback_s:
+        quiet_s = now - self._replication.look_around(now, self._pulses, may_rest=may_rest)
+        is_in_doubt = quiet_s >= self.config.leader_fallback_s / 4
+        if is_in_doubt and not self._is_followed(now, quiet_s):
             self._core.resign()
             return False
         if now >= self._next_probe:
             self._next_probe = now + self.config.heartbeat_s / 2
-            self._probe(self._reads.unconfirmed)
+            if is_in_doubt or self._reads.unconfirmed:
+                # Round 0 confirms no read.
+                probe = (messages.PROBE, self.config.group_id, self.term, self._reads.unconfirmed)
+                self._ask(self._replication.connected, probe)
         if may_rest and self._replication.all_rest:
             return True
         if now >= self._next_heartbeat:
             self._next_heartbeat, self._heartbeat_due = now + self.config.heartbeat_s, True
         return False
 
+    def _is_followed(self, now: float, quiet_s: float) -> bool:
+        """Whether a leader stays although no majority has acknowledged anything for `quiet_s`.
+        Followers that answer probes only wait for their disks; an election would wait longer."""
+        fallback_s = self.config.leader_fallback_s + 2 * self.timing.round_trip_s
+        is_answered = now - self._replication.followed_at < fallback_s
+        return is_answered and quiet_s < fallback_s + 2 * SYNC_MAX_S
+
     def _campaign(self, now: float) -> None:
         if not self.members.votes:
             self._call_leader(now)
             return
-        round_number = self._election.start_round(now)
+        round_number = self._election.start_round(now, self._core.term)
         if not self.members.peers:
             self._core.campaign(())
             return

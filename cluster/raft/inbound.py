@@ -5,7 +5,7 @@ handles everything else. Row numbers are those of DESIGN.md.
 """
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.raft import messages
 from cluster.raft.election import LogEnd
@@ -28,6 +28,15 @@ if TYPE_CHECKING:
 
 _LEVEL_AGAIN_S: Final = 1.0
 """Delay before entries are accepted again after a level could not be recorded."""
+
+
+class _HeldVote(NamedTuple):
+    """A vote that was given on a notice. It leaves only in answer to the request itself."""
+
+    candidate: NodeId
+    request: messages.Vote
+    lsn: int
+    reply: tuple[object, ...]
 
 
 class Inbound:
@@ -56,6 +65,9 @@ class Inbound:
         """The end of its replies."""
         self._candidate = 0
         """The number of the replica whose vote request the core handles."""
+        self._notice: messages.Vote | None = None
+        """Set while the core handles a notice."""
+        self._held_vote: _HeldVote | None = None
         self._clock = clock
         self._wal = wal
         self._log = log
@@ -81,6 +93,7 @@ class Inbound:
         """How often this replica has stood for election against others."""
         self._handlers: dict[object, Callable[[NodeId, list[object]], None]] = {
             messages.VOTE: self._on_vote,
+            messages.VOTE_NOTICE: self._on_vote_notice,
             messages.VOTE_REPLY: self._on_vote_reply,
             messages.PREVOTE: self._on_prevote,
             messages.PREVOTE_REPLY: self._on_prevote_reply,
@@ -180,11 +193,17 @@ class Inbound:
         elif kind == "request_vote":
             end = cast(int, message["last_log_index"]), cast(int, message["last_log_term"])
             self._outbox.send_synced((peer, (messages.VOTE, group, term, *end, own)))
+            if self._election.timing.is_told_by(peer):
+                self._outbox.send_early((peer, (messages.VOTE_NOTICE, group, term, *end, own)))
         elif kind == "response_vote":
             vote: tuple[object, ...] = (messages.VOTE_REPLY, group, term)
             if own or self._candidate:
                 vote += (self._candidate, own)
-            self._outbox.send_synced((peer, vote))
+            if self._notice is None:
+                self._outbox.send_synced((peer, vote))
+            else:
+                self._held_vote = _HeldVote(peer, self._notice, self._outbox.needed_lsn(), vote)
+            self._election.voted(self._clock.monotonic(), peer)
         else:
             raise InvariantBrokenError(f"the core sends {kind!r}, which is not used")
 
@@ -255,10 +274,25 @@ class Inbound:
     # --- elections ---
 
     def _on_vote(self, sender: NodeId, fields: list[object]) -> None:
-        vote = messages.decode_vote(fields)
+        vote, held = messages.decode_vote(fields), self._held_vote
         if vote.term < self._core.term:
             self._tell_term(sender)
-            return
+        elif held is not None and held.candidate == sender and held.request == vote:
+            self._held_vote = None
+            self._outbox.send_after(held.lsn, (sender, held.reply))
+        else:
+            self._consider(sender, vote)
+
+    def _on_vote_notice(self, sender: NodeId, fields: list[object]) -> None:
+        """Votes now, so that this node syncs at the same time as the candidate. Until its request
+        comes, the candidate may still forget its term, or entries that the notice claims."""
+        self._notice = vote = messages.decode_vote(fields)
+        try:
+            self._consider(sender, vote)
+        finally:
+            self._notice = None
+
+    def _consider(self, sender: NodeId, vote: messages.Vote) -> None:
         self._candidate = vote.round
         self._core.receive(
             sender,
@@ -282,18 +316,19 @@ class Inbound:
 
     def _on_prevote(self, sender: NodeId, fields: list[object]) -> None:
         vote = messages.decode_vote(fields)
-        core, log = self._core, self._log
+        core, log, now = self._core, self._log, self._clock.monotonic()
         has_leader = core.leader in self._members.linked and self._election.has_live_leader(
-            self._clock.monotonic(), core.leader, core.term
+            now, core.leader, core.term
         )
         granted = (
             vote.term > core.term
             and LogEnd(vote.last_term, vote.last_index) >= LogEnd(log.last_term, log.last_index)
             and not core.is_leader
             and not has_leader
+            and not self._election.awaits_result(now, sender)
         )
         if granted and sender != core.leader:  # A leader that has resigned may hear nobody.
-            self._election.give_way(self._clock.monotonic(), sender)
+            self._election.give_way(now, sender)
         reply: tuple[object, ...] = (
             messages.PREVOTE_REPLY,
             self._group_id,
@@ -308,7 +343,7 @@ class Inbound:
         reply = messages.decode_prevote_reply(fields)
         if reply.term > self._core.term:
             self._core.step_down(reply.term)
-        elif reply.granted and counts and self._election.count_grant(sender, reply.round):
+        elif counts and self._election.count_reply(sender, reply, self._core.term):
             self._stand()
 
     def _on_timeout_now(self, sender: NodeId, fields: list[object]) -> None:
@@ -324,6 +359,8 @@ class Inbound:
         if self._members.votes:
             self.elections += 1
             self._core.campaign(self._members.peers)
+            if not self._core.is_leader:
+                self._election.voted(self._clock.monotonic(), self._config.node_id)
 
     # --- reads ---
 
@@ -345,6 +382,7 @@ class Inbound:
         probe = messages.decode_probe(fields)
         if self._is_about_my_leadership(probe.term) and counts:
             self._reads.confirm(sender, probe.round)
+            self._replication.on_probe_reply(sender)
 
     # --- terms ---
 

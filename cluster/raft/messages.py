@@ -31,10 +31,13 @@ LEARN: Final = 14
 LEARN_TARGET: Final = 15
 """These three are for releases before 0.12.0: see `teaching.py`."""
 
-KINDS: Final = range(APPEND, LEARN_TARGET + 1)
-SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
 PULSE: Final = 16
 """For all groups of two nodes. It has the group and term of each one that the sender leads."""
+VOTE_NOTICE: Final = 17
+"""Announces a VOTE with the same fields. Only for peers that tell their timing."""
+
+KINDS: Final = frozenset((*range(APPEND, LEARN_TARGET + 1), VOTE_NOTICE))
+SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
 
 _INDEX_BITS: Final = 62
 _DIGEST_BYTES: Final = 16

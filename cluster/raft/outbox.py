@@ -61,9 +61,17 @@ class Outbox:
 
     def send_synced(self, outgoing: Outgoing) -> None:
         """Sends the message once everything that this group has buffered until now is synced."""
+        self._gated.append((self.needed_lsn(), outgoing))
+
+    def needed_lsn(self) -> int:
+        """The record whose sync covers everything that this group has buffered until now."""
         log = self._log
         unsynced = log.durable_index < log.last_index or not log.hard_state_durable
-        self._gated.append((self._wal.lsn if unsynced else 0, outgoing))
+        return self._wal.lsn if unsynced else 0
+
+    def send_after(self, lsn: int, outgoing: Outgoing) -> None:
+        """Like `send_synced`, for a message that was made when `needed_lsn` returned `lsn`."""
+        self._gated.append((lsn, outgoing))
 
     def take_early(self) -> list[Outgoing]:
         early, self._early = self._early, []

@@ -8,12 +8,13 @@ groups notice at once. Pulses only decide when somebody campaigns; no safety dep
 from typing import Final
 
 from cluster.raft.messages import decode_pulse
-from cluster.raft.types import NodeId
+from cluster.raft.timing import Timing
+from cluster.raft.types import ELECTION_TIMEOUT_S, NodeId
 
 PULSE_S: Final = 0.05
 """The least time between two pulses."""
 PATIENCE_S: Final = 0.38
-"""A node that is not heard for so long is silent."""
+"""A node that is not heard for so long, and a round trip, is silent."""
 _PATIENCE_MAX_S: Final = 1.0
 _FORGETTING: Final = 0.01
 """Seconds by which a remembered pause shrinks in a second."""
@@ -38,17 +39,15 @@ class _Peer:
         self.pause_s = 0.0
         """The longest of its recent pauses."""
 
-    @property
-    def patience_s(self) -> float:
-        """A node that stutters gets more time, so that it does not lose its groups each time."""
-        return min(max(PATIENCE_S, 2 * self.pause_s), _PATIENCE_MAX_S)
-
 
 class Pulses:
     """What the groups of a node know of the other nodes. Of a peer that has sent no pulse, as one
     of an earlier release, they know nothing: it is neither alive nor silent."""
 
-    def __init__(self) -> None:
+    def __init__(self, timing: Timing | None = None, timeout_s: float = ELECTION_TIMEOUT_S) -> None:
+        """Patience grows by as much as the election timeout `timeout_s` exceeds its default."""
+        self._patience_min_s = PATIENCE_S + (timeout_s - ELECTION_TIMEOUT_S)
+        self.timing = timing or Timing()
         self.peers: dict[NodeId, _Peer] = {}
         """Connected peers that expect pulses."""
         self.has_news = False
@@ -91,7 +90,7 @@ class Pulses:
             elif peer.pulse:
                 peer.quiet_s += step_s
                 self.is_waiting = self.is_waiting or peer.quiet_s > PATIENCE_S - _LATE_S
-                if peer.quiet_s >= peer.patience_s and not peer.is_silent:
+                if peer.quiet_s >= self._patience_s(peer) and not peer.is_silent:
                     peer.is_silent = self.has_news = True
 
     def is_alive(self, node: NodeId) -> bool:
@@ -108,9 +107,17 @@ class Pulses:
     def is_late(self, node: NodeId) -> bool:
         """Whether a node is silent, or about to be."""
         peer = self.peers.get(node)
-        return peer is not None and not peer.was_heard and peer.quiet_s >= peer.patience_s - _LATE_S
+        if peer is None or peer.was_heard:
+            return False
+        return peer.quiet_s >= self._patience_s(peer) - _LATE_S
 
     def vouches(self, node: NodeId, group: int, term: int) -> bool:
         """Whether a node is alive, and says that it leads this term of a group."""
         peer = self.peers.get(node)
         return peer is not None and not peer.is_silent and peer.leads.get(group) == term
+
+    def _patience_s(self, peer: _Peer) -> float:
+        """A node that stutters gets more time, so that it does not lose its groups each time. A
+        lost packet delays all later ones by a round trip."""
+        least_s = max(self._patience_min_s, min(2 * peer.pause_s, _PATIENCE_MAX_S))
+        return least_s + self.timing.round_trip_s

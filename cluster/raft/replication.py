@@ -16,6 +16,7 @@ from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
 if TYPE_CHECKING:
     from cluster.raft.membership import Membership
     from cluster.raft.pulses import Pulses
+    from cluster.raft.timing import Timing
     from cluster.storage.group_log import GroupLog
 
 
@@ -28,7 +29,7 @@ _TURN_BYTES: Final = 512 << 10
 from disk would delay all other work. The next acknowledgement continues."""
 
 _QUIET_S: Final = 1.0
-"""A follower that has not replied for so long does not answer."""
+"""A follower does not answer if its reply is overdue by so long."""
 
 
 class _Batch:
@@ -53,6 +54,7 @@ class Replication:
         window_bytes: int,
         message_bytes: int,
         has_room: Callable[[NodeId], bool],
+        timing: "Timing",
     ) -> None:
         self._group_id = group_id
         self._log = log
@@ -72,6 +74,7 @@ class Replication:
         self._sequence = 0
         """Never reset in this process, so that a reply identifies one send."""
         self._now = 0.0
+        self._timing = timing
         self.follow_members()
 
     def follow_members(self) -> None:
@@ -137,10 +140,22 @@ class Replication:
                 follower.heard_at, follower.has_replied = now, False
             is_done = follower.is_content and follower.acked == last and follower.applied == last
             follower.rests = may_rest and is_done and pulses.is_alive(follower.node)
-        times = sorted([follower.heard_at for follower in self._voters])
+        return self._by_majority([follower.heard_at for follower in self._voters])
+
+    def on_probe_reply(self, peer: NodeId) -> None:
+        follower = self._followers.get(peer)
+        if follower is not None:
+            follower.probed_at = self._now
+
+    @property
+    def followed_at(self) -> float:
+        """When a majority last answered anything, be it only a probe."""
+        return self._by_majority([max(each.heard_at, each.probed_at) for each in self._voters])
+
+    def _by_majority(self, times: list[float]) -> float:
         if len(times) < self._needed:
             return 0.0  # Other replicas answer in their place.
-        return times[-self._needed] if self._needed else now
+        return sorted(times)[-self._needed] if self._needed else self._now
 
     @property
     def all_rest(self) -> bool:
@@ -158,8 +173,10 @@ class Replication:
         follower = self._followers.get(peer)
         if follower is None or not follower.has_told or peer not in self._members.linked:
             return UNKNOWN
-        is_heard = follower.has_replied or follower.rests
-        return follower.number if is_heard or self._now - follower.heard_at < _QUIET_S else UNKNOWN
+        if follower.has_replied or follower.rests:
+            return follower.number
+        quiet_s = _QUIET_S + self._timing.commit_s(self._now)
+        return follower.number if self._now - follower.heard_at < quiet_s else UNKNOWN
 
     def counts(self, peer: NodeId) -> bool:
         """Whether the replica on a node votes, by its last reply."""

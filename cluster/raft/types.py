@@ -1,11 +1,14 @@
 """Types shared by the Raft layer and its callers."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 NodeId = int
 """1..65535, unique in the cluster; 0 means none."""
+
+ELECTION_TIMEOUT_S: Final = 0.5
+"""The default of the least election timeout."""
 
 
 class Role(IntEnum):
@@ -60,15 +63,16 @@ class InvariantBrokenError(Exception):
 class GroupConfig:
     """One replica of one partition. Times in seconds.
 
-    Election timeouts are drawn from [election_min_s, election_max_s). `heartbeat_s` must stay
-    below a third of `election_min_s`, or a single lost heartbeat starts elections.
+    Election timeouts are drawn from [election_min_s, election_max_s); measured times are added to
+    them (`timing.py`). `heartbeat_s` must stay below a third of `election_min_s`, or a single lost
+    heartbeat starts elections.
     """
 
     group_id: int
     node_id: NodeId
     replicas: tuple[NodeId, ...]
     """The nodes of the founding configuration, in order of preference."""
-    election_min_s: float = 0.5
+    election_min_s: float = ELECTION_TIMEOUT_S
     election_max_s: float = 1.0
     heartbeat_s: float = 0.1
     leader_fallback_s: float = 1.0
@@ -82,6 +86,12 @@ class GroupConfig:
     """Maximum size of the entries in one append_entries message; a larger entry is sent alone."""
     replica_number: int = 0
     """With the node's id, the id of this replica; see `configuration.ReplicaId`."""
+
+    def with_timeout(self, least_s: float) -> "GroupConfig":
+        """A copy with another least election timeout, and the times that follow from it."""
+        return replace(
+            self, election_min_s=least_s, election_max_s=2 * least_s, leader_fallback_s=2 * least_s
+        )
 
     def __post_init__(self) -> None:
         if self.election_min_s <= 3 * self.heartbeat_s:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.levels import SCRIPTS
 from cluster.raft.messages import MalformedMessageError
+from cluster.raft.timing import Timing
 from cluster.state.packing import pack, unpack
 
 if TYPE_CHECKING:
@@ -27,6 +28,7 @@ ANSWER: Final = 51
 """Kinds of peer messages: `[kind, number of the question, packed content]`."""
 
 PATIENCE_S: Final = 0.1
+"""How long an answer may take, beyond the round trip."""
 WINDOW_BYTES: Final = 1 << 20
 """Of the questions that a peer has not answered. It leaves Raft most of the link's room, and bounds
 what the peer must hold."""
@@ -101,7 +103,8 @@ class Broadcast:
     """`serve` answers the questions. Without `devices` there are no peers, and work has no pauses.
     Call `tick` often."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, timing: Timing | None = None) -> None:
+        self._timing = timing or Timing()
         self.serve: Callable[[Parts], Work] = _know_nothing
         self.devices: Devices | None = None
         self.dropped = {"backlog": 0, "peer": 0, "subscriber": 0}
@@ -145,7 +148,7 @@ class Broadcast:
 
     def tick(self, now: float) -> None:
         polls = self._polls
-        while polls and polls[0].asked_at + PATIENCE_S <= now:
+        while polls and polls[0].asked_at + PATIENCE_S + self._timing.round_trip_s <= now:
             poll = polls.popleft()
             for node in poll.awaited - {self._own}:
                 node.is_silent = True

@@ -85,6 +85,10 @@ class Setup:
     """Whether nodes may have a control partition."""
     has_timers: bool = False
     """Whether their event loops run timers between ticks."""
+    tells_timing: bool = True
+    """Whether they tell their timing when they connect, and so get notices of vote requests."""
+    request_timeout_ms: int = REQUEST_TIMEOUT_MS
+    election_timeout_ms: int = 500
 
 
 RARE_THINGS = Setup()
@@ -303,7 +307,8 @@ class SimNode:
             listen=address_of(self.node_id),
             members=tuple(Member(n, peer_address_of(n), zone) for n, zone in zones.items()),
             limits=replace(setup.limits, log_bytes_max=self.world.log_bytes_max),
-            request_timeout_ms=REQUEST_TIMEOUT_MS,
+            request_timeout_ms=setup.request_timeout_ms,
+            election_timeout_ms=setup.election_timeout_ms,
             level_wait_s=setup.level_wait_s,
             wal=setup.wal,
         )
@@ -321,7 +326,11 @@ class SimNode:
         self.topology = topology
         topology.on_document.append(partial(self.callbacks.append, self._drop_removed))
         self.handler = NodePeerHandler(
-            self.directory, topology, self.clock, takeover_wait_s=TAKEOVER_WAIT_S
+            self.directory,
+            topology,
+            self.clock,
+            takeover_wait_s=TAKEOVER_WAIT_S,
+            election_timeout_s=config.election_timeout_s,
         )
         data = SimData(self)
         self.parts = parts = Assembly(

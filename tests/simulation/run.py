@@ -72,6 +72,7 @@ class Run:
             level_wait_s=(0.0, 0.5, 2.0)[seed % 3],
             is_new_cluster=seed % 2 == 0,
             release=NEXT if seed % 5 < 2 else PRESENT,
+            tells_timing=seed % 4 < 3,
         )
 
     def execute(self) -> None:

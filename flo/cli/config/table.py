@@ -160,6 +160,17 @@ _NODE = (
     ),
     Setting(
         "node",
+        "election_timeout_ms",
+        Kind.MILLISECONDS,
+        500,
+        "Least election timeout; measured round trips and syncs are added to it.",
+        flag="--election-timeout",
+        metavar="MS",
+        least=500,
+        most=30_000,
+    ),
+    Setting(
+        "node",
         "level_wait_s",
         Kind.SECONDS,
         3_600.0,

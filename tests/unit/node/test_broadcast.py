@@ -8,6 +8,7 @@ import pytest
 from cluster.control.devices import Devices
 from cluster.levels import SCRIPTS
 from cluster.raft.messages import MalformedMessageError
+from cluster.raft.timing import Timing
 from cluster.routing.broadcast import (
     ANSWER,
     BACKLOG_BYTES_MAX,
@@ -25,7 +26,8 @@ class Node:
     """It is its own network. A question is `(work, answer, ...)`."""
 
     def __init__(self, clock):
-        self.broadcast = Broadcast(clock)
+        self.timing = Timing()
+        self.broadcast = Broadcast(clock, self.timing)
         self.sent, self.callbacks, self.served, self.is_full = deque(), deque(), [], False
         later = self.callbacks.append
         self.broadcast.devices = Devices(clock, Random(0), self, None, None, later, later)
@@ -81,6 +83,14 @@ class Pair:
 @pytest.fixture
 def pair():
     return Pair()
+
+
+def test_a_distant_peer_has_its_round_trip_more(pair):
+    pair.one.timing.round_trip_s = 0.3
+    poll = pair.ask((1, "a"))
+    pair.tick(0.3 + 0.9 * PATIENCE_S)
+    pair.settle()
+    assert poll.answers == [("a",), ("a",)]
 
 
 def test_only_the_first_question_waits_for_a_silent_peer(pair):

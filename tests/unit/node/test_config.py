@@ -113,6 +113,12 @@ def test_numbers_must_be_whole(tmp_path: Path) -> None:
     assert Limits(connection_stall_s=1).connection_stall_s == 1
 
 
+@pytest.mark.parametrize("timeout_ms", [499, 30_001, 600.5])
+def test_election_timeout_has_limits(tmp_path: Path, timeout_ms: int) -> None:
+    with pytest.raises(ConfigError, match="election_timeout_ms must be"):
+        NodeConfig(tmp_path, election_timeout_ms=timeout_ms)
+
+
 def test_members_may_be_any_sequence(tmp_path: Path) -> None:
     members = parse_members("1=a:1,2=b:1")
     assert NodeConfig(tmp_path, node_id=1, members=list(members)).members == members  # type: ignore[arg-type]  # the point

@@ -6,6 +6,7 @@ from cluster.config.node import NodeConfig
 from cluster.control.topology import Topology
 from cluster.membership.gossip import NEWS, PeerNews
 from cluster.raft.messages import MalformedMessageError
+from cluster.raft.timing import Timing
 from cluster.raft.types import NodeId
 from cluster.upkeep.clocks import PeerClocks
 from cluster.util.addresses import Address
@@ -27,7 +28,7 @@ class Told:
         )
         self.topology = Topology(config, founding_of(((1, 2, 3),), [1, 2, 3]))
         self.clocks = PeerClocks(ManualClock())
-        self.news = PeerNews(self.topology, self.clocks, ManualClock())
+        self.news = PeerNews(self.topology, self.clocks, ManualClock(), Timing())
 
     def tell(self, other: "Told") -> None:
         message = packed_and_back(self.news.tell())
@@ -54,6 +55,7 @@ def test_a_new_address_goes_from_node_to_node() -> None:
         [NEWS, 1, [7]],
         [NEWS, 1, [[1, "a:1"]]],
         [NEWS, 1, [[1, ["nowhere"]]]],
+        [NEWS, 1, [], "timing"],
     ],
 )
 def test_malformed_news_are_refused(message: list[object]) -> None:

@@ -47,6 +47,7 @@ def plausible(kind: int) -> st.SearchStrategy[Message]:
         messages.PROBE_REPLY: [NUMBERS] * 2,
         messages.TERM: [NUMBERS],
         messages.APPEND_PROGRESS: [NUMBERS] * 3 + [flags] * 2 + [NUMBERS],
+        messages.VOTE_NOTICE: [NUMBERS] * 4,
         messages.LEARN: [NUMBERS],
         messages.LEARN_TARGET: [NUMBERS] * 3,
     }

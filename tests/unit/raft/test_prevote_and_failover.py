@@ -76,19 +76,65 @@ def test_refusal_of_a_higher_term_is_believed() -> None:
     assert member.group.role is Role.FOLLOWER
 
 
-def test_grant_of_an_earlier_round_does_not_count() -> None:
-    cluster = Cluster()
-    candidate = cluster[1]
-    for _ in range(2):
+def ask_in_vain(cluster: Cluster, rounds: int) -> list[object]:
+    """The numbers of all rounds that node 1 has begun."""
+    for _ in range(rounds):
         cluster.clock.now += 2
-        candidate.tick()
-        candidate.turn()
-    (first, second) = (message[5] for message in cluster.sent(1, 2, messages.PREVOTE))
-    assert first != second
-    candidate.group.step(2, [messages.PREVOTE_REPLY, 0, 0, first, True])
-    assert candidate.group.term == 0
-    candidate.group.step(2, [messages.PREVOTE_REPLY, 0, 0, second, True])
-    assert candidate.group.role is Role.CANDIDATE
+        cluster[1].tick()
+        cluster[1].turn()
+    return [message[5] for message in cluster.sent(1, 2, messages.PREVOTE)]
+
+
+def test_late_grant_counts_unless_it_is_many_rounds_old() -> None:
+    cluster = Cluster()
+    rounds, group = ask_in_vain(cluster, 30), cluster[1].group
+    group.step(2, [messages.PREVOTE_REPLY, 0, 0, rounds[0], True])
+    assert group.term == 0
+    group.step(2, [messages.PREVOTE_REPLY, 0, 0, rounds[-10], True])
+    assert group.role is Role.CANDIDATE
+
+
+def test_refusal_takes_back_an_earlier_grant() -> None:
+    cluster = Cluster(5)
+    (first, second), group = ask_in_vain(cluster, 2), cluster[1].group
+    for peer, number, granted in ((2, first, True), (2, second, False), (3, second, True)):
+        group.step(peer, [messages.PREVOTE_REPLY, 0, 0, number, granted])
+    assert group.term == 0
+    group.step(4, [messages.PREVOTE_REPLY, 0, 0, first, True])
+    assert group.role is Role.CANDIDATE
+
+
+def test_grant_for_an_earlier_term_does_not_count() -> None:
+    cluster = Cluster()
+    (first,), group = ask_in_vain(cluster, 1), cluster[1].group
+    group.step(3, [messages.TERM, 0, 4])
+    group.step(2, [messages.PREVOTE_REPLY, 0, 0, first, True])
+    cluster[1].turn()
+    ask_in_vain(cluster, 1)
+    group.step(2, [messages.PREVOTE_REPLY, 0, 0, first, True])
+    assert (group.term, group.role) == (4, Role.FOLLOWER)
+
+
+def test_prevote_is_refused_while_a_vote_may_still_make_a_leader() -> None:
+    cluster = Cluster()
+    cluster[2].group.step(1, [messages.VOTE, 0, 1, 1, 0, 0])
+    assert ask(cluster, 2, 3)[4] is False
+    assert ask(cluster, 2, 1)[4] is True, "its candidate has given up"
+    cluster.disconnect(1, 2)
+    assert ask(cluster, 2, 3)[4] is True
+
+
+def test_each_failed_election_doubles_the_timeout_until_a_leader_is_heard() -> None:
+    config = GroupConfig(0, 1, (1, 2, 3))
+    election = Election(config, founding_members(), Random(1), Pulses())
+    election.restart_deadline(-10.0)
+    for backoff in (1, 2, 4, 8, 8):
+        election.voted(0.0, 1)
+        assert not election.is_due(0.99 * backoff * config.election_min_s)
+        assert election.is_due(backoff * config.election_max_s)
+    election.heard_leader(-10.0)
+    election.voted(0.0, 1)
+    assert election.is_due(config.election_max_s)
 
 
 def test_grants_are_void_once_a_leader_is_heard() -> None:
@@ -221,10 +267,11 @@ def test_deadlines_are_random_within_their_limits() -> None:
     assert len(deadlines) > 100
 
 
-def test_refused_round_is_repeated_soon() -> None:
+def test_refused_round_is_repeated_soon_and_then_less_often() -> None:
     config = GroupConfig(0, 1, (1, 2, 3))
     election = Election(config, founding_members(), Random(1), Pulses())
     election.restart_deadline(0.0)
-    election.start_round(10.0)
     low, high = config.prevote_retry_s
-    assert 10.0 + low <= election.deadline < 10.0 + high
+    for backoff in (1, 1, 2, 2, 4, 4, 4):
+        election.start_round(10.0, 0)
+        assert 10.0 + backoff * low <= election.deadline < 10.0 + backoff * high

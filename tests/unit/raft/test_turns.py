@@ -262,6 +262,16 @@ def test_busy_processor_does_not_make_a_disk_slow() -> None:
     assert not policy.in_thread
 
 
+@pytest.mark.parametrize("fast", [0, 1, SyncPolicy.WINDOW - 3])
+def test_disk_that_turns_slow_blocks_the_loop_once(fast: int) -> None:
+    policy = SyncPolicy()
+    for _ in range(fast):
+        policy.took(0.0003)
+    for _ in range(2 * policy.WINDOW):
+        policy.took(1.2)
+        assert policy.in_thread
+
+
 def test_disk_between_the_limits_stays_where_it_is() -> None:
     policy = SyncPolicy()
     took(policy, 0.0008)
