@@ -12,6 +12,8 @@ are checked to ignore messages of former leaders.
 from __future__ import annotations
 
 import logging
+from collections import deque
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.raft import messages
@@ -29,7 +31,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 _OFFER_AGAIN_S = 1.0
-"""The offer is repeated after this time without an answer."""
+"""The offer is repeated when an answer is overdue by so long."""
+_JITTER_S = 0.01
 
 
 class TransferConfig(NamedTuple):
@@ -37,15 +40,46 @@ class TransferConfig(NamedTuple):
 
     piece_bytes: int = 256 << 10
     window_bytes: int = 1 << 20
-    """Bytes in flight to one follower."""
+    """Bytes in flight to one follower, at first."""
+    growth_max: int = 16
+    """The window grows to at most so many times that."""
+
+
+class _Window:
+    """Doubles with each round trip until pieces queue up on the way, and shrinks while they do:
+    the link also carries entries and pulses, which would wait behind them."""
+
+    __slots__ = ("_config", "_fastest_s", "_sent", "nbytes")
+
+    def __init__(self, config: TransferConfig) -> None:
+        self.nbytes = config.window_bytes
+        self._config = config
+        self._fastest_s = inf
+        self._sent: deque[tuple[int, float]] = deque()
+        """The end and the time of each piece in flight."""
+
+    def sent(self, end: int, now: float) -> None:
+        self._sent.append((end, now))
+
+    def confirmed(self, offset: int, now: float) -> None:
+        config = self._config
+        while self._sent and self._sent[0][0] <= offset:
+            took_s = now - self._sent.popleft()[1]
+            self._fastest_s = min(self._fastest_s, took_s)
+            if took_s <= 2 * self._fastest_s + _JITTER_S:
+                most = config.growth_max * config.window_bytes
+                self.nbytes = min(self.nbytes + config.piece_bytes, most)
+            else:
+                self.nbytes = max(self.nbytes - config.piece_bytes // 2, config.window_bytes)
 
 
 class _Sending:
     """The transfer to one follower."""
 
-    __slots__ = ("answered", "came_whole", "heard_at", "next", "source")
+    __slots__ = ("answered", "came_whole", "heard_at", "next", "source", "window")
 
-    def __init__(self, source: Source, now: float) -> None:
+    def __init__(self, source: Source, now: float, config: TransferConfig) -> None:
+        self.window = _Window(config)
         self.source = source
         self.next = 0
         self.answered: int | None = None
@@ -128,8 +162,10 @@ class SnapshotSender:
         anew = sending.answered is None or reply.offset < sending.answered
         if anew or reply.offset > sending.next:
             sending.next = reply.offset
+            sending.window = _Window(self._config)
         sending.answered = reply.offset
         sending.heard_at = self._clock.monotonic()
+        sending.window.confirmed(reply.offset, sending.heard_at)
 
     def close(self) -> None:
         """Ends all transfers."""
@@ -146,7 +182,7 @@ class SnapshotSender:
             sending = None
         if sending is None:
             return self._offer_newest(peer, now)
-        if now - sending.heard_at > _OFFER_AGAIN_S:
+        if now - sending.heard_at > _OFFER_AGAIN_S + self._group.timing.round_trip_s:
             sending.answered, sending.heard_at = None, now
             return [self._piece(peer, sending, 0)]
         outgoing: list[Outgoing] = []
@@ -154,17 +190,18 @@ class SnapshotSender:
         while (
             sending.answered is not None
             and sending.next < size
-            and sending.next - sending.answered < self._config.window_bytes
+            and sending.next - sending.answered < sending.window.nbytes
             and self._has_room(peer)
         ):
             outgoing.append(self._piece(peer, sending, self._config.piece_bytes))
+            sending.window.sent(sending.next, now)
         return outgoing
 
     def _offer_newest(self, peer: NodeId, now: float) -> list[Outgoing]:
         latest = self._snapshots.latest
         if self.wants_snapshot or latest is None or latest.last_index < self._log.base_index:
             return []
-        sending = self._sending[peer] = _Sending(self._snapshots.open(), now)
+        sending = self._sending[peer] = _Sending(self._snapshots.open(), now, self._config)
         logger.info("node %d gets the snapshot of entry %d", peer, latest.last_index)
         return [self._piece(peer, sending, 0)]
 

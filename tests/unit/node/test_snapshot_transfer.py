@@ -27,7 +27,7 @@ from tests.support.memory_snapshots import MemoryIncoming, MemorySnapshots
 from tests.support.memory_store import MemoryStore
 from tests.unit.raft.kit import Cluster, Message, numbered
 
-CONFIG = TransferConfig(piece_bytes=100, window_bytes=300)
+CONFIG = TransferConfig(piece_bytes=100, window_bytes=300, growth_max=1)
 BASE = 8
 CONTENT = Random(1).randbytes(2_050)
 
@@ -74,6 +74,8 @@ def content_of(incoming: Incoming) -> bytes:
 class Ends:
     """Leader 1 sends to follower 3. Messages wait in `to_follower` and `to_leader`."""
 
+    config = CONFIG
+
     def __init__(self, make: Make) -> None:
         self.make = make
         self.cluster = cluster = Cluster()
@@ -107,7 +109,7 @@ class Ends:
             clock=self.cluster.clock,
             has_room=lambda _: self.has_room,
             on_complete=self.completed.append,
-            config=CONFIG,
+            config=self.config,
         )
         self.transfers.append(transfer)
         return transfer
@@ -227,6 +229,21 @@ def test_nothing_is_sent_before_the_offer_is_answered(ends: Ends) -> None:
     assert ends.lead() == []
     ends.answer()
     assert len(ends.lead()) == 3
+
+
+def test_window_grows_on_a_long_link_and_shrinks_when_pieces_queue_up(
+    begin: Callable[[Make], Ends], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Ends, "config", TransferConfig(piece_bytes=100, window_bytes=300))
+    ends = begin(lambda _: MemorySnapshots(MemoryStore))
+    stored(ends.snapshots, bytes(50_000))
+    pieces: list[int] = []
+    for took_s in [0.1] * 7 + [0.5] * 6:
+        pieces.append(len(ends.lead()))
+        ends.cluster.clock.now += took_s
+        ends.follow()
+        ends.answer()
+    assert pieces == [1, 3, 6, 12, 24, 48, 48, 48, 24, 12, 6, 3, 3]
 
 
 def test_bytes_in_flight_are_limited_by_the_window(ends: Ends) -> None:
