@@ -230,6 +230,10 @@ class Vitals(NamedTuple):
     """Whether releases up to 0.12.0 take another secret from its secret file."""
     legacy_key: bool = False
     """Whether they take another key from the file of its encryption key."""
+    distant: tuple[int, ...] = ()
+    """Nodes with a long round trip, once there have been such for a minute."""
+    round_trip_ms: int = 0
+    """To the farthest of them."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""
@@ -244,6 +248,7 @@ class Vitals(NamedTuple):
             "missing": list(self.missing),
             "behind": list(self.behind),
             "uncopied": list(self.uncopied),
+            "distant": list(self.distant),
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
         }
@@ -294,7 +299,7 @@ def vitals_of(document: object) -> Vitals:
     """Reads `Vitals.document`. What a node of another release leaves out, adds, or tells in another
     form is passed over."""
     told = _fields(document, Vitals())
-    for name in ("missing", "behind", "uncopied"):
+    for name in ("missing", "behind", "uncopied", "distant"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))

@@ -6,6 +6,7 @@ from cluster.findings.cluster_view import Known
 from cluster.findings.rows import Trouble, listed
 
 CLOCKS_DIFFER_MS = 1_000
+DISTANT_MS = 100
 RELEASES_DIFFER_S = 86_400.0
 
 
@@ -22,24 +23,42 @@ def unreachable(known: Known) -> list[Trouble]:
 
 
 def apart(known: Known) -> list[Trouble]:
-    """Tells each cut once, of the node that has most of them."""
-    cuts: dict[int, set[int]] = {}
-    for each in known.nodes:
-        for other in each.apart:
-            cuts.setdefault(each.node, set()).add(other)
-            cuts.setdefault(other, set()).add(each.node)
-    found: list[Trouble] = []
-    while cuts:
-        node = max(sorted(cuts), key=lambda each: len(cuts[each]))
-        others = cuts.pop(node)
-        found.append(
-            Trouble(
-                f"node {node} has no connection to {listed('node', sorted(others))}",
-                f"the log of node {node} says why; compare addresses and cluster secrets",
-                (node,),
-            )
+    return [
+        Trouble(
+            f"node {node} has no connection to {listed('node', others)}",
+            f"the log of node {node} says why; compare addresses and cluster secrets",
+            (node,),
         )
-        cuts = {each: left for each, known_cuts in cuts.items() if (left := known_cuts - {node})}
+        for node, others in _pairs_once({each.node: each.apart for each in known.nodes})
+    ]
+
+
+def distant(known: Known) -> list[Trouble]:
+    told = {each.node: each.vitals for each in known.nodes}
+    found: list[Trouble] = []
+    for node, others in _pairs_once({node: vitals.distant for node, vitals in told.items()}):
+        longest_ms = max([told[each].round_trip_ms for each in (node, *others) if each in told])
+        sentence = (
+            f"node {node} is far from {listed('node', others)}: a round trip takes up to"
+            f" {round(longest_ms, -1)} ms, and so does each call that needs both sides"
+        )
+        advice = f"if that is not intended, check the network and the load of node {node}"
+        found.append(Trouble(sentence, advice, (node,)))
+    return found
+
+
+def _pairs_once(told: dict[int, tuple[int, ...]]) -> list[tuple[int, list[int]]]:
+    """Gives each pair of nodes to the one that is in most pairs."""
+    pairs: dict[int, set[int]] = {}
+    for node, named in told.items():
+        for other in named:
+            pairs.setdefault(node, set()).add(other)
+            pairs.setdefault(other, set()).add(node)
+    found: list[tuple[int, list[int]]] = []
+    while pairs:
+        node = max(sorted(pairs), key=lambda each: len(pairs[each]))
+        found.append((node, sorted(pairs.pop(node))))
+        pairs = {each: left for each, others in pairs.items() if (left := others - {node})}
     return found
 
 

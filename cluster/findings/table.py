@@ -23,7 +23,7 @@ from cluster.findings.members import (
     upgrade_awaited,
     zones_shared,
 )
-from cluster.findings.nodes import apart, clocks, releases, unreachable
+from cluster.findings.nodes import DISTANT_MS, apart, clocks, distant, releases, unreachable
 from cluster.findings.partitions import (
     learning,
     no_leader,
@@ -267,6 +267,13 @@ TABLE: tuple[Row, ...] = (
         unusable,
         "correct the file that the finding names, before the node is restarted",
         is_lasting=True,
+    ),
+    Row(
+        "distant_node",
+        "advisory",
+        f"round trips between two nodes have taken more than {DISTANT_MS} ms for a minute",
+        distant,
+        "if that is not intended, check the network and the load of the nodes",
     ),
     Row(
         "key_file_comment",

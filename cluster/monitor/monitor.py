@@ -10,6 +10,7 @@ from cluster.monitor import readings
 from cluster.monitor.access import AccessWatch, with_control
 from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
+from cluster.monitor.distance import DistanceWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
 from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch
@@ -57,6 +58,7 @@ class Monitor:
         self._rests_until = 0.0
         self._delays = Histogram()
         self._disk = DiskWatch(sources)
+        self._distance = DistanceWatch(sources.parts.timing)
         self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
@@ -91,6 +93,7 @@ class Monitor:
         self._level.look(now)
         self._lacking()
         vitals = self._plan.look(now, self._access.look(describe.vitals))
+        vitals = self._distance.look(now, vitals)
         describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=now < self._rests_until,

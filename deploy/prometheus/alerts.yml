@@ -254,6 +254,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
+      - alert: FloDistantNode
+        expr: max by (job, code) (flo_findings{code="distant_node"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: round trips between two nodes have taken more than 100 ms for a minute"
+          description: "Run `flo doctor`. To do: if that is not intended, check the network and the load of the nodes."
       - alert: FloKeyFileComment
         expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
         for: 5m

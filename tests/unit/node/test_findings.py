@@ -257,6 +257,11 @@ CASES = [
         "certificate_unusable",
         "node 3 keeps the former files of [tls]: a.key is junk",
     ),
+    (
+        _nodes(vitals=Vitals(distant=(1, 2), round_trip_ms=152)),
+        "distant_node",
+        "node 3 is far from nodes 1 and 2: a round trip takes up to 150 ms",
+    ),
     (_nodes(vitals=Vitals(legacy_key=True)), "key_file_comment", "the --encryption-key-file of"),
     (_nodes(vitals=Vitals(legacy_secret=True)), "key_file_comment", "the --secret-file of node 3"),
     (
