@@ -310,9 +310,7 @@ class NodeDescription:
         partition, replica = self._partitions[number], self._row(number)
         replica["posts"] = partition.look(read_count)
         if digest:
-            # While a snapshot is installed, the state is closed.
-            usable = partition.broken is None
-            replica["digest"] = partition.replica.digest() if usable else None
+            replica["digest"] = partition.digest()
         return replica
 
     def _row(self, number: int) -> dict[str, object]:

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 
 from cluster.findings.cluster_view import Known
-from cluster.findings.rows import Trouble, listed
+from cluster.findings.rows import Trouble, dropping, listed
 
 ENDING_DAYS = 14
 _RENEW = "the node takes them up without a restart"
@@ -75,6 +75,13 @@ def keys_behind(known: Known) -> list[Trouble]:
         if each.vitals.control_stopped:
             sentence = f"node {each.node} learns no changes of API keys: their replica has stopped"
             advice = f"the log of node {each.node} names the file, and the commands that help"
+            entry = each.vitals.control_failed_at
+            if entry >= 0:
+                sentence += f" at entry {entry}" if entry else " while storing entries"
+                advice = (
+                    f"see the log of node {each.node}, and restart it; if a majority of the nodes"
+                    f" stops there again, {dropping('control', entry)}"
+                )
             found.append(Trouble(sentence, advice, (each.node,)))
         elif each.vitals.lacks_keys:
             sentence = f"node {each.node} has missed a change of API keys, and serves no data"

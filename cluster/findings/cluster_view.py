@@ -214,6 +214,8 @@ class Vitals(NamedTuple):
     """Whether its replica of the control partition is new, and has to catch up."""
     control_stopped: bool = False
     """Whether its replica of the control partition has stopped."""
+    control_failed_at: int = -1
+    """The entry at which it has stopped; 0 for one of several, -1 if no entry was the cause."""
     last_cut_ms: int = 0
     """The time of the last cut that a backup has stored; 0 for none."""
     last_cut_age_s: int = 0

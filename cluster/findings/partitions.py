@@ -4,7 +4,8 @@ from collections.abc import Iterable
 
 from cluster.findings.cluster_view import Partition
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
-from cluster.findings.rows import RESTORE, Trouble, listed, span
+from cluster.findings.rows import RESTORE, Trouble, dropping, listed, span
+from cluster.util.failure import entry_in
 
 
 def no_leader(partition: Partition) -> Iterable[Trouble]:
@@ -79,13 +80,26 @@ def _way_out(replicas_left: int) -> str:
 
 
 def stopped(partition: Partition) -> Iterable[Trouble]:
+    left = partition.size - sum(each.broken is not None for each in partition.replicas)
     for each in partition.all_replicas:
         if each.broken is not None:
             yield Trouble(
                 f"the replica on node {each.node} has stopped: {each.broken}",
-                f"the log of node {each.node} names the file, and the commands that help",
+                _after_stop(partition.number, each.node, each.broken, left >= partition.majority),
                 (each.node,),
             )
+
+
+def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
+    entry = entry_in(reason)
+    in_log = f"the log of node {node} names the file, and the commands that help"
+    is_damage = reason.startswith("CorruptState:")
+    if entry is None or (is_damage and has_majority):
+        return in_log
+    if has_majority:
+        return f"restart node {node}, with the release that the other nodes run"
+    first = in_log if is_damage else "restart these nodes, with a release that can apply the entry"
+    return f"{first}; if that does not help, {dropping(number, entry)}"
 
 
 def not_accepted(partition: Partition) -> Iterable[Trouble]:

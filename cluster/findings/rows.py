@@ -91,6 +91,14 @@ def listed(what: str, numbers: Sequence[int], last: str = "and") -> str:
     return f"{head} {f' {last} '.join([', '.join(parts[:-1]), parts[-1]] if parts[1:] else parts)}"
 
 
+def dropping(partition: int | str, entry: int) -> str:
+    """The way out when no replica can apply an entry; 0 if it is one of several."""
+    command = "stop all nodes and run `flo restore NODE_DIR... --data-dir NEW"
+    if not entry:
+        return f"{command}`, which finds the entry"
+    return f"{command} --stop-before {partition}:{entry}`, which drops it and all later ones"
+
+
 def span(seconds: float) -> str:
     """In steps, so that partitions with almost the same time share a finding."""
     for size, unit in ((86_400, "days"), (3_600, "hours"), (60, "minutes")):

@@ -93,9 +93,9 @@ TABLE: tuple[Row, ...] = (
     Row(
         "replica_stopped",
         "critical",
-        "a replica stopped because of damage",
+        "a replica stopped because of damage, or at an entry that it cannot apply",
         _each(stopped),
-        "the node's log names the file, and the commands that help",
+        "`flo doctor` names the cause, and what helps",
     ),
     Row(
         "disk_full",

@@ -7,6 +7,7 @@ from cluster.control.topology import CONTROL
 from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED
 from cluster.peers.secret import has_legacy_key, has_legacy_secret
 from cluster.upkeep.compaction import INSTALLING
+from cluster.util.failure import entry_in
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,8 +57,10 @@ def with_control(sources: "Sources", vitals: "Vitals") -> "Vitals":
     if control is not None and control.serves:
         is_led = control.group.is_leader or sources.network.connected(control.group.leader)
         state = CONTROL_LED if is_led else CONTROL_UNLED
+    entry = None if control is None else entry_in(control.broken or "")
     return vitals._replace(
         control=state,
+        control_failed_at=-1 if entry is None else entry,
         learns_keys=sources.parts.members.learns_control,
         control_stopped=control is not None and control.broken not in (None, INSTALLING),
     )

@@ -7,6 +7,7 @@ from cluster.partition.reads import BUGS
 from cluster.raft.types import InvariantBrokenError
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.wal_errors import WalDamaged, WalFailed
+from cluster.util.failure import Failure, described
 
 logger = logging.getLogger("flo.partition")
 
@@ -14,16 +15,18 @@ BROKEN: Final = (
     *(InvariantBrokenError, CorruptState, UnknownCommand),
     *(WalDamaged, WalFailed, AssertionError, *BUGS),
 )
-"""Errors that stop a replica, since it could only guess; the node's other ones continue."""
+"""Errors that stop a replica, since it could only guess; the node's other ones continue. So does
+every exception that an entry causes (`Replica.failure`)."""
 
 
-def tell_of(partition: int, error: BaseException) -> str:
-    """Logs that a replica stops, and returns the reason."""
-    what = f"{type(error).__name__}: {error}"
+def tell_of(partition: int, error: BaseException, failure: Failure | None) -> str:
+    """Logs that a replica stops, and returns the reason. After a `failure`, `error` may only be a
+    consequence."""
+    what = described(error) if failure is None else failure.reason
     logger.critical(
-        "partition %d: this replica stops, the others go on: %s. Nothing was deleted; keep the"
-        " data directory for inspection",
-        *(partition, what),
-        exc_info=error,
+        "partition %d: this replica stops, the node's other ones go on: %s. Nothing was deleted;"
+        " keep the data directory for inspection%s",
+        *(partition, what, "" if failure is None else ". `flo doctor` says what helps"),
+        exc_info=error if failure is None else failure.error,
     )
     return what

@@ -183,8 +183,18 @@ class Partition:
         try:
             with self.replica.view(whole=False) as (txn, _):
                 return read(txn)
-        except CorruptState as error:
+        except Exception as error:
+            if self.replica.failure is None and not isinstance(error, CorruptState):
+                raise
             self._break(error)
+            return None
+
+    def digest(self) -> str | None:
+        """That of the applied state; None if this replica has stopped, as for a snapshot."""
+        try:
+            return None if self.broken else self.replica.digest()
+        except Exception as error:
+            self._break_or_raise(error)
             return None
 
     # --- a turn, in this order ---
@@ -236,8 +246,8 @@ class Partition:
                 self._propose()
             self.group.advance()
             self.transfer.advance()
-        except BROKEN as error:
-            self._break(error)
+        except Exception as error:
+            self._break_or_raise(error)
 
     def take_early(self) -> "list[Outgoing]":
         """Messages that depend on nothing in this node's log: they are sent before the sync."""
@@ -259,8 +269,8 @@ class Partition:
             more = self._apply()
             self._notice_leadership()
             more_reads = self._reads.serve(disk_full=self.disk_full)
-        except BROKEN as error:
-            self._break(error)
+        except Exception as error:
+            self._break_or_raise(error)
             return False
         return more or more_reads or self._needs_entry() or self.group.reads_can_start
 
@@ -327,7 +337,12 @@ class Partition:
             self.commands_applied += len(outcomes)
             proposed = self._commands.applied(entry.index, entry.term)
             if proposed is not None:
-                answers = expand_all(self.replica, proposed.expansions, outcomes)
+                try:
+                    answers = expand_all(self.replica, proposed.expansions, outcomes)
+                except Exception as error:
+                    for waiter in proposed.waiters:
+                        waiter.on_unknown()
+                    self.replica.fail_at(entry.index, error)
                 assert len(answers) == len(proposed.waiters), "each command has one result"
                 for place, waiter in enumerate(proposed.waiters):
                     waiter.on_result(answers[place])
@@ -345,8 +360,8 @@ class Partition:
             return
         try:
             self.applying.store()
-        except BROKEN as error:
-            self._break(error)
+        except Exception as error:
+            self._break_or_raise(error)
 
     def look_at_time(self) -> bool:
         """Has an empty entry carry the time if something is due: at once if calls are blocked,
@@ -396,4 +411,10 @@ class Partition:
 
     def _break(self, error: BaseException) -> None:
         """Stops this replica after an error; the node and its other partitions go on."""
-        self.retire(tell_of(self.partition_id, error))
+        self.retire(tell_of(self.partition_id, error, self.replica.failure))
+
+    def _break_or_raise(self, error: Exception) -> None:
+        """An error of the disk, or of an unknown origin, is left to stop the node."""
+        if self.replica.failure is None and not isinstance(error, BROKEN):
+            raise error
+        self._break(error)

@@ -186,6 +186,10 @@ class PartitionReads:
                 result = self._transact(view, read)
         except (ClockBehindError, CorruptState):
             return False  # A read index solves the first; the second stops the replica.
+        except Exception:
+            if self._replica.failure is None:
+                raise
+            return False  # The turn of the read stops the replica.
         self.served += 1
         _tell_call(waiter, result)
         return True

@@ -5,15 +5,17 @@ from __future__ import annotations
 import logging
 from contextlib import ExitStack
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NoReturn, cast
 
 from cluster.primitives.redis.rounds import Round
 from cluster.raft.configuration import Configuration, decode_configuration
-from cluster.state.errors import StoreFull, UnknownCommand
+from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
 from cluster.state.overlay import Overlay
 from cluster.state.store import LATER_TABLES, Table
+from cluster.storage.lmdb_errors import DISK_ERRORS
 from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND, LEVEL_KIND, NOOP_KIND
+from cluster.util.failure import Failure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -87,12 +89,16 @@ class _Viewing:
         self.reading.__exit__(kind, error, traceback)
 
 
-def _report(store: Store, error: Exception) -> None:
-    """Ends a read of `store` with an error of the replica's long read. The store notes damage, and
-    raises `CorruptState` in place of LMDB's errors about it."""
+def _reported(store: Store, error: Exception) -> Exception:
+    """Ends a read of `store` with an error of the replica's long read. The store notes damage;
+    LMDB's errors about it are returned as `CorruptState`, all others as they are."""
     reading = store.read()
     reading.__enter__()
-    reading.__exit__(type(error), error, error.__traceback__)
+    try:
+        reading.__exit__(type(error), error, error.__traceback__)
+    except CorruptState as damage:
+        return damage
+    return error
 
 
 class Replica:
@@ -115,6 +121,8 @@ class Replica:
         self._unstored_bytes_max = unstored_bytes_max
         self._machine = machine
         self._usable = True
+        self.failure: Failure | None = None
+        """Set by the first exception that an entry has caused, whatever its type."""
         with store.read() as txn:
             machine.load(txn)
             read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
@@ -207,8 +215,8 @@ class Replica:
         not applied: after a crash the state could hold changes that the log lacks.
 
         Raises `StoreFull` with nothing applied if changes had to be stored first and there was no
-        space; call it again with the same entries later. After any other error, as `UnknownCommand`
-        or `CorruptState`, the replica is unusable, since its memory and its store may differ.
+        space; call it again with the same entries later. After any other error the replica is
+        unusable, since its memory and its store may differ; `failure` names the entry.
         """
         assert self._usable, "this replica stopped at an error: open it again"
         last_index = entries[-1].index
@@ -218,6 +226,7 @@ class Replica:
         self._usable = False
         machine = self._machine
         results: list[list[Result]] = []
+        index = entries[0].index
         try:
             for entry in entries:
                 index = entry.index
@@ -229,14 +238,26 @@ class Replica:
                 if not has_time() or self._is_much_unstored():
                     break
         except Exception as error:
-            _report(self._store, error)
-            raise
+            self.fail_at(index, _reported(self._store, error))
         if machine.applied_index == self._freeze_at:
             self._finish()
             self._freezing.enter_context(self._store.read())
             self._frozen = _digest_steps(self._changes.copy())
         self._usable = True
         return results
+
+    def fail_at(self, index: int, error: Exception) -> NoReturn:
+        """Notes that an entry has caused `error`, and raises it."""
+        self._usable = False
+        if self.failure is None:
+            self.failure = Failure(error, index, index)
+        raise error
+
+    def _fail_to_store(self, error: Exception) -> NoReturn:
+        """The same for the entries that are not stored yet, unless the disk is the cause."""
+        if self.failure is None and not isinstance(error, (CorruptState, *DISK_ERRORS)):
+            self.failure = Failure(error, self.stored_index + 1, self._machine.applied_index)
+        raise error
 
     def freeze_at(self, index: int) -> None:
         """Once this entry is applied, the state after it is kept for `digest_frozen`, until `thaw`.
@@ -268,7 +289,10 @@ class Replica:
             return
         self._finish()
         self._usable = False
-        self._changes.write_late()  # They count for the pace, and the store can still be read.
+        try:
+            self._changes.write_late()  # They count for the pace, and the store can still be read.
+        except Exception as error:
+            self._fail_to_store(_reported(self._store, error))
         pace, nbytes = self._pace, self.unstored_bytes
         if pace is not None:
             pace.begin()
@@ -281,6 +305,8 @@ class Replica:
             self._changes.move_to(self._begin_read())
             self._usable = True
             raise
+        except Exception as error:
+            self._fail_to_store(error)
         self.stored_index = self._machine.applied_index
         self._changes.begin_anew(self._begin_read())
         if pace is not None:
@@ -333,8 +359,7 @@ class Replica:
             else:
                 machine.context.flush(self._changes)
         except Exception as error:
-            _report(self._store, error)
-            raise
+            self._fail_to_store(_reported(self._store, error))
         self._flushed_index = index
         self._usable = was_usable
 

@@ -2,13 +2,14 @@
 
 import json
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from cluster.control.topology import CONTROL
 from cluster.levels import NEWEST
+from cluster.restore.dropped import Dropped, dropped_of
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_keys import merged_keyrings, update_keys
 from cluster.restore.node_posts import last_post, set_marks
@@ -17,7 +18,8 @@ from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
 from cluster.restore.states import States, damage_of, raise_level
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.state.machine import skip_numbers
-from flo._backup.files import Advance, BackupError
+from cluster.util.failure import Failure, described
+from flo._backup.files import Advance, BackupError, quiet
 
 _NOTE = "note.json"
 _NAMED_MAX = 8
@@ -44,11 +46,15 @@ class NodeCopies:
         warn: Callable[[str], None],
         *,
         allow_empty: bool,
+        stop_before: Mapping[int, int],
     ) -> None:
+        """`stop_before` has, for some partitions, the first entry to leave out."""
         self._nodes = [NodeFiles(path, stack) for path in paths]
         _check_one_cluster(self._nodes)
         self._warn = warn
         self._allow_empty = allow_empty
+        self._stop_before = stop_before
+        self.dropped: list[Dropped] = []
         self.partition_count = self._nodes[0].founding.partition_count
         numbers = set(range(self.partition_count))
         if any(each.has_control for each in self._nodes):
@@ -65,19 +71,41 @@ class NodeCopies:
         for number, copies in self._copies.items():
             self._copies[number] = _best_first(copies)
         self._refuse_missing()
+        self.dropped = [self._drop_from(*each) for each in sorted(self._stop_before.items())]
+
+    def _drop_from(self, number: int, entry: int) -> Dropped:
+        option = f"--stop-before {_name(number)}:{entry}"
+        copies = self._copies.get(number)
+        if not copies:
+            raise BackupError(f"{option}: these directories have no {_named([number])}")
+        if entry > copies[0].last:
+            raise BackupError(
+                f"{option}: the log of {_named([number])} ends with entry {copies[0].last}; check"
+                " the number, and give the directories of all nodes"
+            )
+        for copy in copies:
+            copy.end = min(copy.last, entry - 1)
+        trouble = "no log reaches back to that entry"
+        for copy in copies:
+            if copy.base < entry <= copy.last:
+                try:
+                    return dropped_of(copy, entry)
+                except BackupError as error:
+                    trouble = str(error)
+        raise BackupError(f"{option}: {trouble}; check the number, or restore a backup")
 
     @property
     def identity(self) -> list[object]:
         """Another one as soon as a node has stored anything more."""
         return [
-            [number, each.node.incarnation, each.term, each.last, each.committed]
+            [number, each.node.incarnation, each.term, each.last, each.end, each.committed]
             for number, copies in self._copies.items()
             for each in copies
         ]
 
     @property
     def entries(self) -> int:
-        return sum(copies[0].last for copies in self._copies.values() if copies)
+        return sum(copies[0].end for copies in self._copies.values() if copies)
 
     def keyring(self) -> list[str]:
         return merged_keyrings([each.path for each in self._nodes], self._warn)
@@ -132,8 +160,8 @@ class NodeCopies:
                 return self._build(states, copies[0], advance)
             except BackupError as error:
                 trouble = str(error)
-            except (CorruptState, UnknownCommand) as damage:
-                trouble = f"{copies[0].node.path} leads to a damaged state: {damage_of(damage)}"
+            except Exception as error:
+                trouble = _damage_or_raise(states, copies[0], error)
             self._troubles[number].append(trouble)
             del copies[0]
         self._refuse_missing()
@@ -147,7 +175,7 @@ class NodeCopies:
         if replica is None:
             _remove(states, number)
             replica = copy.begin(states)
-            committed = max(replica.applied_index, min(copy.last, max(known)))
+            committed = max(replica.applied_index, min(copy.end, max(known)))
             note = _write_note(path, {"of": str(copy.node.path), "committed": committed})
         advance(replica.applied_index)
         _apply(states, copy, note["committed"], advance)
@@ -155,14 +183,14 @@ class NodeCopies:
             replica.store()
             note = _write_note(path, {**note, "post": last_post(replica)})
         self._sure_posts[number] = note["post"]
-        _apply(states, copy, copy.last, advance)
+        _apply(states, copy, copy.end, advance)
         replica.store()
-        unconfirmed = copy.last - note["committed"]
-        return Reach(number, copy.node.node_id, copy.last, replica.stamp_ms, unconfirmed)
+        unconfirmed = copy.end - note["committed"]
+        return Reach(number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed)
 
     def _refuse_missing(self) -> None:
         missing = [number for number, copies in self._copies.items() if not copies]
-        if not missing or self._allow_empty:
+        if not missing or (self._allow_empty and not self._stop_before.keys() & missing):
             return
         plan = max((each.document() for each in self._nodes), key=lambda each: each.version).plan
         given = {each.node_id for each in self._nodes}
@@ -174,7 +202,10 @@ class NodeCopies:
         )
         if holders:
             text += f"add the directory of node {' or '.join(map(str, sorted(holders)))}, "
-        raise BackupError(f"{text}restore a backup, or give up that data with --allow-empty")
+        instead = " in place of --stop-before" * bool(self._stop_before.keys() & missing)
+        raise BackupError(
+            f"{text}restore a backup, or give up that data with --allow-empty{instead}"
+        )
 
     def _warn_of_troubles(self) -> None:
         concerned: dict[str, list[int]] = {}
@@ -216,6 +247,46 @@ def _apply(states: States, copy: NodeReplica, last: int, advance: Advance) -> No
         advance(len(entries))
 
 
+def _damage_or_raise(states: States, copy: NodeReplica, error: Exception) -> str:
+    """What is wrong with a copy, if another one may do. None does for an entry that cannot be
+    applied: a copy that lacks it would drop it unasked."""
+    replica, name = states.replicas.get(copy.number), _name(copy.number)
+    failure = None if replica is None else replica.failure
+    damaged = f"{copy.node.path} leads to a damaged state"
+    if failure is None:
+        if not isinstance(error, (CorruptState, UnknownCommand)):
+            raise error
+        return f"{damaged}: {damage_of(error)}"
+    entry = _failing_entry(states, copy, failure)
+    option = f"--stop-before {name}:{entry}"
+    if isinstance(error, CorruptState):
+        return f"{damaged} at entry {entry}, which {option} drops: {damage_of(error)}"
+    raise BackupError(
+        f"entry {entry} of partition {name} in {copy.node.path} cannot be applied"
+        f" ({described(error)}): use a release that can apply it, or drop it and all later entries"
+        f" of this partition with {option}"
+    ) from error
+
+
+def _failing_entry(states: States, copy: NodeReplica, failure: Failure) -> int:
+    """Of several entries, the first after which the state cannot be stored."""
+    if failure.first == failure.last:
+        return failure.last
+    _remove(states, copy.number)
+    replica = copy.begin(states)
+    _apply(states, copy, failure.first - 1, quiet)
+    try:
+        for entries in copy.batches(replica.applied_index, failure.last):
+            for entry in entries:
+                apply_all(replica, [entry])
+                replica.store()
+    except Exception:
+        if replica.failure is None:
+            raise
+        return replica.failure.last
+    return failure.first
+
+
 def _write_note(path: Path, note: dict[str, Any]) -> dict[str, Any]:
     """What states do not tell after an interruption, such as what was committed."""
     path.with_suffix(".tmp").write_text(json.dumps(note))
@@ -242,7 +313,11 @@ def _begin_empty(states: States, number: int) -> None:
     states.change(number, lambda txn: skip_numbers(txn, highest))
 
 
+def _name(number: int) -> str:
+    return "control" if number == CONTROL else str(number)
+
+
 def _named(numbers: Sequence[int]) -> str:
-    names = ["control" if each == CONTROL else str(each) for each in numbers[:_NAMED_MAX]]
+    names = [_name(each) for each in numbers[:_NAMED_MAX]]
     more = f" and {len(numbers) - _NAMED_MAX:,} more" * (len(numbers) > _NAMED_MAX)
     return f"partition{'s' * (len(numbers) > 1)} {', '.join(names)}{more}"

@@ -76,7 +76,7 @@ def _held(source: Replica, target: int, last: int) -> Iterator[tuple[int, bytes]
 
 def _delivered(target: NodeReplica, source: int, posts: Mapping[int, bytes]) -> Iterator[int]:
     """Those of the posts that the target's log has, with the same content."""
-    for entries in target.batches(target.base, target.last) if posts else ():
+    for entries in target.batches(target.base, target.end) if posts else ():
         for entry in entries:
             if entry.data[0] != COMMANDS_KIND or len(entry.data) == 1:
                 continue

@@ -40,6 +40,8 @@ class NodeReplica:
         if index > self.base and log.term_at(index) != term:
             # The node ended after it had received this snapshot, before its log was set to it.
             self.base, self.last, self.term = index, index, term
+        self.end = self.last
+        """The last entry to restore."""
         founding = node.founding
         is_alone = (len(founding.zones) if number == CONTROL else founding.replication) == 1
         is_alone = is_alone and not node.has_changed and not log.configurations
@@ -69,7 +71,9 @@ class NodeReplica:
         """The node's own state is the last choice: it has no digest, and in a snapshot of a volume
         it may be torn although it has the present boot id."""
         lack = f"{self.node.path} lacks the snapshot of entry {self.base:,} or a later one"
-        if self._snapshot is not None and self._snapshot[0] >= self.base:
+        if self._snapshot is not None and self._snapshot[0] > self.end:
+            lack = f"{self.node.path} has no state from before entry {self.end + 1}"
+        elif self._snapshot is not None and self._snapshot[0] >= self.base:
             try:
                 for _ in verified_blocks(self._snapshot[2]):
                     continue
@@ -83,7 +87,7 @@ class NodeReplica:
         if own is not None:
             with suppress(CorruptState):
                 replica = states.add(self.number, own)
-                if self.base <= replica.applied_index <= self.last:
+                if self.base <= replica.applied_index <= self.end:
                     return replica
         raise BackupError(lack)
 

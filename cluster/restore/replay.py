@@ -34,7 +34,11 @@ def replayed(
     With `on_mismatch`, a state that differs from its digest is only reported.
     """
     first = read_manifest(chain[0])
-    with plain_errors(folder), States(folder, first.partition_count) as states:
+    with (
+        plain_errors(folder),
+        States(folder, first.partition_count) as states,
+        _naming_entry(states),
+    ):
         ends = {part.partition: _load(states, first, part, advance) for part in first.parts}
         log, compared = _Log(states, ends, advance), None
         for path in chain:
@@ -145,6 +149,20 @@ def _mismatches(
                 f" damage is between {begin} and {cut.log}, or was in the leader's state;"
                 " `flo restore --allow-mismatch` takes the files as they are",
             )
+
+
+@contextmanager
+def _naming_entry(states: States) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        for number, replica in states.replicas.items():
+            if replica.failure is not None and replica.failure.error is error:
+                raise BackupError(
+                    f"partition {number} cannot be restored: {replica.failure.reason}. Use a"
+                    " release that can apply it, or choose an earlier cut with --at"
+                ) from error
+        raise
 
 
 @contextmanager

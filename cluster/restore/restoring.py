@@ -12,6 +12,7 @@ from cluster.control.placement import PlacementError, effective_replication
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
 from cluster.restore.directories import write_directories
+from cluster.restore.dropped import Dropped
 from cluster.restore.node_copies import NodeCopies, Reach
 from cluster.restore.node_files import FOUNDING
 from cluster.restore.repartition import repartitioned
@@ -50,6 +51,8 @@ class Request(NamedTuple):
     drop_runs: bool = False
     allow_empty: bool = False
     allow_mismatch: bool = False
+    stop_before: tuple[tuple[int, int], ...] = ()
+    """Partitions, each with the first entry to leave out."""
 
     @property
     def folders(self) -> dict[int, str]:
@@ -70,6 +73,7 @@ class Report(NamedTuple):
     dropped_runs: int = 0
     is_closed: bool = False
     has_secrets: bool = False
+    dropped: Sequence[Dropped] = ()
 
 
 def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Report:
@@ -80,7 +84,13 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
         staging = stack.enter_context(Staging(request.data_dir, request.folders.values()))
         stack.enter_context(plain_errors(request.data_dir))
         stack.enter_context(_telling_how_to_go_on(source.again, warn))
-        asked = [source.name, request.partitions, request.members, request.replication]
+        asked: list[object] = [
+            source.name,
+            request.partitions,
+            request.members,
+            request.replication,
+        ]
+        asked += sorted(request.stop_before)
         stored = staging.finished(asked)
         if stored is None:
             with ExitStack() as open_states:
@@ -89,7 +99,10 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
             staging.finish(asked, report)
         else:
             report = Report(*stored)
-            report = report._replace(copies=[Reach(*each) for each in report.copies])
+            report = report._replace(
+                copies=[Reach(*each) for each in report.copies],
+                dropped=[Dropped(*each) for each in report.dropped],
+            )
         staging.publish()
     return report
 
@@ -132,6 +145,10 @@ def _check(request: Request) -> bool:
         )
     if backups and request.allow_empty:
         raise RequestError("--allow-empty is for directories of nodes: a backup has all partitions")
+    if backups and request.stop_before:
+        raise RequestError("--stop-before is for directories of nodes: choose a cut with --at")
+    if len(dict(request.stop_before)) < len(request.stop_before):
+        raise RequestError("--stop-before names a partition twice: give only its earliest entry")
     if not backups and request.at_ms is not None:
         raise RequestError("--at is for backups: a node's directory is restored up to its end")
     return not backups
@@ -164,7 +181,13 @@ class _Nodes:
     def __init__(self, request: Request, stack: ExitStack, warn: Callable[[str], None]) -> None:
         self._warn, self._partitions = warn, request.partitions
         paths = list({each.resolve(): each for each in request.sources}.values())
-        self._copies = NodeCopies(paths, stack, warn, allow_empty=request.allow_empty)
+        self._copies = NodeCopies(
+            paths,
+            stack,
+            warn,
+            allow_empty=request.allow_empty,
+            stop_before=dict(request.stop_before),
+        )
         self.again = ""
         self.name = " ".join(sorted(str(each.resolve()) for each in paths))
 
@@ -178,7 +201,7 @@ class _Nodes:
             self._warn(_GOING_ON)
         states = stack.enter_context(States(staging.work, copies.partition_count))
         with stage("restored", copies.entries, "entries") as advance:
-            return states, Report(copies=copies.build(states, advance))
+            return states, Report(copies=copies.build(states, advance), dropped=copies.dropped)
 
 
 def _write(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import lmdb
 
-from cluster.storage.files import NO_SPACE
+from cluster.storage.files import NO_SPACE, DiskFailed
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,6 +20,8 @@ DAMAGE = (
     lmdb.PageNotFoundError,
     lmdb.VersionMismatchError,
 )
+DISK_ERRORS = (DiskFailed, OSError, lmdb.Error)
+"""What a write to a store raises for other reasons than its content."""
 _FULL_CODES = (*NO_SPACE, errno.EFBIG)
 # LMDB gives these error codes as text only.
 _FULL = [os.strerror(code) for code in _FULL_CODES]

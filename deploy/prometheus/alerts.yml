@@ -45,8 +45,8 @@ groups:
           severity: critical
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a replica stopped because of damage"
-          description: "Run `flo doctor`. To do: the node's log names the file, and the commands that help."
+          summary: "{{ $labels.job }}: a replica stopped because of damage, or at an entry that it cannot apply"
+          description: "Run `flo doctor`. To do: `flo doctor` names the cause, and what helps."
       - alert: FloDiskFull
         expr: max by (job, code) (flo_findings{code="disk_full"}) > 0
         for: 1m

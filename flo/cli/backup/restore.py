@@ -1,5 +1,6 @@
 """`flo restore`: the data directories of a new cluster."""
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -8,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from flo._backup.files import Advance
-from flo._backup.manifests import PARTITIONS_MAX
+from flo._backup.manifests import CONTROL, PARTITIONS_MAX
 from flo.cli.backup.reading import ADVICE
 from flo.cli.backup.restore_report import print_report
 from flo.cli.backup.shared import DIRECTORY, Meter, at_option, failures, warn
@@ -63,6 +64,13 @@ if TYPE_CHECKING:
     is_flag=True,
     help="From a backup: only warn if intact files give another state than a leader had.",
 )
+@click.option(
+    "--stop-before",
+    metavar="PARTITION:ENTRY",
+    multiple=True,
+    help="From nodes' directories: drop this log entry, which `flo doctor` names, and all later"
+    " ones of its partition. Once for each partition.",
+)
 @global_options
 @pass_settings
 def restore_command(
@@ -77,6 +85,7 @@ def restore_command(
     replication: int | None,
     allow_empty: bool,
     allow_mismatch: bool,
+    stop_before: tuple[str, ...],
 ) -> None:
     """Make a new cluster from a backup, or from what is left of one.
 
@@ -88,7 +97,9 @@ def restore_command(
     JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",
            "objects", "dropped_runs", "notes",
            "nodes": [{"id", "data_dir", "command"}],
-           "copies": [{"partition", "node", "entry", "at_ms", "unconfirmed"}]}
+           "copies": [{"partition", "node", "entry", "at_ms", "unconfirmed"}],
+           "dropped": [{"partition", "first_entry", "last_entry", "commands",
+                        "unreadable"}]}
 
     \b
     Example: flo restore backups --data-dir restored --at 'yesterday 14:05'
@@ -107,6 +118,7 @@ def restore_command(
         drop_runs,
         allow_empty,
         allow_mismatch,
+        tuple(map(_place, stop_before)),
     )
     with failures(settings, data_dir, advice=ADVICE):
         try:
@@ -114,6 +126,17 @@ def restore_command(
         except RequestError as error:
             raise click.UsageError(str(error)) from error
     print_report(report, request, settings.key_flags.get(SECRET_FLAG), settings.output_format)
+
+
+def _place(text: str) -> tuple[int, int]:
+    found = re.fullmatch(r"(control|[0-9]{1,5}):([0-9]{1,19})", text)
+    # Every log begins with an entry that no leader wrote.
+    if found is None or int(found[2]) < 2:
+        raise click.BadParameter(
+            f"{text!r} is not a partition and an entry from 2 on, such as 3:1207 or control:15",
+            param_hint="--stop-before",
+        )
+    return CONTROL if found[1] == "control" else int(found[1]), int(found[2])
 
 
 def _members(text: str) -> "tuple[Member, ...]":

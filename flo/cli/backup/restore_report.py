@@ -9,6 +9,7 @@ from flo.cli.common import output
 from flo.cli.common.settings import Format
 
 if TYPE_CHECKING:
+    from cluster.restore.dropped import Dropped
     from cluster.restore.node_copies import Reach
     from cluster.restore.restoring import Report, Request
 
@@ -30,7 +31,8 @@ def print_report(
         names = ("cluster_id", "at_ms", "partitions", "replication", "manifest", "objects")
         document = {name: getattr(report, name) for name in (*names, "dropped_runs")}
         copies = [each._asdict() for each in report.copies]
-        output.print_json({**document, "notes": notes, "nodes": nodes, "copies": copies})
+        document |= {"notes": notes, "nodes": nodes, "copies": copies}
+        output.print_json({**document, "dropped": [each._asdict() for each in report.dropped]})
         return
     if report.copies:
         header = ("PARTITION", "FROM NODE", "LAST ENTRY", "UNCONFIRMED", "LAST WRITE")
@@ -65,10 +67,24 @@ def _counted(count: int, thing: str) -> str:
     return f"{count:,} {thing}{'s' * (count != 1)}"
 
 
+def _dropped(dropped: "Dropped") -> str:
+    name = "control" if dropped.partition == CONTROL else dropped.partition
+    first, last = dropped.first_entry, dropped.last_entry
+    text = f"Dropped from partition {name}: "
+    text += f"entry {first}" if first == last else f"entries {first} to {last}"
+    text += f", with {_counted(sum(dropped.commands.values()), 'command')}"
+    if dropped.commands:
+        text += f" ({', '.join(f'{count:,} {each}' for each, count in dropped.commands.items())})"
+    if dropped.unreadable:
+        text += f"; {dropped.unreadable:,} of the entries could not be read, and may have more"
+    return f"{text}."
+
+
 def _notes(report: "Report", request: "Request", secret_file: str | None) -> list[str]:
     from cluster.restore.starts import needs_secret
 
     notes = [] if report.manifest else [_NO_CUT]
+    notes += map(_dropped, report.dropped)
     if any(each.unconfirmed for each in report.copies):
         notes.append("Unconfirmed entries are applied: clients may have been told that they hold.")
     if report.is_closed:

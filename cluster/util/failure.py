@@ -1,0 +1,35 @@
+"""Which log entries a replica has failed at, and how the reason of a stopped replica says so."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+_MESSAGE_CHARS_MAX: Final = 1000
+_PLACE: Final = re.compile(r"\(while (?:applying entry (\d+)|storing entries \d+ to \d+)\)$")
+
+
+class Failure(NamedTuple):
+    """An exception that one of the entries `first` to `last` has caused. They are several if it
+    came later, when the changes of these entries were turned into rows."""
+
+    error: Exception
+    first: int
+    last: int
+
+    @property
+    def reason(self) -> str:
+        if self.first == self.last:
+            return f"{described(self.error)} (while applying entry {self.last})"
+        return f"{described(self.error)} (while storing entries {self.first} to {self.last})"
+
+
+def described(error: BaseException) -> str:
+    """Its type and message, which is cut, since it may quote a whole value."""
+    return f"{type(error).__name__}: {str(error)[:_MESSAGE_CHARS_MAX]}"
+
+
+def entry_in(reason: str) -> int | None:
+    """The entry that a `Failure.reason` names; 0 for several, and None for any other text."""
+    found = _PLACE.search(reason)
+    return None if found is None else int(found[1] or 0)
