@@ -244,6 +244,7 @@ class Assembly:
             dispatcher=self.dispatcher,
             request_turn=self.request_turn,
             upgrade=self.upgrade,
+            call_soon=devices.call_soon,
             access=self.access,
             on_control=self._join_control,
         )
@@ -367,6 +368,7 @@ class Assembly:
     def tick(self) -> None:
         """Runs timers; call it every `TICK_S`, or `IDLE_TICK_S` while idle."""
         self._ticking.pulse()
+        self._handler.inbox.tick()
         if self._pauses.noticed():
             return
         if self._lacks_control:

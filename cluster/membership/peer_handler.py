@@ -11,6 +11,7 @@ from cluster.levels import ACCESS as ACCESS_LEVEL
 from cluster.levels import MEMBERS, PULSES
 from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationNews
 from cluster.membership.gossip import NEWS, PeerNews
+from cluster.membership.inbox import Inbox
 from cluster.raft.configuration import FOUNDING
 from cluster.raft.messages import KINDS, PULSE, MalformedMessageError
 from cluster.raft.pulses import Pulses
@@ -80,6 +81,7 @@ class NodePeerHandler:
         self._dispatcher: Dispatcher
         self._request_turn: Callable[[int], None]
         self._upgrade: Upgrade
+        self.inbox: Inbox
         self._access: Access | None = None
         self._on_control: Callable[[], None] | None = None
         self._verified: dict[NodeId, Identity] = {}
@@ -92,6 +94,7 @@ class NodePeerHandler:
         dispatcher: "Dispatcher",
         request_turn: "Callable[[int], None]",
         upgrade: "Upgrade",
+        call_soon: "Callable[[Callable[[], None]], object]",
         access: "Access | None" = None,
         on_control: "Callable[[], None] | None" = None,
     ) -> None:
@@ -106,6 +109,7 @@ class NodePeerHandler:
         self._dispatcher = dispatcher
         self._request_turn = request_turn
         self._upgrade = upgrade
+        self.inbox = Inbox(self._take_or_drop, call_soon)
         self.find_who_takes_part()
 
     def may_take_part(self, partition: int) -> bool:
@@ -152,6 +156,7 @@ class NodePeerHandler:
         self._dispatcher.peer_changed()
 
     def on_disconnected(self, node_id: "NodeId") -> None:
+        self.inbox.forget(node_id)
         self.linked.pop(node_id, None)
         self._places.disconnected(node_id)
         self.configurations.disconnected(node_id)
@@ -181,13 +186,15 @@ class NodePeerHandler:
 
     def on_messages(self, node_id: "NodeId", messages: "list[list[object]]") -> None:
         self.pulses.heard(node_id, self._clock.monotonic())
-        for message in messages:
-            try:
-                self._take(node_id, message)
-            except MalformedMessageError as error:
-                logger.warning("node %d sent a bad message, dropped: %s", node_id, error)
+        self.inbox.add(node_id, messages)
 
     # --- inside ---
+
+    def _take_or_drop(self, node_id: "NodeId", message: list[object]) -> None:
+        try:
+            self._take(node_id, message)
+        except MalformedMessageError as error:
+            logger.warning("node %d sent a bad message, dropped: %s", node_id, error)
 
     def _take(self, node_id: "NodeId", message: list[object]) -> None:
         kind = cast(int, message[0])  # The link has checked it.

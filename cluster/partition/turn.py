@@ -10,8 +10,8 @@ A turn handles everything that has arrived since the last one:
     6  apply                 only entries that are committed and synced here; see `Replica`
     7  answer clients
 
-A fast disk is synced on the event loop. A slow one is synced in a thread: steps 4 to 7 follow when
-it returns, and meanwhile turns go on with work that needs no disk.
+A fast disk is synced on the event loop. A slow one, or much data, is synced in a thread: steps 4
+to 7 follow when it returns, and meanwhile turns go on with work that needs no disk.
 """
 
 import logging
@@ -38,6 +38,8 @@ logger = logging.getLogger("flo.turn")
 _STUCK_S: Final = 2.0
 _WRITE_AGAIN_S: Final = 0.5
 """Delay before a write that failed for lack of space is tried again."""
+LOOP_SYNC_BYTES_MAX: Final = 2 << 20
+"""More is synced in a thread on any disk: short syncs of small writes say nothing about it."""
 _WORK_S: Final = 0.02
 """Time limit for beginning scripts in one turn, and for applying; the remaining partitions follow
 in the next one."""
@@ -236,7 +238,7 @@ class Turns:
         ticket = again or self._wal.seal()
         if ticket is None:
             return
-        if self.policy.in_thread or again is not None:
+        if self.policy.in_thread or again is not None or ticket.nbytes > LOOP_SYNC_BYTES_MAX:
             self._in_flight, self._found_no_space = ticket, None
             self._in_flight_since = self._clock.monotonic()
             self._timing.sync_begins(self._in_flight_since)

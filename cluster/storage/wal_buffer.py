@@ -61,12 +61,13 @@ class Batch:
 class SyncTicket:
     """The batches of one seal, to be written and synced."""
 
-    __slots__ = ("batches", "groups", "lsn", "written")
+    __slots__ = ("batches", "groups", "lsn", "nbytes", "written")
 
-    def __init__(self, batches: list[Batch], groups: list[GroupLog], lsn: int) -> None:
+    def __init__(self, batches: list[Batch], groups: list[GroupLog], lsn: int, nbytes: int) -> None:
         self.batches = batches
         self.groups = groups
         self.lsn = lsn
+        self.nbytes = nbytes
         self.written = 0
 
     @property
@@ -96,6 +97,7 @@ class LogBuffer:
         self._parts: list[bytes] = [b""]  # the first part is space for the heads
         self._bytes = 0
         self._closed: list[Batch] = []
+        self._closed_bytes = 0
         self._touched: list[GroupLog] = []
         self._noted: list[GroupLog] = []
 
@@ -145,11 +147,11 @@ class LogBuffer:
             self._close_batch()
         if not self._closed:
             return None
-        ticket = SyncTicket(self._closed, self._touched, self.lsn)
+        ticket = SyncTicket(self._closed, self._touched, self.lsn, self._closed_bytes)
         for group in self._touched:
             group.touched = False
             group.on_sealed()
-        self._closed = []
+        self._closed, self._closed_bytes = [], 0
         self._touched = []
         return ticket
 
@@ -182,6 +184,7 @@ class LogBuffer:
         self._closed.append(
             Batch(number, sequence, offset, previous_end, opens_segment, parts=parts)
         )
+        self._closed_bytes += nbytes
         end = offset + _HEADER_BYTES + nbytes
         self._ends[sequence] = end
         self.position = Position(sequence, end, capacity, number + 1)

@@ -61,14 +61,15 @@ class NodeWatch:
 
     @property
     def is_disturbed(self) -> bool:
-        """The machine, not the load, kept a node from working: then its timers say little.
+        """Calls may miss their deadlines: a node admits what it could do in the last second, and
+        needs several times as long when other programs then take processors and disk."""
+        return self.others_share > _OTHERS_SHARE or self.is_starved
 
-        It need not stand still for that. A node admits what it could do in the last second, and
-        needs several times as long when other programs then take processors and disk.
-        """
+    @property
+    def is_starved(self) -> bool:
+        """The machine, not the load, made a node stand still: then an election is right."""
         return (
-            self.others_share > _OTHERS_SHARE
-            or self.waited_share > _STARVED_SHARE
+            self.waited_share > _STARVED_SHARE
             or self.latest_s > _LATE_S
             or self.slowest_sync_s > _SLOW_SYNC_S
         )

@@ -3,8 +3,8 @@
 What a node may hold is bounded by docs/overload.md. Every refusal says that nothing ran, and is
 believed only as far as the counters agree.
 
-That leaders stay and that no deadline passes is required only while the cluster has the machine to
-itself, so run this file alone to prove it. All else is required on any machine.
+Leaders must stay, also beside other programs, unless the machine makes a node stand still. That no
+deadline passes is required only while the cluster has the machine to itself.
 """
 
 import asyncio
@@ -134,7 +134,7 @@ async def ten_times(cluster: LocalCluster, seconds: float, connections: int) -> 
         )
         assert not watch.dead
         assert max(watch.peak_bytes.values()) < MEMORY_MAX
-        assert before == after or watch.is_disturbed, "an election"
+        assert before == after or watch.is_starved, "an election"
         assert tally.ended_by_node == 0
         assert tally.unanswered == 0
         assert any(refusal.status == Status.OVERLOADED for refusal, _ in tally.refusals())
@@ -179,7 +179,7 @@ async def clients_that_do_not_read(cluster: LocalCluster) -> None:
             await served_all_the_while(cluster, offer)
         assert not watch.dead
         assert max(watch.peak_bytes.values()) < MEMORY_MAX
-        assert before == await leaderships_of(cluster) or watch.is_disturbed, "an election"
+        assert before == await leaderships_of(cluster) or watch.is_starved, "an election"
         assert load.tally.unanswered == 0
         check_refusals(load.tally, watch)
 

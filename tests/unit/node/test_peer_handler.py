@@ -45,6 +45,7 @@ class Handled:
             dispatcher=self.calls.dispatcher,
             request_turn=self.turns.append,
             upgrade=self.upgrade,
+            call_soon=lambda run: run(),
         )
 
     def connect(self, node_id: NodeId) -> None:
