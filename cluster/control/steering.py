@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import MEMBERS
 from cluster.raft.configuration import ReplicaId
 from cluster.raft.follower import UNKNOWN
-from cluster.raft.steps import Goal, Step, next_configuration
+from cluster.raft.steps import Goal, Step, next_configuration, spare_voters
 from cluster.raft.types import LogFullError
 
 if TYPE_CHECKING:
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from cluster.control.document import Placement
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
+    from cluster.raft.configuration import Configuration
     from cluster.raft.group import RaftGroup
     from cluster.raft.pulses import Pulses
     from cluster.raft.types import NodeId
@@ -36,6 +37,8 @@ class _Marks:
     def __init__(self, index: int, now: float) -> None:
         self.old = self.new = index
         self.at = now
+        self.repeated_at = -1
+        """The entry that repeated the configuration, to see who still answers."""
 
     def follow(self, index: int, now: float, lag_s: float) -> int:
         if now >= self.at + lag_s:
@@ -130,6 +133,13 @@ class Steering:
         if is_same and current.plan == document.plan_version:
             self._leave(number, group, goal, fit, is_copying=is_copying)
         elif partition.replica.level >= MEMBERS and not partition.is_held:
+            marks = self._moving[number]
+            if _needs_every_disk(current, step, fit) and marks.repeated_at != current.entry:
+                # A replica is fit for a while after its disk is lost, but not without this entry.
+                step, marks.repeated_at = (
+                    Step(current.voters, current.learners),
+                    group.last_index + 1,
+                )
             try:
                 group.reconfigure(step, document.plan_version)
             except LogFullError:
@@ -170,6 +180,12 @@ def _goal(group: RaftGroup, placement: Placement) -> Goal:
     replicas = tuple([ReplicaId(at, numbers[at]) for at in placement.nodes if at in numbers])
     voters = frozenset([each for each in replicas if each.node in placement.voters])
     return Goal(replicas, voters, placement.voter_count)
+
+
+def _needs_every_disk(current: Configuration, step: Step, fit: set[ReplicaId]) -> bool:
+    """Whether a step changes the voters so that the loss of one follower would stop the group."""
+    is_change = set(step.voters) != set(current.voters)
+    return is_change and len(step.voters) > 1 and spare_voters(step.voters, fit) == 0
 
 
 def _answering(group: RaftGroup) -> set[ReplicaId]:

@@ -33,6 +33,8 @@ def own_term_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
         return self.accepts_proposals and self._core.commit_index >= self.members.current.entry
 
     patch.setattr(RaftGroup, "may_reconfigure", property(may))
+    # The repeated configuration would be an entry of its term.
+    patch.setattr(steering, "_needs_every_disk", lambda *_: False)
 
 
 def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:

@@ -129,6 +129,17 @@ def test_with_a_further_replica_down_nothing_is_committed_and_nobody_elected(
     assert b"acknowledged" in learner.payloads()
 
 
+def test_loss_of_one_of_two_voters_stops_the_group_and_loses_nothing() -> None:
+    """The entry that takes the vote from 3 is in force at once, and 2 never acknowledges it."""
+    cluster = led_by_1(3, b"acknowledged")
+    cluster[1].reconfigure([1, 2], [3])
+    lost_and_back(cluster, 2)
+    cluster[1].propose(b"not to be acknowledged")
+    cluster.run(rounds=500)
+    assert cluster.leaders == []
+    assert cluster[1].applied == cluster[3].applied == [b"acknowledged"]
+
+
 def test_replica_that_lacks_what_the_lost_one_had_acknowledged_is_not_made_leader() -> None:
     """Entry on 1 and 3; 3 loses its disk, 1 is away: 2 and the new 3 must not go on without it."""
     cluster = led_by_1(3)
