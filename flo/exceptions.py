@@ -248,7 +248,8 @@ class NotFoundError(ServerError):
 class NoSuchTransactionError(NotFoundError):
     """The transaction has ended, expired, or was lost with its leader: begin another one.
 
-    This call applied none of its changes; read the keys to see whether an earlier commit did.
+    If `outcome` is "unknown", an earlier try of this commit may have made its changes, and the
+    partition no longer knows: read the keys. So it is with a commit by another program.
     """
 
     default_message = "No such transaction is open"

@@ -12,6 +12,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import NoReturn, TypeVar, cast
 
+from flo._rpc.call import Copies
 from flo._rpc.caller import Caller
 from flo._util.counters import marked
 from flo._validation.checks import options_of
@@ -76,6 +77,7 @@ class Transaction:
         self._is_resumed = is_resumed
         self._ended = False
         self._commit_asked = False
+        self._commits = Copies()
         self._letters: Letters | None = None
 
     @property
@@ -218,7 +220,8 @@ class Transaction:
 
         Raises ConflictError if a condition no longer holds, with nothing changed, and
         NoSuchTransactionError if the transaction was lost. After an error whose `outcome` is
-        "unknown", call it again: the changes are made only once.
+        "unknown", call it again: the changes are made only once. If that error is a
+        NoSuchTransactionError, the partition no longer knows the outcome: read the keys instead.
 
         Example:
             txn = await client.kv.begin("{a}")
@@ -231,7 +234,7 @@ class Transaction:
             body = TxnCommitPosts(self._namespace, self._id, posts)
         self._commit_asked = True
         try:
-            result = await self._write(body)
+            result = await self._caller().commit(body, self._partition, self._commits)
         except FloError as error:
             # The server refused it for good; a commit that did not arrive can be repeated.
             self._ended = isinstance(error, ServerError) and not (

@@ -305,7 +305,7 @@ class PartitionReads:
             # see.
             return MOVING
         try:
-            return self._transactions.run(view, read.term, read.args)
+            return self._transactions.run(view, read.term, read.args, self._replica.recall)
         except _OVERLAY_BUGS:
             # An error in the overlay concerns this transaction only; damage to the state itself
             # will also stop the next read or command.

@@ -188,6 +188,10 @@ class Replica:
     def partition_count(self) -> int:
         return cast("Context", self._machine.context).posts.partition_count
 
+    def recall(self, session: int, sequence: int) -> Result | None:
+        """What a session knows of one of its commands; see `Sessions.recall`."""
+        return self._machine.context.sessions.recall(session, sequence, self.stamp_ms)
+
     def begin_round(
         self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], bool] = _always
     ) -> Round:

@@ -23,17 +23,21 @@ from cluster.primitives.table import is_command
 from cluster.primitives.transaction.commands import WRITES
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX
 from cluster.primitives.transaction.outcomes import read_outcome
+from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
 from cluster.state.overlay import Overlay
 from cluster.util.byte_budget import Room
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
+    from typing import TypeAlias
 
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.view import Result, View
     from cluster.state.commands import Item
     from cluster.util.clock import Clock
+
+    Recall: TypeAlias = Callable[[int, int], Result | None]
 
 TXN_BEGIN = 0x110
 TXN_ROLLBACK = 0x112
@@ -163,7 +167,7 @@ class Transactions:
     def __len__(self) -> int:
         return len(self._open)
 
-    def run(self, view: View, term: int, args: Sequence[object]) -> Result:
+    def run(self, view: View, term: int, args: Sequence[object], recall: Recall) -> Result:
         """Runs one call, whose code and arguments `is_transaction_call` has accepted.
 
         `args` are the code, session and sequence number, and the arguments. The caller has a read
@@ -180,10 +184,9 @@ class Transactions:
         entry = self._open.get(what)
         is_ending = entry is not None and entry.commits > 0 and code != TXN_COMMIT_ASKED
         if entry is None or is_ending or entry.namespace != namespace:
-            known = read_outcome(view.txn, what) if code == TXN_COMMIT_ASKED else None
-            if known is None or known.namespace not in (namespace, b""):
+            if code != TXN_COMMIT_ASKED:
                 return _UNKNOWN
-            return 0, known.revision, known.operations
+            return _outcome(view, namespace, what, recall(session, sequence) if session else None)
         entry.used_at = self._clock.monotonic()
         if code == TXN_COMMIT_ASKED:
             # If the commit is proposed twice, it runs once: the state keeps its outcome.
@@ -361,6 +364,21 @@ def make_id(partition_id: int, term: int, counter: int) -> int:
 def partition_of_id(txn_id: int) -> int:
     """The partition that a transaction is pinned to, if the id is valid."""
     return txn_id >> 48
+
+
+def _outcome(view: View, namespace: bytes, txn_id: int, recalled: Result | None) -> Result:
+    """The answer to the commit of a transaction that is not open.
+
+    Outcomes are deleted by the applied time, which a clock can move on between two tries. So only
+    the session can prove that no earlier try has committed: `recalled` is what it knows.
+    """
+    known = read_outcome(view.txn, txn_id)
+    if known is not None:
+        is_own = known.namespace in (namespace, b"")
+        return (0, known.revision, known.operations) if is_own else _UNKNOWN
+    if recalled is not None and recalled[0] in (0, SESSION_UNKNOWN, BELOW_FLOOR):
+        return recalled
+    return _UNKNOWN
 
 
 def _read(entry: _Open, view: View, code: int, key: bytes) -> Result:

@@ -202,6 +202,14 @@ class Sessions:
             return _TOO_MANY_RESULTS
         return None
 
+    def recall(self, session_id: int, sequence: int, stamp_ms: int) -> Result | None:
+        """Like `admit` at the applied time `stamp_ms`, but changes nothing. None proves that the
+        command has not run."""
+        session = self._sessions.get(session_id)
+        if session is None or stamp_ms - session.last_stamp_ms >= SESSION_IDLE_MS:
+            return _UNKNOWN
+        return _BELOW_FLOOR if sequence < session.floor else session.results.get(sequence)
+
     def keep(self, session_id: int, sequence: int, result: Result) -> None:
         """Stores the result of a command that `admit` allowed."""
         session = self._find(session_id)

@@ -41,12 +41,27 @@ class Era:
         self.ended: Lost | None = None
 
 
+class Copies:
+    """Links the calls in which a program repeats one commit after unknown outcomes. They share a
+    sequence number, so the node can tell whether an earlier one has run."""
+
+    __slots__ = ("is_forgotten", "may_have_run", "sequence", "session")
+
+    def __init__(self) -> None:
+        self.session: Session | None = None
+        self.sequence = (0, 0)
+        self.may_have_run = False
+        self.is_forgotten = False
+        """A copy may have run in a session that has expired, so no node can tell any more."""
+
+
 class Call:
     __slots__ = (
         "attempts",
         "body",
         "budget_s",
         "channel",
+        "copies",
         "deadline",
         "era",
         "expires",
@@ -96,6 +111,7 @@ class Call:
         self.session: Session | None = None
         self.sequence = (0, 0)
         self.may_have_run = False
+        self.copies: Copies | None = None
 
     @property
     def outcome(self) -> Outcome:

@@ -7,7 +7,7 @@ from time import time_ns
 from typing import Final, TypeVar, cast
 
 from flo._rpc import errors as failures
-from flo._rpc.call import Call, Era
+from flo._rpc.call import Call, Copies, Era
 from flo._rpc.call_events import CallWatch
 from flo._rpc.deadlines import Deadlines
 from flo._rpc.endpoints import Endpoint
@@ -170,6 +170,31 @@ class Caller:
             return self._run(call)
         return self._watch.watch(call, self._run(call))
 
+    async def commit(self, body: Body, partition: int, copies: Copies) -> Result:
+        """Like `call`, for a write that runs once in any session, and that the program may repeat
+        with the same `copies`."""
+        self.home.check()
+        call = self._plain_call(body, None)
+        call.partition, call.is_write, call.copies = partition, True, copies
+        call.session, call.sequence = copies.session, copies.sequence
+        call.may_have_run = copies.may_have_run
+        is_unknown = False
+        try:
+            work = self._run(call)
+            return await (work if self._watch is None else self._watch.watch(call, work))
+        except BaseException as error:
+            has_not_run = isinstance(error, FloError) and error.outcome == "not_applied"
+            is_unknown = copies.may_have_run or not has_not_run
+            raise
+        finally:
+            if not is_unknown:
+                call.leave()
+            elif call.session is not None:
+                # Its floor cannot rise any more, so later writes take a new session.
+                self.sessions.discard(partition, call.session)
+            copies.session, copies.sequence = call.session, call.sequence
+            copies.may_have_run = is_unknown and (call.may_have_run or call.session is not None)
+
     def call_node(
         self, endpoint: Endpoint, body: Body, *, timeout_ms: Duration | None = None
     ) -> Coroutine[None, None, Result]:
@@ -225,7 +250,8 @@ class Caller:
                     return reply
                 await self._recover(call, reply)
         finally:
-            call.leave()
+            if call.copies is None:
+                call.leave()
             self.slots.release()
 
     async def _attempt(self, call: Call, channel: Channel | None = None) -> Reply:
@@ -304,12 +330,15 @@ class Caller:
         await asyncio.sleep(pause_s)
 
     def _forget_session(self, call: Call, refusal: Refusal) -> None:
-        """Discards an unknown session. Raises an error if the write may have run in it."""
+        """Discards an unknown session. Raises an error if the write may have run in it, and
+        could run again in another one."""
         if call.session is None or call.partition is None:
             raise self._error(call, refusal)
         self.sessions.discard(call.partition, call.session)
         if call.may_have_run or refusal.ran is not Ran.NO:
-            raise self._error(call, refusal)
+            if call.copies is None:
+                raise self._error(call, refusal)
+            call.copies.is_forgotten = call.may_have_run = True
         call.leave()
 
     def _error(self, call: Call, reply: Refusal | Lost | Expired) -> FloError:

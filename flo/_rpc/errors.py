@@ -94,6 +94,8 @@ def refusal_error(call: Call, refusal: Refusal) -> ServerError:
 def _outcome_of(call: Call, refusal: Refusal) -> Outcome:
     if call.changes and refusal.ran is not Ran.NO:
         return "unknown"
+    if refusal.reason is Reason.NO_SUCH_TRANSACTION and call.copies and call.copies.is_forgotten:
+        return "unknown"
     # An earlier copy may have run while the caller still had the right.
     lacks_right = refusal.status is Status.UNAUTHORIZED and refusal.reason is Reason.UNCLASSIFIED
     return call.outcome if lacks_right or is_of_the_node(refusal) else "not_applied"

@@ -144,7 +144,8 @@ class Transaction:
 
         Raises ConflictError if a condition no longer holds, with nothing changed, and
         NoSuchTransactionError if the transaction was lost. After an error whose `outcome` is
-        "unknown", call it again: the changes are made only once.
+        "unknown", call it again: the changes are made only once. If that error is a
+        NoSuchTransactionError, the partition no longer knows the outcome: read the keys instead.
 
         Example:
             txn = client.kv.begin("{a}")

@@ -30,16 +30,13 @@ def test_redis_clients_that_did_nothing_prove_nothing(tmp_path):
         Redis(Scene(cluster, seed=1)).judge(has_ended=True)
 
 
-def test_only_a_leap_of_time_lets_a_partition_forget_a_commit(tmp_path: Path) -> None:
-    clocks = SimpleNamespace(unsteady=[(3.0, 4.0)])
+def test_no_leap_of_time_excuses_a_refused_commit_that_took_effect(tmp_path: Path) -> None:
+    clocks = SimpleNamespace(unsteady=[(1.5, 1.6)])
     cluster = SimpleNamespace(reach=Reach(""), partitions=1, clocks=clocks, directory=tmp_path)
     load = Transactions(Scene(cluster, seed=1))
     written = (State(0, -5, 1, 1), State(1, 5, 1, 1))
     refused = Transfer(1, (State(0), State(1)), written, start=1.0, end=2.0)
-    load._not_open.append(refused)
     load._banks[0].transfers.append(refused)
     load._banks[0].reads.append(Read(5.0, 6.0, written, count=1))
     with pytest.raises(Violation, match="not committed"):
         load.judge(has_ended=False)
-    clocks.unsteady.append((1.5, 1.6))
-    assert load.judge(has_ended=False) == []

@@ -126,7 +126,7 @@ class Machine(ReplicaMachine):
         code, *rest = args
         with self.bench.replica.view() as (txn, stamp_ms):
             view = View(txn, stamp_ms, START_MS)
-            answer = self.transactions.run(view, 1, (code, 0, 0, NAMESPACE, *rest))
+            answer = self.transactions.run(view, 1, (code, 0, 0, NAMESPACE, *rest), lambda *_: None)
         return cast("Result", answer)
 
     @rule(operation=operations)

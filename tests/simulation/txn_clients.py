@@ -203,7 +203,7 @@ class TxnClient(Client[TxnCall]):
 
     def _is_unknown(self, call: TxnCall) -> None:
         """Its leader was lost before the commit, or it ended long ago."""
-        if call.begun is not None and not self._is_forgotten(call):
+        if call.begun is not None:
             self.not_run(call)
         if call is self.call:
             lost = self._committed is not None and not self._is_forgotten(call)

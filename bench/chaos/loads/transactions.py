@@ -73,8 +73,6 @@ class Transactions(Load):
         self._pacer = Pacer(self.rng)
         scene.rounds.before_fault.append(self._pacer.rush)
         self._refusals: Counter[type[FloError]] = Counter()
-        self._not_open: list[Transfer] = []
-        """Those whose commit was told that there is no such transaction."""
 
     async def work(self) -> None:
         async with open_callers(self.scene.cluster, self.scene.meter, self.name) as callers:
@@ -97,7 +95,6 @@ class Transactions(Load):
         await eventually("a transaction is committed", has_grown)
 
     def judge(self, *, has_ended: bool) -> list[Check]:
-        self._doubt_refusals()
         with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
             for bank in self._banks:
                 for row in (*map(row_of, bank.transfers), *map(row_of, bank.reads)):
@@ -126,14 +123,6 @@ class Transactions(Load):
             Check(self.name, claim, commits),
             Check(self.name, "Balances added up in every read, and none was stale.", seen),
         ]
-
-    def _doubt_refusals(self) -> None:
-        """A partition knows a commit for ten minutes of its time, which a clock may leap over."""
-        clocks = self.scene.cluster.clocks
-        spans = [] if clocks is None else clocks.unsteady
-        for each in self._not_open:
-            if any(since <= each.end and each.start <= until for since, until in spans):
-                each.outcome = Outcome.UNKNOWN
 
     async def _call_on(self, step: Callable[[Bank], Awaitable[bool]], pause_s: float) -> None:
         while not self.scene.healed.is_set():
@@ -197,8 +186,6 @@ class Transactions(Load):
                 if error.outcome == "unknown" or not is_refused:
                     continue
                 transfer.outcome = Outcome.FAILED
-                if isinstance(error, NoSuchTransactionError):
-                    self._not_open.append(transfer)
             else:
                 transfer.outcome = Outcome.OK
                 self._committed += 1

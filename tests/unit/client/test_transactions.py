@@ -282,3 +282,19 @@ async def test_its_blocking_twin(there: Scripted) -> None:
     await asyncio.to_thread(use, there.node.address)
     assert there.bodies(TxnCommit) == [TxnCommit(SPACE, None, 7)] * 2
     assert there.bodies(TxnRollback) == [TxnRollback(SPACE, None, 7)] * 2
+
+
+@pytest.mark.parametrize("answer", [UNKNOWN, TxnCommitted(40, 2)], ids=["forgotten", "open"])
+async def test_a_commit_whose_session_expires_between_its_tries(
+    there: Scripted, answer: Refusal | TxnCommitted
+) -> None:
+    txn = await begin(there)
+    expired = Refusal(Reason.SESSION_UNKNOWN, Ran.NO, "expired")
+    answers = iter((Lose(executed=False), expired, answer))
+    there.answers[TxnCommit] = lambda _: next(answers)
+    if answer is UNKNOWN:
+        with pytest.raises(NoSuchTransactionError, match="may have been executed") as refused:
+            await txn.commit()
+        assert refused.value.outcome == "unknown"
+    else:
+        assert await txn.commit() == KVCommitResult(40, 2)

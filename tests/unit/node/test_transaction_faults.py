@@ -25,7 +25,9 @@ from flo.wire.messages.core import (
     KvIncr,
     KvPut,
     KvScan,
+    OpenSession,
     Page,
+    SessionOpened,
     Value,
 )
 from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
@@ -82,6 +84,33 @@ def committed(cluster: SmallCluster, txn: int) -> TxnCommitted:
     answer = cluster.run(TxnCommit(NS, None, txn))
     assert isinstance(answer, TxnCommitted), answer
     return answer
+
+
+class TestTheClockLeapsBeforeARetry:
+    """The outcome of the first try is deleted, and the retry has the same sequence number."""
+
+    @staticmethod
+    def retried(cluster: SmallCluster, *leaps_s: int) -> tuple[object, object]:
+        """Both answers. The session is used after each leap."""
+        opened = cluster.run(OpenSession(0))
+        assert isinstance(opened, SessionOpened)
+        txn = begin(cluster)
+        ok(cluster, KvIncr(NS, A, txn=txn))
+        commit, context = TxnCommit(NS, None, txn), CallContext(opened.session, 1, 1)
+        first = cluster.run(commit, context=context)
+        assert isinstance(first, TxnCommitted)
+        for sequence, leap_s in enumerate(leaps_s, 2):
+            cluster.clock.wall_now_ms += 1000 * leap_s
+            cluster.run(KvPut(NS, B, b"v"), context=context._replace(sequence=sequence))
+        assert refused(cluster.run(commit)) is Reason.NO_SUCH_TRANSACTION
+        return first, cluster.run(commit, context=context)
+
+    def test_a_living_session_has_the_answer(self, cluster: SmallCluster) -> None:
+        first, second = self.retried(cluster, 400, 400)
+        assert second == first
+
+    def test_an_expired_session_answers_as_for_any_write(self, cluster: SmallCluster) -> None:
+        assert refused(self.retried(cluster, 800)[1]) is Reason.SESSION_UNKNOWN
 
 
 class TestOthersCommitMeanwhile:
