@@ -180,6 +180,7 @@ class Assembly:
             self.groups,
             flush_soon=Flusher(devices).flush_soon,
             request_turn=self.request_turn,
+            token=devices.rng.getrandbits(63),
         )
         self.dispatcher = Dispatcher(
             topology=self._topology,

@@ -18,7 +18,7 @@ from cluster.raft.pulses import Pulses
 from cluster.raft.timing import Timing
 from cluster.raft.types import ELECTION_TIMEOUT_S
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
-from cluster.routing.forwarding import FORWARD_KINDS
+from cluster.routing.messages import FORWARD_KINDS
 from cluster.services.access import ACCESS
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import PeerClocks
@@ -147,6 +147,7 @@ class NodePeerHandler:
             self._access.connected(node_id)
         if identity.level >= MEMBERS:
             self.configurations.connected(node_id)
+        self._forwarding.routes.connected(node_id)
         self.find_who_takes_part()
         self._topology.learn_address(node_id, client_address)
         for number, partition in self._partitions.items():

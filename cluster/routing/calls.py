@@ -88,6 +88,7 @@ class Call(WaitingWaiter):
         "partition",
         "place",
         "redirects",
+        "relayed_to",
         "renewed",
         "sequence",
         "session",
@@ -134,6 +135,8 @@ class Call(WaitingWaiter):
         self.forwarded_as = 0
         """The node that the latest try was forwarded to (0 if it runs here), and its id on that
         link."""
+        self.relayed_to: NodeId = 0
+        """The node to which that one passes it on; 0 for none."""
         self.redirects = 0
         """Retries without a pause since the call was last parked."""
         self.renewed = False

@@ -57,7 +57,7 @@ class Dispatcher(CallOwner):
     ) -> None:
         self._node_id = topology.node_id
         replicas = topology.groups
-        self._reach = Reach(self._node_id, replicas, forwarding.is_connected)
+        self._reach = Reach(self._node_id, replicas, forwarding.is_connected, forwarding.routes)
         self._partitions = partitions
         self._forwarding = forwarding
         forwarding.wait_here = self.wait_here
@@ -182,10 +182,7 @@ class Dispatcher(CallOwner):
         as far as this node knows: it may only be slow."""
         if nodes != self._reach.silent:
             self._reach.silent = nodes
-            for node in sorted(nodes):
-                calls = self._forwarding.calls_at(node)
-                self._recall([call for call in calls if not self._follows(call.partition, node)])
-            self.peer_changed()
+            self._leave_silent()
 
     def peer_changed(self) -> None:
         """Retries parked calls: a peer has come or gone, so there may be a route for them."""
@@ -198,6 +195,7 @@ class Dispatcher(CallOwner):
         for listener in self.on_tick:
             listener(now)
         self._deadlines.expire(now)
+        self._follow_routes(now)
         for partition in sorted(self._parked.calls):
             self._unpark(partition, _RETRIES_PER_TICK)
             if self._reach.is_cut_off(partition):
@@ -324,14 +322,17 @@ class Dispatcher(CallOwner):
             local.read_stale(call.code, call.args, call)
         elif local.group.is_leader:
             self._submit(local, call)
+        elif self._reach.needs_relay(partition):
+            self._forward(call, self._reach.elsewhere(partition, self._hints[partition]))
         else:
             self._forward(call, self.leader_of(partition))
 
     def _forward(self, call: Call, leader: NodeId) -> None:
-        if leader in (0, self._node_id) or not self._reach.answers(leader):
+        peer = 0 if leader in (0, self._node_id) else self._reach.next_hop(leader)
+        if not peer:
             self._parked.add(call)
-        elif self._forwarding.calls_to(leader) < self._peer_calls_max and (
-            self._forwarding.forward(call, leader)
+        elif self._forwarding.calls_to(peer) < self._peer_calls_max and (
+            self._forwarding.forward(call, peer, 0 if peer == leader else leader)
         ):
             call.in_progress = True
         elif self._parked.count(call.partition) < _PARKED_MAX:
@@ -367,10 +368,33 @@ class Dispatcher(CallOwner):
     def _follows(self, partition: int, node: NodeId) -> bool:
         """Whether a replica here will learn who leads after `node`, and knows nobody yet."""
         local = self._partitions.get(partition)
-        return local is not None and local.serves and local.group.leader in (0, node)
+        if local is None or self._reach.needs_relay(partition):
+            return False
+        return local.serves and local.group.leader in (0, node)
+
+    def _leave_silent(self) -> None:
+        """Retries parked calls, and those at a silent node whose successor would go unnoticed."""
+        for node in sorted(self._reach.silent):
+            calls = self._forwarding.calls_at(node)
+            self._recall([call for call in calls if not self._follows(call.partition, node)])
+        self.peer_changed()
+
+    def _follow_routes(self, now: float) -> None:
+        """Takes back the calls whose route has got a successor, or has ended."""
+        routes, reach = self._forwarding.routes, self._reach
+        former = routes.relays
+        # With outdated keys, this node would hide from the origin that it has missed a change too.
+        if not routes.update(now, reach.answers, may_relay=not self._admission.gate.is_behind):
+            return
+        for target in sorted({*former, *routes.relays}):
+            relay = former.get(target, 0)
+            if relay != routes.relays.get(target, 0) and not reach.answers(target):
+                calls = self._forwarding.calls_at(relay or target)
+                self._recall([call for call in calls if call.relayed_to == (relay and target)])
+        self._leave_silent()
 
     def _recall(self, calls: list[Call]) -> None:
-        """Parks calls of a silent node as "may have run". Its late answers find no call."""
+        """Parks forwarded calls as "may have run". Late answers find no call."""
         for call in calls:
             if call.dispatcher is self:  # Others, as those of a backup, are for that very node.
                 self._forwarding.forget(call)

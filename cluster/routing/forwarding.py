@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias, cast
 
 from cluster.partition.transactions import is_transaction_call
 from cluster.primitives.sizes import bytes_of
@@ -10,27 +10,35 @@ from cluster.primitives.table import is_command, is_read, topics_of
 from cluster.primitives.view import Result
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
+from cluster.routing.arrivals import Arrivals
 from cluster.routing.leader_wait import Asked, LeaderWait, WaitingWaiter
+from cluster.routing.messages import (
+    ARGUMENTS,
+    FORWARD,
+    FORWARD_CANCEL,
+    FORWARD_REPLY,
+    FORWARD_STOP,
+    MODES,
+    NOT_LEADER,
+    READ,
+    RELAY,
+    RELAYED,
+    RESULT,
+    ROUTES,
+    STALE,
+    UNKNOWN,
+    WAIT,
+    WAIT_AGAIN,
+    WRITE,
+)
+from cluster.routing.routes import Routes
+from cluster.routing.transit import Transit
 from cluster.state.commands import Command
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.routing.calls import Call
     from cluster.routing.partitions import LocalPartition
-
-FORWARD: Final = 32
-FORWARD_REPLY: Final = 33
-FORWARD_CANCEL: Final = 34
-FORWARD_STOP: Final = 35
-FORWARD_KINDS: Final = (FORWARD, FORWARD_REPLY, FORWARD_CANCEL, FORWARD_STOP)
-
-_MODES = _READ, _WRITE, _STALE, _WAIT, _WAIT_AGAIN = 0, 1, 2, 3, 4
-"""The last two are blocking calls. _WAIT_AGAIN: the call has queued before, or an earlier try may
-have taken something. Both send the milliseconds left to block in place of the floor, which is their
-sequence number."""
-_RESULT, _NOT_LEADER, _UNKNOWN, _ARGUMENTS = 0, 1, 2, 3
-"""Kinds of replies. _ARGUMENTS is no answer yet: it has the call's resolved arguments."""
-
 
 _WaitHere: TypeAlias = "Callable[[LocalPartition, Asked, WaitingWaiter], LeaderWait]"
 _NodeCall: TypeAlias = "Callable[[tuple[object, ...], Callable[[Result], None]], None]"
@@ -50,9 +58,16 @@ class MessageSender(Protocol):
         ...
 
 
+class _Blocked(NamedTuple):
+    wait: LeaderWait
+    partition_id: int
+    origin: int | None
+    """The token of the process that has sent it; None for a release without relays."""
+
+
 class Forwarding:
     """Sends calls and serves those of other nodes. When a link is lost, all calls on it end as
-    `unknown` at once."""
+    `unknown` at once. `token` is a random number of this process."""
 
     def __init__(
         self,
@@ -61,6 +76,7 @@ class Forwarding:
         *,
         flush_soon: Callable[[], None],
         request_turn: Callable[[int], None],
+        token: int = 0,
     ) -> None:
         self._network = network
         self._partitions = partitions
@@ -72,7 +88,7 @@ class Forwarding:
         self._out_waits: dict[NodeId, dict[int, Call]] = {}
         """Blocking calls, which do not count towards `calls_to`."""
         self._next_id = 0
-        self._waiting: dict[NodeId, dict[int, LeaderWait]] = {}
+        self._waiting: dict[NodeId, dict[int, _Blocked]] = {}
         """Blocking calls of other nodes at this node's replicas, by their id on the link."""
         self.wait_here: _WaitHere
         """Creates a blocking call for another node; set by the dispatcher."""
@@ -80,13 +96,17 @@ class Forwarding:
         """By code, what this node runs itself for another one; see `cluster.backup.node_calls`."""
         self._losses: Counter[NodeId] = Counter()
         """How often the link to each node was lost."""
+        self.routes = Routes(token, self._send)
+        self.transit = Transit(self.routes, self._send, self.has_room)
+        self._arrivals = Arrivals(self._end_waits_of_other_links)
 
     def is_connected(self, node: NodeId) -> bool:
         return self._network.connected(node) and node not in self.unheard
 
-    def forward(self, call: "Call", node: NodeId) -> bool:
-        """Sends the call to `node`. Returns false if it sent nothing, because the node is not
-        connected or reads too slowly: beyond its limit, the link would be closed."""
+    def forward(self, call: "Call", node: NodeId, relayed_to: NodeId = 0) -> bool:
+        """Sends the call to `node`, which passes it on if `relayed_to` names another one. Returns
+        false if it sent nothing, because the node is not connected or reads too slowly: beyond its
+        limit, the link would be closed."""
         if not self._network.has_room(node):
             return False
         self._next_id += 1
@@ -94,18 +114,18 @@ class Forwarding:
         if call.wait_until:
             left_ms = 1000 * (call.wait_until - call.dispatcher.now())
             out, triple = self._out_waits, (*triple[:2], max(0, round(left_ms)))
-            mode = _WAIT_AGAIN if call.ambiguous or call.renewed else _WAIT
+            mode = WAIT_AGAIN if call.ambiguous or call.renewed else WAIT
         else:
-            mode = _WRITE if call.is_write else _STALE if call.stale else _READ
+            mode = WRITE if call.is_write else STALE if call.stale else READ
         message: list[object] = [
             *(FORWARD, call.partition, self._next_id, mode, call.code),
             *(triple, call.args),
         ]
-        if not self._network.send(node, message):
+        if not self._send(node, [RELAY, relayed_to, message] if relayed_to else message):
             return False
         out.setdefault(node, {})[self._next_id] = call
         call.forwarded_to, call.forwarded_as = node, self._next_id
-        self._flush_soon()
+        call.relayed_to = relayed_to
         return True
 
     def calls_to(self, node: NodeId) -> int:
@@ -113,20 +133,19 @@ class Forwarding:
         return len(self._out.get(node, ()))
 
     def forget(self, call: "Call") -> None:
-        """Forgets a forwarded call that has ended; a blocking one is also cancelled there."""
+        """Forgets a forwarded call that has ended; a blocking or relayed one is also cancelled
+        there."""
         node, call_id = call.forwarded_to, call.forwarded_as
-        self._out.get(node, {}).pop(call_id, None)
-        if self._out_waits.get(node, {}).pop(call_id, None) is not None:
-            self._network.send(node, [FORWARD_CANCEL, call.partition, call_id])
-            self._flush_soon()
+        blocks = call_id in self._out_waits.get(node, {})
+        if self._take(node, call_id) is not None and (blocks or call.relayed_to):
+            self._send(node, [FORWARD_CANCEL, call.partition, call_id])
 
     def stop(self, call: "Call") -> None:
         """Makes the other node answer a blocked call now: with the result of a try in progress, or
         with `EMPTY`."""
         node, call_id = call.forwarded_to, call.forwarded_as
         if call_id in self._out_waits.get(node, {}):
-            self._network.send(node, [FORWARD_STOP, call.partition, call_id])
-            self._flush_soon()
+            self._send(node, [FORWARD_STOP, call.partition, call_id])
 
     def calls_at(self, node: NodeId) -> "list[Call]":
         """The unanswered calls that were forwarded to `node`, oldest first."""
@@ -137,34 +156,60 @@ class Forwarding:
         """Ends all calls on a lost link. Those sent to `node` may or may not run; their senders
         learn the outcome by retrying with the same session and sequence number."""
         self._losses[node] += 1
+        self.routes.disconnected(node)
+        self.transit.peer_lost(node)
         out = {**self._out.pop(node, {}), **self._out_waits.pop(node, {})}
         for call_id in sorted(out):
             out[call_id].on_unknown()
-        for waiting in self._waiting.pop(node, {}).values():
-            waiting.cancel()
+        for blocked in self._waiting.pop(node, {}).values():
+            blocked.wait.cancel()
 
     def receive(self, node: NodeId, message: list[object]) -> None:
         """Handles a message of one of FORWARD_KINDS. Raises MalformedMessageError."""
         if message[0] == FORWARD:
-            self._on_forward(node, message)
+            if not _is_forward(message):
+                raise MalformedMessageError("a forwarded call of another shape")
+            self._on_forward(node, message, self.routes.tokens.get(node), cast(int, message[2]))
         elif message[0] == FORWARD_REPLY:
             self._on_reply(node, message)
+        elif message[0] in (RELAY, RELAYED):
+            self._on_relay(node, message)
         else:
             self._on_end(node, message)
 
-    def _on_forward(self, node: NodeId, message: list[object]) -> None:
-        if not _is_forward(message):
-            raise MalformedMessageError("a forwarded call of another shape")
+    def _send(self, node: NodeId, message: list[object]) -> bool:
+        if not self._network.send(node, message):
+            return False
+        self._flush_soon()
+        return True
+
+    def _on_relay(self, node: NodeId, message: list[object]) -> None:
+        fields = [type(each) for each in message[1:]]
+        is_whole = fields == ([int, list] if message[0] == RELAY else [int, int, list])
+        if not is_whole or not _is_forward(cast(list[object], message[-1])):
+            raise MalformedMessageError("a relayed call of another shape")
+        call = cast(list[object], message[-1])
+        if message[0] == RELAY:
+            self.transit.pass_call(node, cast(int, message[1]), call)
+        else:
+            self._on_forward(node, call, cast(int, message[1]), cast(int, message[2]))
+
+    def _on_forward(
+        self, node: NodeId, message: list[object], origin: int | None, origin_id: int
+    ) -> None:
         partition_id, call_id, mode, code = cast(list[int], message[1:5])
         triple, args = map(_as_tuple, cast(list[list[object]], message[5:]))
         partition = self._partitions.get(partition_id)
         waiter = _Forwarded(self, node, partition_id, call_id)
-        waiter.repeatable = mode in (_READ, _STALE)
-        if partition is None:
+        waiter.repeatable = mode in (READ, STALE)
+        is_ordered = (
+            waiter.repeatable or origin is None or (self._arrivals.admit(origin, origin_id, node))
+        )
+        if partition is None or not is_ordered:
             waiter.on_not_leader(0)
-        elif mode in (_WAIT, _WAIT_AGAIN):
-            self._wait(partition, waiter, _asked(code, triple, args, is_new=mode == _WAIT))
-        elif mode == _WRITE:
+        elif mode in (WAIT, WAIT_AGAIN):
+            self._wait(partition, waiter, _asked(code, triple, args, is_new=mode == WAIT), origin)
+        elif mode == WRITE:
             command = cast(Command, (code, *triple, *args))
             numbers = _numbers(triple)
             if numbers is not None and is_transaction_call(code, args):
@@ -183,51 +228,74 @@ class Forwarding:
             waiter.on_result((Reason.UNKNOWN_OP,))
         elif not self.has_room(node):
             waiter.on_unknown()  # Do not read what cannot be sent.
-        elif mode == _STALE:
+        elif mode == STALE:
             partition.read_stale(code, args, waiter)
         else:
             partition.read(code, args, waiter)
             self._request_turn(partition_id)
 
-    def _wait(self, partition: "LocalPartition", waiter: "_Forwarded", asked: Asked | None) -> None:
+    def _wait(
+        self,
+        partition: "LocalPartition",
+        waiter: "_Forwarded",
+        asked: Asked | None,
+        origin: int | None,
+    ) -> None:
         if asked is None:
             waiter.on_result((Reason.UNKNOWN_OP,))
             return
         waiting = self.wait_here(partition, asked, waiter)
-        self._waiting.setdefault(waiter.node, {})[waiter.call_id] = waiting
+        self._waiting.setdefault(waiter.node, {})[waiter.call_id] = _Blocked(
+            waiting, waiter.partition_id, origin
+        )
         waiting.start()
         # A call that is parked without a try needs ticks too, and the partition may be asleep.
         self._request_turn(partition.partition_id)
+
+    def _end_waits_of_other_links(self, origin: int, link: NodeId) -> None:
+        """The origin repeats them over its present route, if it has not done so already. Two copies
+        of a call must not wait side by side: the one that gets the data may have no way back."""
+        for node, calls in self._waiting.items():
+            for call_id, blocked in list(calls.items()):
+                if blocked.origin == origin and node != link:
+                    blocked.wait.cancel()
+                    self.reply(node, blocked.partition_id, call_id, UNKNOWN, 0)
 
     def _on_end(self, node: NodeId, message: list[object]) -> None:
         if len(message) != 3 or type(message[2]) is not int:
             raise MalformedMessageError("the end of a waiting call of another shape")
         calls = self._waiting.get(node, {})
         if message[2] not in calls:
-            return  # It was answered meanwhile.
-        if message[0] == FORWARD_STOP:
-            calls[message[2]].stop()
+            self.transit.pass_end(node, message[2], message[0])
+        elif message[0] == FORWARD_STOP:
+            calls[message[2]].wait.stop()
         else:
-            calls.pop(message[2]).cancel()
+            calls.pop(message[2]).wait.cancel()
 
     def _on_reply(self, node: NodeId, message: list[object]) -> None:
         if len(message) != 5 or type(message[2]) is not int:
             raise MalformedMessageError("an answer to a forwarded call of another shape")
-        call_id, kind, content = message[2:]
-        if kind == _ARGUMENTS:
-            waiting = self._out_waits.get(node, {}).get(cast(int, call_id))
+        call_id, kind, content = message[2], message[3], message[4]
+        if call_id <= 0:
+            if call_id:
+                self.transit.pass_reply(node, call_id, kind, content)
+            elif kind == ROUTES:
+                self.routes.hear(node, content)
+            return
+        if kind == ARGUMENTS:
+            waiting = self._out_waits.get(node, {}).get(call_id)
             if waiting is not None:
                 args = _as_tuple(content) if type(content) is list else ()
                 if not _is_wait(waiting.code, args, is_write=waiting.is_write):
                     raise MalformedMessageError("a call that would wait for nothing known")
                 waiting.on_arguments(args)
             return
-        call = self._take(node, cast(int, call_id))
+        call = self._take(node, call_id)
         if call is None:
             return  # The call has timed out, or was sent over an older link.
-        if kind == _RESULT and _is_result(content):
+        if kind == RESULT and _is_result(content):
             call.on_result(_as_tuple(cast(list[object], content)))
-        elif kind == _NOT_LEADER and isinstance(content, int):
+        elif kind == NOT_LEADER and isinstance(content, int):
             call.on_not_leader(content)
         else:
             call.on_unknown()
@@ -247,15 +315,13 @@ class Forwarding:
     def tell_arguments(
         self, node: NodeId, partition_id: int, call_id: int, args: tuple[object, ...]
     ) -> None:
-        if self._network.send(node, [FORWARD_REPLY, partition_id, call_id, _ARGUMENTS, args]):
-            self._flush_soon()
+        self._send(node, [FORWARD_REPLY, partition_id, call_id, ARGUMENTS, args])
 
     def reply(
         self, node: NodeId, partition_id: int, call_id: int, kind: int, content: object
     ) -> None:
         self._waiting.get(node, {}).pop(call_id, None)
-        if self._network.send(node, [FORWARD_REPLY, partition_id, call_id, kind, content]):
-            self._flush_soon()
+        self._send(node, [FORWARD_REPLY, partition_id, call_id, kind, content])
 
 
 class _Forwarded:
@@ -286,19 +352,19 @@ class _Forwarded:
 
     def on_result(self, result: Result) -> None:
         if self.repeatable and not self._forwarding.has_room(self.node):
-            self._reply(_UNKNOWN, 0)
+            self._reply(UNKNOWN, 0)
         else:
-            self._reply(_RESULT, result)
+            self._reply(RESULT, result)
 
     def on_arguments(self, args: tuple[object, ...]) -> None:
         """Tells the other node the resolved arguments, for retries at any leader."""
         self._forwarding.tell_arguments(self.node, self.partition_id, self.call_id, args)
 
     def on_not_leader(self, leader: NodeId) -> None:
-        self._reply(_NOT_LEADER, leader)
+        self._reply(NOT_LEADER, leader)
 
     def on_unknown(self) -> None:
-        self._reply(_UNKNOWN, 0)
+        self._reply(UNKNOWN, 0)
 
     def _reply(self, kind: int, content: object) -> None:
         if self.finished:
@@ -356,7 +422,7 @@ def _is_forward(message: list[object]) -> bool:
     return (
         type(partition_id) is int
         and type(call_id) is int
-        and mode in _MODES
+        and mode in MODES
         and type(code) is int
         and type(triple) is list
         and len(cast(list[object], triple)) == 3

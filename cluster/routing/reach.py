@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cluster.gate import refusals
 from cluster.raft.types import NodeId
+from cluster.routing.routes import Routes
 from flo.wire.status import Refusal
 
 
@@ -15,10 +16,12 @@ class Reach:
         node_id: NodeId,
         replicas: Mapping[int, Sequence[NodeId]],
         is_connected: Callable[[NodeId], bool],
+        routes: Routes,
     ) -> None:
         self._node_id = node_id
         self._replicas = replicas
         self._is_connected = is_connected
+        self._routes = routes
         self._guesses = 0
         self._terms: dict[int, int] = {}
         self.silent: set[NodeId] = set()
@@ -35,12 +38,25 @@ class Reach:
         return new
 
     def answers(self, node: NodeId) -> bool:
-        """Whether calls can be forwarded to this other node."""
+        """Whether calls can be forwarded to this other node over its own link."""
         return self._is_connected(node) and not (self.silent and node in self.silent)
 
+    def next_hop(self, node: NodeId) -> NodeId:
+        """The peer that gets the calls for another node: that node, or a relay; 0 for none."""
+        if self.answers(node):
+            return node
+        relay = self._routes.relays.get(node, 0)
+        return relay if relay and self.answers(relay) else 0
+
+    def needs_relay(self, partition: int) -> bool:
+        """Whether a replica can only be reached through a relay. If that one leads, the local
+        replica does not hear of it."""
+        relays = self._routes.relays
+        return bool(relays) and not relays.keys().isdisjoint(self._replicas[partition])
+
     def sees(self, node: NodeId) -> bool:
-        """Whether this is the node itself, or one that answers."""
-        return node == self._node_id or self.answers(node)
+        """Whether this is the node itself, or one that calls can reach."""
+        return node == self._node_id or self.next_hop(node) != 0
 
     def missing(self, partition: int) -> list[NodeId]:
         """The nodes with a replica that cannot be reached."""
@@ -61,9 +77,9 @@ class Reach:
         """The node to try if the local replica cannot help: the leader, if this node can reach it,
         or any replica, which answers or knows the leader. Replicas take turns, as one may know
         nothing."""
-        if self.answers(hint):
+        if self.next_hop(hint):
             return hint
-        reachable = [node for node in self._replicas[partition] if self.answers(node)]
+        reachable = [node for node in self._replicas[partition] if self.next_hop(node)]
         if not reachable:
             return 0
         self._guesses += 1

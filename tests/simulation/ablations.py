@@ -25,7 +25,8 @@ from cluster.raft.replication import Replication
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
-from cluster.routing.forwarding import FORWARD_REPLY, Forwarding
+from cluster.routing.forwarding import Forwarding
+from cluster.routing.messages import FORWARD_REPLY
 from cluster.state.commands import Result
 from cluster.state.sessions import Sessions
 from cluster.storage.records import HardState

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from cluster.peers.packing import array_header, pack_message, unpack_messages
-from cluster.routing.forwarding import FORWARD_KINDS
+from cluster.routing.messages import FORWARD_KINDS
 
 if TYPE_CHECKING:
     from cluster.raft.types import NodeId

@@ -10,13 +10,8 @@ from cluster.primitives.kv.layouts import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.kv.queries import WAIT_GET
 from cluster.primitives.queue.layouts import DEQUEUE
 from cluster.raft.messages import MalformedMessageError
-from cluster.routing.forwarding import (
-    FORWARD,
-    FORWARD_CANCEL,
-    FORWARD_REPLY,
-    FORWARD_STOP,
-    Forwarding,
-)
+from cluster.routing.forwarding import Forwarding
+from cluster.routing.messages import FORWARD, FORWARD_CANCEL, FORWARD_REPLY, FORWARD_STOP
 from cluster.state.commands import OPEN_SESSION
 from flo.wire.messages.core import (
     Body,

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.backup.holds import APPEND, HOLD, HOLD_S, LEADS, RELEASE
-from cluster.routing.forwarding import FORWARD
+from cluster.routing.messages import FORWARD
 from flo.wire.messages.backup import CutMade, CutMake, LogRead, SnapshotTake
 from flo.wire.messages.core import KvGet
 from flo.wire.registry import OP_OF_REQUEST

@@ -13,7 +13,7 @@ from cluster.membership.peer_handler import NodePeerHandler
 from cluster.peers.identity import Identity
 from cluster.raft.messages import APPEND
 from cluster.raft.types import NodeId
-from cluster.routing.forwarding import FORWARD, FORWARD_REPLY
+from cluster.routing.messages import FORWARD, FORWARD_REPLY, READ, ROUTES
 from cluster.util.addresses import parse_members
 from tests.unit.node.kit import Calls
 
@@ -97,7 +97,8 @@ def test_a_connected_peer_is_made_known(handled: Handled) -> None:
     handled.connect(2)
     assert handled.calls.topology.client_addresses == {1: "a:9000", 2: "n2:9000"}
     assert handled.partition.group.peers == {2}
-    assert [to for to, _ in handled.calls.network.take()] == [2], "the call that waited for it"
+    routes, waited = [(to, message[0], message[3]) for to, message in handled.calls.network.take()]
+    assert (routes, waited) == ((2, FORWARD_REPLY, ROUTES), (2, FORWARD, READ))
     assert not said.outcomes
 
 
@@ -105,6 +106,7 @@ def test_a_lost_peer_is_noticed_at_once(handled: Handled) -> None:
     handled.connect(2)
     handled.connect(3)
     handled.partition.group.leader = 2
+    handled.calls.network.take()
     handled.calls.read()
     assert len(handled.calls.network.take()) == 1
     handled.turns.clear()

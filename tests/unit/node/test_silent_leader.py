@@ -3,7 +3,7 @@
 from cluster.partition.transactions import TXN_COMMIT_ASKED
 from cluster.primitives.queue.layouts import DEQUEUE
 from cluster.routing.calls import Call
-from cluster.routing.forwarding import FORWARD, FORWARD_CANCEL
+from cluster.routing.messages import FORWARD, FORWARD_CANCEL
 from flo.wire.status import Ran, Reason
 from tests.unit.node.kit import Calls, Said, empty_tables, refused, session
 

@@ -13,7 +13,7 @@ from cluster.primitives.group.layouts import GROUP_READ
 from cluster.primitives.queue.layouts import DEQUEUE
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import MalformedMessageError
-from cluster.routing.forwarding import FORWARD_REPLY
+from cluster.routing.messages import FORWARD_REPLY
 from flo.wire.messages.core import KvGet
 from flo.wire.messages.group import GroupCreate, GroupMode, GroupRead
 from flo.wire.messages.queue import (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.routing.forwarding import FORWARD_REPLY
+from cluster.routing.messages import FORWARD_REPLY
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
 from flo.wire.messages.queue import DELIVERY_CONSUME, QueueConfigure, QueueDequeue, QueueEnqueue

@@ -12,7 +12,8 @@ from cluster.primitives.view import Result
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId, NotLeaderError
-from cluster.routing.forwarding import FORWARD_REPLY, Forwarding
+from cluster.routing.forwarding import Forwarding
+from cluster.routing.messages import FORWARD_REPLY
 from cluster.state.packing import pack
 from flo.wire.status import Ran, Refusal
 from tests.simulation.node import SimNode

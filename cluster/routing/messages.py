@@ -1,0 +1,46 @@
+"""The messages in which nodes send each other calls.
+
+    [FORWARD, partition, call id, mode, code, [session, sequence, floor], arguments]
+    [FORWARD_REPLY, partition, call id, kind of reply, content]
+    [FORWARD_CANCEL or FORWARD_STOP, partition, call id]
+    [RELAY, target node, a FORWARD message]                     from the origin to a relay
+    [RELAYED, origin's token, origin's call id, a FORWARD message]  from there to the target
+    [FORWARD_REPLY, 0, 0, ROUTES, [token, [node, ...]]]         see `routes.py`
+
+A node's own calls have positive ids, and those that it relays have negative ones. ROUTES is a reply
+to no call, which releases up to 0.12.0 drop without a word. They never send it, and so they get
+neither RELAY nor RELAYED.
+"""
+
+from collections.abc import Callable
+from typing import Final, TypeAlias
+
+from cluster.raft.types import NodeId
+
+FORWARD: Final = 32
+FORWARD_REPLY: Final = 33
+FORWARD_CANCEL: Final = 34
+FORWARD_STOP: Final = 35
+RELAY: Final = 36
+RELAYED: Final = 37
+FORWARD_KINDS: Final = (FORWARD, FORWARD_REPLY, FORWARD_CANCEL, FORWARD_STOP, RELAY, RELAYED)
+
+READ: Final = 0
+WRITE: Final = 1
+STALE: Final = 2
+WAIT: Final = 3
+WAIT_AGAIN: Final = 4
+MODES: Final = (READ, WRITE, STALE, WAIT, WAIT_AGAIN)
+"""The last two are blocking calls. WAIT_AGAIN: the call has queued before, or an earlier try may
+have taken something. Both send the milliseconds left to block in place of the floor, which is their
+sequence number."""
+
+RESULT: Final = 0
+NOT_LEADER: Final = 1
+UNKNOWN: Final = 2
+ARGUMENTS: Final = 3
+"""No answer yet: it has the call's resolved arguments."""
+ROUTES: Final = 4
+
+Send: TypeAlias = Callable[[NodeId, list[object]], bool]
+"""Sends a message soon; false if the node is not connected."""
