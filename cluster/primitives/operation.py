@@ -96,6 +96,8 @@ class Operation(NamedTuple):
     finds: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether a command with these arguments would find something. If not, a blocking call is
     parked without a log entry."""
+    consumes: Callable[[Sequence[object], ReadTransaction], bool] | None = None
+    """Whether what a command with these arguments takes is gone for good, and not leased."""
     announces: Callable[..., Topics] | None = None
     """The topics that a command will most likely touch. A call that is blocked on one is proposed
     behind the command, in the same entry, which saves it a commit."""

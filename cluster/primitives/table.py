@@ -74,6 +74,8 @@ SINCE: Final = {
 """The level that a partition needs before a command may be written to its log."""
 FINDS: Final = {code: each.finds for code, each in COMMANDS.items() if each.finds}
 """See `Operation.finds`."""
+CONSUMES: Final = {code: each.consumes for code, each in COMMANDS.items() if each.consumes}
+"""See `Operation.consumes`."""
 
 _LAYOUTS: dict[object, Layout] = {code: (*HEAD, *each.layout) for code, each in COMMANDS.items()}
 _ROWS_AT: dict[object, int] = {

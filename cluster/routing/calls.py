@@ -83,6 +83,7 @@ class Call(WaitingWaiter):
         "in_progress",
         "is_sent_away",
         "is_write",
+        "lost_at",
         "may_wait_elsewhere",
         "node_session",
         "partition",
@@ -129,6 +130,8 @@ class Call(WaitingWaiter):
         """Where `Deadlines` keeps it."""
         self.ambiguous = False
         """An earlier try may have taken effect."""
+        self.lost_at = inf
+        """When the answer to such a try was last given up."""
         self.in_progress = False
         """Submitted here or forwarded, without an answer yet."""
         self.forwarded_to: NodeId = 0
@@ -198,6 +201,7 @@ class Call(WaitingWaiter):
         self._heard()
         if not self.finished:
             self.ambiguous = self.ambiguous or self.is_write
+            self.lost_at = self.dispatcher.now()
             self.dispatcher.try_again(self, 0)
 
     def on_arguments(self, args: tuple[object, ...]) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.gate import refusals
 from cluster.partition.transactions import TRANSACTION_CALLS, TXN_COMMIT_ASKED
 from cluster.primitives.sizes import bytes_of
+from cluster.primitives.table import CONSUMES
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.deadlines import Deadlines
@@ -199,7 +200,7 @@ class Dispatcher(CallOwner):
         for partition in sorted(self._parked.calls):
             self._unpark(partition, _RETRIES_PER_TICK)
             if self._reach.is_cut_off(partition):
-                self._parked.send_back(partition, now)
+                self._parked.send_back(partition, now, self._consumes)
 
     @property
     def has_parked(self) -> bool:
@@ -378,6 +379,13 @@ class Dispatcher(CallOwner):
             calls = self._forwarding.calls_at(node)
             self._recall([call for call in calls if not self._follows(call.partition, node)])
         self.peer_changed()
+
+    def _consumes(self, call: Call) -> bool:
+        """Whether the call may have taken something for good; true if no replica here can tell."""
+        consumes, local = CONSUMES.get(call.code), self._partitions.get(call.partition)
+        if consumes is None:
+            return False
+        return local is None or local.look(partial(consumes, call.args)) is not False
 
     def _follow_routes(self, now: float) -> None:
         """Takes back the calls whose route has got a successor, or has ended."""

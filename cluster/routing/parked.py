@@ -1,10 +1,16 @@
 """Calls that have no route for now: their partition has no leader, or the link to it no room."""
 
+from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from cluster.routing.calls import Call
 
 _NONE: Final[list[Call]] = []
+_LOST_ANSWER_S: Final = 3.0
+"""How long a blocking call waits for a lost answer, which only this node can get: its repetition by
+the client is another call. What that answer has leased comes back when the lease ends. What it has
+consumed would not, so such a call waits for all of its time."""
 
 
 class Parked:
@@ -29,9 +35,14 @@ class Parked:
             self.calls[partition] = calls[most:]
         return calls[:most]
 
-    def send_back(self, partition: int, now: float) -> None:
+    def send_back(self, partition: int, now: float, consumes: Callable[[Call], bool]) -> None:
         """Refuses the calls that may succeed at another node."""
         for call in list(self.calls.get(partition, _NONE)):
-            # A repeated dequeue would be another one, so its lost answer is waited for.
-            if now > call.alone_until and not (call.waits and call.ambiguous):
-                call.expire()
+            if not (call.waits and call.ambiguous):
+                if now > call.alone_until:
+                    call.expire()
+            elif call.may_wait_elsewhere and now > call.lost_at + _LOST_ANSWER_S:
+                if consumes(call):
+                    call.lost_at = inf
+                else:
+                    call.expire()

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 from cluster.gate.refusals import reserved
 from cluster.primitives.operation import Operation
 from cluster.primitives.queue import commands, deletion, layouts, purge, queries, settle
-from cluster.primitives.queue.reads import expand
+from cluster.primitives.queue.reads import consumes, expand
 from cluster.state.fields import (
     ANY_BYTES,
     ANY_INT,
@@ -221,6 +221,7 @@ QUEUE_OPERATIONS = (
         wait_ms=_wait_ms,
         waits_for=_topics,
         takes_turns=True,
+        consumes=consumes,
         rows_at=_LIST_AT,
         expand=expand,
     ),

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from cluster.primitives.objects import read_object, scan_objects
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.rows import Queue, decode_queue, queue_key
 from cluster.state.commands import CONSUMED
+from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from cluster.primitives.queue.messages import Message
     from cluster.state.commands import Result
@@ -121,6 +122,12 @@ def stats(txn: ReadTransaction, namespace: bytes, name: bytes) -> Listed:
     """Counts and delivery mode of a queue; all 0 if it does not exist."""
     queue = _find(txn, namespace, name)
     return (name, 0, 0, 0, 0, 0) if queue is None else _listed(name, queue)
+
+
+def consumes(args: Sequence[object], txn: ReadTransaction) -> bool:
+    """Whether a dequeue with these arguments deletes its messages."""
+    queue = _find(txn, cast(bytes, args[0]), cast(bytes, args[1]))
+    return queue is not None and queue.delivery == DELIVERY_CONSUME
 
 
 def list_queues(

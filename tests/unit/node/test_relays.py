@@ -236,6 +236,44 @@ def test_an_earlier_release_gets_no_relayed_call(old):
     assert not [kind for kind, _ in net.kinds if kind in (RELAY, RELAYED)]
 
 
+# --- without any route ---
+
+OF_FLOS_CLIENT = CallContext(deadline_ms=35_000, pings=True)
+
+
+def isolated(net, context):
+    answers, _ = net.blocked(3, context)
+    net.close(1, 3)
+    net.close(2, 3)
+    net.run(2.8)
+    assert not answers
+    return answers
+
+
+def test_an_isolated_node_gives_a_blocked_call_back():
+    net = Net()
+    refusal = net.answer(isolated(net, OF_FLOS_CLIENT), 0.4)
+    assert (refusal.reason, refusal.ran) == (Reason.ANSWER_LOST, Ran.UNKNOWN)
+
+
+@pytest.mark.parametrize(
+    ("make", "context"),
+    [
+        (consuming, OF_FLOS_CLIENT),
+        (lambda: Net(replicas=(1, 2)), OF_FLOS_CLIENT),
+        (Net, CallContext(deadline_ms=35_000)),
+    ],
+    ids=["a queue that consumes", "no replica to tell", "a client without another node"],
+)
+def test_it_keeps_a_call_that_could_not_go_on_elsewhere_without_a_loss(make, context):
+    net = make()
+    answers = isolated(net, context)
+    net.enqueue()
+    net.run(3)
+    net.heal()
+    assert payloads(net.answer(answers, 0.5)) == [b"m"]
+
+
 # --- at the relay, which is node 1 between origin 2 and target 3 ---
 
 GET = [FORWARD, 0, 7, READ, 0x101, [0, 0, 0], [b"ns", b"k"]]
