@@ -1,9 +1,10 @@
 """Compares what a cluster has reached with its plan."""
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
-from cluster.control.document import CONTROL, LEAVING
-from cluster.findings.moves import Crowded, Move, Plan
+from cluster.control.document import CONTROL, LEAVING, Document
+from cluster.findings.moves import Crowded, Move, NeededZone, Plan
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
@@ -20,6 +21,7 @@ def present_plan(topology: "Topology") -> Plan:
         tuple([_move(topology, at) for at in document.plan if not topology.is_settled(at)]),
         _crowded(topology),
         topology.groups[CONTROL],
+        needed_zones(document),
     )
 
 
@@ -44,3 +46,15 @@ def _crowded(topology: "Topology") -> tuple[Crowded, ...]:
         if free and shared:
             found.append(Crowded(number, tuple(shared[0][:2]), free[0]))
     return tuple(found)
+
+
+def needed_zones(document: Document) -> tuple[NeededZone, ...]:
+    """A cluster in one zone was not meant to outlast it, and a node without a zone fails alone."""
+    zones = {at: e.zone for at, e in document.nodes.items() if e.zone and e.state != LEAVING}
+    found: dict[str, list[int]] = {}
+    for number in sorted(document.plan) if len(set(zones.values())) > 1 else []:
+        voters = document.plan[number].voters
+        for zone, count in Counter([zones[node] for node in voters if node in zones]).items():
+            if 2 * count >= len(voters):
+                found.setdefault(zone, []).append(number)
+    return tuple([NeededZone(zone, tuple(found[zone])) for zone in sorted(found)])

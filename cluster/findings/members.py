@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, Known, Partition
-from cluster.findings.moves import Move
+from cluster.findings.moves import CONTROL, Move
 from cluster.findings.nodes import release
 from cluster.findings.rows import RESTORE, Trouble, about, by_partition, listed
 from cluster.levels import MEMBERS, release_of
@@ -113,6 +113,26 @@ def zones_shared(known: Known) -> list[Trouble]:
         trouble = Trouble(sentence, "run `flo cluster rebalance`", each.nodes)
         found.setdefault(trouble, []).append(each.partition)
     return [about(numbers, trouble) for trouble, numbers in found.items()]
+
+
+def zones_needed(known: Known) -> list[Trouble]:
+    staying = [each for each in known.nodes if each.node not in known.leaving]
+    steps: list[str] = []
+    if len({each.zone for each in staying if each.zone}) < 3:
+        steps.append("add a node in a third zone")
+    if known.plan.replication in (1, 2, 4):
+        steps.append("use three or five replicas, as with `flo cluster set replication=3`")
+    advice = "; ".join(steps) or "give all zones equally many nodes; run `flo cluster rebalance`"
+    found: list[Trouble] = []
+    for needed in known.plan.needed_zones:
+        nodes = tuple([each.node for each in staying if each.zone == needed.zone])
+        numbers = [number for number in needed.partitions if number != CONTROL]
+        trouble = Trouble(f"the loss of zone {needed.zone} would leave no majority", advice, nodes)
+        if numbers:
+            found.append(about(numbers, trouble))
+        else:
+            found.append(trouble._replace(sentence=f"the control partition: {trouble.sentence}"))
+    return found
 
 
 def no_control_leader(known: Known) -> list[Trouble]:

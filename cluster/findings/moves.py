@@ -36,6 +36,13 @@ class Crowded(NamedTuple):
     free_zone: str
 
 
+class NeededZone(NamedTuple):
+    """A zone without whose nodes the planned voters of these partitions are no majority."""
+
+    zone: str
+    partitions: tuple[int, ...]
+
+
 class Plan(NamedTuple):
     """The defaults stand for a node before 0.12.0."""
 
@@ -48,6 +55,7 @@ class Plan(NamedTuple):
     moving: tuple[Move, ...] = ()
     crowded: tuple[Crowded, ...] = ()
     control_voters: tuple[int, ...] = ()
+    needed_zones: tuple[NeededZone, ...] = ()
 
     def document(self) -> dict[str, object]:
         """`plan` of the status document."""
@@ -60,6 +68,7 @@ class Plan(NamedTuple):
             "revision": self.revision,
             "crowded": [each._asdict() for each in self.crowded],
             "control_voters": self.control_voters,
+            "needed_zones": [each._asdict() for each in self.needed_zones],
         }
 
 
@@ -81,6 +90,9 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
         Crowded(each["partition"], tuple(each["nodes"]), each["free_zone"])
         for each in told.get("crowded", ())
     ]
+    needed = [
+        NeededZone(each["zone"], tuple(each["partitions"])) for each in told.get("needed_zones", ())
+    ]
     return Plan(
         told.get("revision", 0),
         told["version"],
@@ -90,4 +102,5 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
         tuple(moving),
         tuple(crowded),
         tuple(told.get("control_voters", ())),
+        tuple(needed),
     )

@@ -21,6 +21,7 @@ from cluster.findings.members import (
     no_control_leader,
     no_spare,
     upgrade_awaited,
+    zones_needed,
     zones_shared,
 )
 from cluster.findings.nodes import DISTANT_MS, apart, clocks, distant, releases, unreachable
@@ -155,6 +156,13 @@ TABLE: tuple[Row, ...] = (
         "two replicas are in one zone, while another zone has none",
         zones_shared,
         "run `flo cluster rebalance`",
+    ),
+    Row(
+        "zone_needed",
+        "advisory",
+        "the loss of one zone would cost a partition its majority",
+        zones_needed,
+        "use three zones with equally many nodes, and three or five replicas",
     ),
     Row(
         "partition_overloaded",

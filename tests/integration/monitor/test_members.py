@@ -143,6 +143,14 @@ async def test_zone_shared(three: Watched) -> None:
         await three.carry_out(found["advice"])
 
 
+async def test_zone_needed(three: Watched) -> None:
+    await three.order("cluster", "set", "node.1.zone=a", "node.2.zone=a", "node.3.zone=b")
+    async with three.finding("zone_needed", "the loss of zone a would leave no majority") as found:
+        assert (found["nodes"], found["advice"]) == ([1, 2], "add a node in a third zone")
+        await three.ready()
+        await three.order("cluster", "set", "node.2.zone=c")
+
+
 async def test_no_control_leader(three: Watched) -> None:
     await three.order("cluster", "drain", "1")
     await three.stop(2, 3)

@@ -117,7 +117,7 @@ class Watched(InProcessNodes):
         if ran.exit_code == 3:
             return None
         found = json.loads(ran.stdout)["findings"]
-        assert ran.exit_code == (1 if found else 0)
+        assert ran.exit_code == int(any(each["severity"] != "advisory" for each in found))
         return [each for each in found if each["code"] == code]
 
     @asynccontextmanager

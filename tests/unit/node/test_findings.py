@@ -3,12 +3,14 @@
 import ast
 import json
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from cluster.control import document
+from cluster.control.progress import needed_zones
 from cluster.findings import TABLE, find, listed, moves
 from cluster.findings.cluster_view import (
     Busy,
@@ -20,8 +22,9 @@ from cluster.findings.cluster_view import (
     Vitals,
     vitals_of,
 )
-from cluster.findings.moves import Crowded, Move, Plan, plan_of
+from cluster.findings.moves import Crowded, Move, NeededZone, Plan, plan_of
 from flo.cli import main
+from tests.unit.node.kit import founding_of
 
 THREE = (Replica(1), Replica(2), Replica(3))
 NODES = (Node(1, version="0.4.0 (commit a)"), Node(2, version="0.4.0 (commit b)"), Node(3))
@@ -114,6 +117,16 @@ CASES = [
         Known([Node(1, zone="a")], (), plan=Plan(crowded=(Crowded(5, (1, 2), "c"),))),
         "zone_shared",
         "partition 5: nodes 1 and 2 are both in zone a, while zone c has no replica",
+    ),
+    (
+        WELL._replace(plan=Plan(needed_zones=(NeededZone("a", (0, 1, moves.CONTROL)),))),
+        "zone_needed",
+        "partitions 0 and 1: the loss of zone a would leave no majority",
+    ),
+    (
+        WELL._replace(plan=Plan(needed_zones=(NeededZone("a", (moves.CONTROL,)),))),
+        "zone_needed",
+        "the control partition: the loss of zone a would leave no majority",
     ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
     (_nodes(apart=(1, 2)), "not_connected", "node 3 has no connection to nodes 1 and 2"),
@@ -338,9 +351,22 @@ def test_vitals_survive_their_way_to_other_nodes() -> None:
 
 def test_the_plan_survives_its_way_to_the_command_line() -> None:
     plan = _moving(Node(4)).plan._replace(crowded=(Crowded(5, (1, 2), "c"),), control_voters=(1,))
+    plan = plan._replace(needed_zones=(NeededZone("a", (5,)),))
     assert plan_of(json.loads(json.dumps(plan.document()))) == plan
     assert plan_of(None) == Plan()
     assert (moves.CONTROL, moves.LEAVING) == (document.CONTROL, document.LEAVING)
+
+
+@pytest.mark.parametrize(
+    ("zones", "needed"),
+    [("abc", ""), ("aab", "a"), ("aaa", ""), ("aa-", ""), ("ab-", ""), ("ab", "ab"), ("aabbc", "")],
+)
+def test_a_zone_is_needed_if_the_other_voters_are_no_majority(zones: str, needed: str) -> None:
+    ids = tuple(range(1, len(zones) + 1))
+    named = {node: zone.strip("-") for node, zone in zip(ids, zones, strict=True)}
+    founding = replace(founding_of((ids,), ids), zones=named)
+    found = needed_zones(document.founding_document(founding))
+    assert [each.zone for each in found if 0 in each.partitions] == list(needed)
 
 
 def test_a_node_is_added_only_if_a_removal_needs_one() -> None:
