@@ -165,6 +165,14 @@ class Stalled(NamedTuple):
     """0 if the leader has no snapshot to send."""
 
 
+class Restarting(NamedTuple):
+    """A follower to which a leader sends one snapshot after the other."""
+
+    partition: int = 0
+    node: int = 0
+    starts: int = 0
+
+
 class Vitals(NamedTuple):
     """What a node has noticed of itself. With the defaults, nothing is wrong."""
 
@@ -189,6 +197,7 @@ class Vitals(NamedTuple):
     """Partitions in which it has not been level with the leader for long."""
     busy: tuple[Busy, ...] = ()
     stalled: tuple[Stalled, ...] = ()
+    restarting: tuple[Restarting, ...] = ()
     engine: str = ""
     """One of `ENGINE_STARTING`, `ENGINE_UP` and `ENGINE_DOWN`; empty while it has needed none."""
     engine_restarts: int = 0
@@ -253,6 +262,7 @@ class Vitals(NamedTuple):
             "distant": list(self.distant),
             "busy": [each._asdict() for each in self.busy],
             "stalled": [each._asdict() for each in self.stalled],
+            "restarting": [each._asdict() for each in self.restarting],
         }
 
 
@@ -305,10 +315,13 @@ def vitals_of(document: object) -> Vitals:
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(Busy(**_fields(each, Busy())) for each in _items(told, "busy"))
     told["stalled"] = tuple(Stalled(**_fields(each, Stalled())) for each in _items(told, "stalled"))
+    told["restarting"] = tuple(
+        Restarting(**_fields(each, Restarting())) for each in _items(told, "restarting")
+    )
     return Vitals(**told)
 
 
-def _fields(document: object, defaults: "Vitals | Busy | Stalled") -> dict[str, Any]:
+def _fields(document: object, defaults: "Vitals | Busy | Stalled | Restarting") -> dict[str, Any]:
     """The members of `document` that have the name and the type of a field."""
     if not isinstance(document, dict):
         return {}

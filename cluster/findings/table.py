@@ -33,7 +33,7 @@ from cluster.findings.partitions import (
     time_ahead,
 )
 from cluster.findings.rows import Finding, Row, Trouble, by_partition
-from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, stalled
+from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, restarting, stalled
 
 
 def find(known: Known) -> list[Finding]:
@@ -149,6 +149,14 @@ TABLE: tuple[Row, ...] = (
         _copies,
         "start the node; free space for a snapshot on both nodes, and check the network between"
         " them",
+    ),
+    Row(
+        "copy_restarting",
+        "advisory",
+        "a replica has begun three copies without catching up",
+        restarting,
+        "the logs of both nodes say why; if the replica is too slow, let clients write less, or"
+        " raise log_bytes_max",
     ),
     Row(
         "zone_shared",

@@ -60,6 +60,20 @@ def _stalled(leader: int, copy: Stalled) -> Trouble:
     )
 
 
+def restarting(known: Known) -> list[Trouble]:
+    found: dict[Trouble, list[int]] = {}
+    for each in known.nodes:
+        for copy in each.vitals.restarting:
+            trouble = Trouble(
+                f"the copy from node {each.node} to node {copy.node} keeps starting over",
+                f"the logs of both nodes say why; if node {copy.node} is too slow, let clients"
+                f" write less, or raise log_bytes_max on node {each.node}",
+                (each.node, copy.node),
+            )
+            found.setdefault(trouble, []).append(copy.partition)
+    return [about(sorted(numbers), trouble) for trouble, numbers in found.items()]
+
+
 def refusing(known: Known) -> list[Trouble]:
     found = [
         about(

@@ -13,7 +13,7 @@ from cluster.monitor.disk import DiskWatch
 from cluster.monitor.distance import DistanceWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
-from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch
+from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
 from cluster.monitor.survey import Survey, Surveyor
 
 if TYPE_CHECKING:
@@ -62,6 +62,7 @@ class Monitor:
         self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
+        self._restarts = RestartWatch(sources.parts.partitions)
         self._plan = PlanWatch(sources)
         self._busy = BusyWatch(sources)
         self._rates = Rates()
@@ -100,6 +101,7 @@ class Monitor:
             behind=self._level.behind(now),
             busy=self._busy.look(now),
             stalled=self._copies.look(now),
+            restarting=self._restarts.look(now),
         )
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)

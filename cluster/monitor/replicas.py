@@ -4,18 +4,23 @@ from math import ceil, inf
 from typing import TYPE_CHECKING, cast
 
 from cluster.control.topology import CONTROL
-from cluster.findings.cluster_view import Busy, Stalled, Vitals
+from cluster.findings.cluster_view import Busy, Restarting, Stalled, Vitals
 from cluster.monitor.labels import text_of
 from cluster.upkeep.compaction import INSTALLING
 from cluster.upkeep.reports import COLUMNS
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from cluster.monitor.sources import Sources
     from cluster.partition.partition import Partition
 
 LEVEL_WITHIN_S = 5.0
 BEHIND_S = 60.0
 STALLED_S = 60.0
+COPIES_APART_S = 30.0
+"""A follower that has needed no snapshot for so long has caught up."""
+_STARTS = 3
 BUSY_EVERY_S = 5.0
 _BUSY_LOOKS = 3
 """Intervals in a row with refusals that make a finding: clients get over a burst by themselves."""
@@ -128,6 +133,34 @@ class CopyWatch:
                 if now - since > STALLED_S:
                     found.append(Stalled(number, node, most, size))
         return tuple(found)
+
+
+class RestartWatch:
+    """Notices followers that get one snapshot after the other, whole or in part."""
+
+    def __init__(self, partitions: "Mapping[int, Partition]") -> None:
+        self._partitions = partitions
+        self._seen: dict[tuple[int, int], tuple[int, int, float]] = {}
+        """By partition and follower: all starts, those of the present series, and when it last
+        needed a snapshot."""
+
+    def look(self, now: float) -> tuple[Restarting, ...]:
+        before, self._seen = self._seen, {}
+        for number, partition in self._partitions.items():
+            for node, starts in partition.transfer.starts.items():
+                known, series, needed_at = before.get((number, node), (0, 0, now))
+                if now - needed_at > COPIES_APART_S or starts < known:
+                    series = 0
+                if starts != known or node in partition.transfer.sent:
+                    needed_at = now
+                self._seen[number, node] = (starts, series + max(0, starts - known), needed_at)
+        return tuple(
+            [
+                Restarting(number, node, series)
+                for (number, node), (_, series, _) in self._seen.items()
+                if series >= _STARTS
+            ]
+        )
 
 
 class PlanWatch:

@@ -111,6 +111,8 @@ class SnapshotSender:
         self._has_room = has_room
         self._config = config
         self._sending: dict[NodeId, _Sending] = {}
+        self.starts: dict[NodeId, int] = {}
+        """How often each follower has confirmed the first piece of a snapshot."""
 
     @property
     def needed_from(self) -> int | None:
@@ -158,6 +160,8 @@ class SnapshotSender:
             self.close()
             return
         sending.came_whole = reply.offset == size
+        if reply.offset and sending.answered == 0:
+            self.starts[peer] = self.starts.get(peer, 0) + 1
         # A follower that was restarted has lost what it received.
         anew = sending.answered is None or reply.offset < sending.answered
         if anew or reply.offset > sending.next:
@@ -334,6 +338,11 @@ class SnapshotTransfer:
     def sent(self) -> dict[NodeId, tuple[int, int]]:
         """See `SnapshotSender.progress`."""
         return self._sender.progress()
+
+    @property
+    def starts(self) -> dict[NodeId, int]:
+        """See `SnapshotSender.starts`."""
+        return self._sender.starts
 
     @property
     def wants_snapshot(self) -> bool:

@@ -110,6 +110,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a copy has got no further for a minute, or its node is away"
           description: "Run `flo doctor`. To do: start the node; free space for a snapshot on both nodes, and check the network between them."
+      - alert: FloCopyRestarting
+        expr: max by (job, code) (flo_findings{code="copy_restarting"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a replica has begun three copies without catching up"
+          description: "Run `flo doctor`. To do: the logs of both nodes say why; if the replica is too slow, let clients write less, or raise log_bytes_max."
       - alert: FloZoneShared
         expr: max by (job, code) (flo_findings{code="zone_shared"}) > 0
         for: 5m

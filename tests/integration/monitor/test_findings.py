@@ -359,6 +359,22 @@ async def test_copy_stalled(
         await three.ready()
 
 
+async def test_copy_restarting(
+    three: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def discard(_compaction: object, number: int, _incoming: object) -> None:
+        three.running[3].partitions[number].transfer.received_in_vain()
+
+    await three.stop(3)
+    await write(three, 3 * LOG_BYTES_MAX // VALUE_BYTES)
+    fault.setattr("cluster.upkeep.compaction.Compaction._publish_received", discard)
+    await three.start(3)
+    async with three.finding("copy_restarting", "to node 3 keeps starting over"):
+        monkeypatch.setattr("cluster.monitor.replicas.COPIES_APART_S", 0.5)
+        fault.undo()
+        await three.ready()
+
+
 async def test_partition_overloaded(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.monitor.replicas.BUSY_EVERY_S", 0.3)
     await one.start(1, limits=replace(LIMITS, partition_commands_max=2, batch_commands_max=2))

@@ -18,6 +18,7 @@ from cluster.findings.cluster_view import (
     Node,
     Partition,
     Replica,
+    Restarting,
     Stalled,
     Vitals,
     vitals_of,
@@ -127,6 +128,11 @@ CASES = [
         WELL._replace(plan=Plan(needed_zones=(NeededZone("a", (moves.CONTROL,)),))),
         "zone_needed",
         "the control partition: the loss of zone a would leave no majority",
+    ),
+    (
+        _nodes(vitals=Vitals(restarting=(Restarting(1, 2, 3), Restarting(0, 2, 5)))),
+        "copy_restarting",
+        "partitions 0 and 1: the copy from node 3 to node 2 keeps starting over",
     ),
     (_nodes(away="no answer"), "node_unreachable", "node 3 is unreachable: no answer"),
     (_nodes(apart=(1, 2)), "not_connected", "node 3 has no connection to nodes 1 and 2"),
@@ -346,6 +352,7 @@ def test_an_election_is_no_reason_to_restore() -> None:
 
 def test_vitals_survive_their_way_to_other_nodes() -> None:
     vitals = Vitals("/data", missing=(2,), behind=(0,), busy=(Busy(1),), stalled=(Stalled(1, 2),))
+    vitals = vitals._replace(restarting=(Restarting(1, 2, 3),))
     assert vitals_of(json.loads(json.dumps(vitals.document()))) == vitals
 
 

@@ -1,6 +1,7 @@
 """The arithmetic behind metrics, rates and the forecast of a full disk."""
 
 from time import monotonic
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +10,7 @@ from cluster.gate.counts import BOUNDS_S, NOT_TIMED, Counts
 from cluster.monitor.disk import full_in_s
 from cluster.monitor.labels import text_of
 from cluster.monitor.rates import Rates, traffic_of
+from cluster.monitor.replicas import RestartWatch
 from cluster.peers.packing import array_header, unpack_messages
 from cluster.upkeep.reports import REPORT, Reports
 from flo.wire.messages.core import Done
@@ -133,3 +135,19 @@ def test_names_become_short_readable_text() -> None:
     assert text_of("größe".encode()) == "größe"
     assert text_of(b"\xff\n\\") == r"\xff\x0a\\"
     assert len(text_of(bytes(4096))) < 256
+
+
+@pytest.mark.parametrize(
+    ("is_copying", "every_s", "series"), [(True, 100, [3]), (False, 20, [3]), (False, 40, [])]
+)
+def test_copies_are_one_series_unless_the_follower_has_needed_none_for_a_while(
+    is_copying: bool, every_s: int, series: list[int]
+) -> None:
+    transfer = SimpleNamespace(starts={}, sent={2: (1, 9)} if is_copying else {})
+    watch = RestartWatch({0: SimpleNamespace(transfer=transfer)})
+    for now in range(2 * every_s + 1):
+        transfer.starts[2] = 1 + now // every_s
+        found = watch.look(now)
+    assert [each.starts for each in found] == series
+    transfer.sent.clear()
+    assert not watch.look(now + 31)

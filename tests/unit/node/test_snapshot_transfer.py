@@ -296,6 +296,16 @@ def test_transfer_begins_anew_after_a_restart_of_the_follower(ends: Ends) -> Non
     assert content_of(ends.completed[0]) == CONTENT
 
 
+def test_a_transfer_that_begins_anew_is_counted_and_one_that_resumes_is_not(ends: Ends) -> None:
+    ends.run(3)
+    ends.break_link()
+    ends.run(3)
+    assert ends.sender.starts == {3: 1}
+    ends.restart_follower()
+    ends.run()
+    assert ends.sender.starts == {3: 2}
+
+
 def test_piece_that_was_lost_is_sent_again_and_those_after_it_are_not_taken(ends: Ends) -> None:
     ends.round()
     ends.lead()
