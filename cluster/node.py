@@ -26,6 +26,7 @@ from cluster.engine.host.assignments import Duties
 from cluster.engine.host.node_info import Site
 from cluster.engine.host.supervisor import EngineState, Running, Supervisor
 from cluster.errors import DataDamagedError, NodeFailedError, NodeRemovedError, StartError
+from cluster.membership.cluster_identity import IdentityKeeper
 from cluster.membership.join_requests import Reception
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.monitor.event_log import Chronicle, look_at
@@ -227,6 +228,10 @@ class NodeCore:
             raise AssertionError("only simulations have no control partition")
         reception = Reception(topology, self._data.directory, registry, access, handler.linked)
         self._network.on_guest = reception.receive
+        self._identity = IdentityKeeper(
+            self._data.directory, self._parts.dispatcher, self._parts.groups, self._executors[0]
+        )
+        self._parts.describe.read_identity = self._identity.identity
 
     def _watch(self, topology: Topology, handler: NodePeerHandler) -> None:
         config, data = self.config, self._data
@@ -342,6 +347,7 @@ class NodeCore:
             self._advice.tell_broken(self._parts.groups)
         self._chronicle.tick()
         self._addresses.tick()
+        self._identity.tick()
         self._send_report()
 
     def _send_report(self) -> None:

@@ -17,6 +17,7 @@ from flo._rpc.auth import checked_key, connector_of
 from flo._rpc.caller import Caller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
 from flo._rpc.health import ClientHealth
+from flo._rpc.identity import checked_identity
 from flo._rpc.lifecycle import Link, LinkSettings
 from flo._rpc.observer import ClientObserver
 from flo._rpc.tls import context_of
@@ -96,6 +97,7 @@ class FloClient:
         connector: Connector | None = None,
         observer: ClientObserver | None = None,
         tracing: bool | None = None,
+        cluster_identity: str | None = None,
     ) -> None:
         """Creates a client; `connect` opens the connections.
 
@@ -112,15 +114,11 @@ class FloClient:
         connector: opens the connections, instead of TCP.
         observer: is called with an event for each call, retry and connection.
         tracing: whether calls make OpenTelemetry spans; None: if the program has set it up.
+        cluster_identity: only nodes that tell this identity are used; None: that of most endpoints.
 
         Raises InvalidEndpointError, ValidationError.
         """
-        whole("in_flight_max", in_flight_max)
-        if in_flight_max < 1:
-            raise ValidationError(f"in_flight_max of {in_flight_max}: at least 1 is needed")
-        if not isinstance(retry, RetryPolicy):
-            raise ValidationError(f"retry of {retry!r}: give a RetryPolicy")
-        timeout_s(timeout_ms)
+        _check_limits(in_flight_max, retry, timeout_ms)
         endpoints = parse_endpoints(endpoint)
         context = context_of(tls, is_asked_for=asks_for_tls(endpoint))
         connector, stays = connector_of(connector, checked_key(key), context)
@@ -135,6 +133,7 @@ class FloClient:
             observer=observer,
             tracing=tracing,
             stays=stays,
+            cluster_identity=checked_identity(cluster_identity),
         )
         self._link: Link | None = None
         self._opening = asyncio.Lock()
@@ -184,7 +183,8 @@ class FloClient:
         """Connects to the cluster and fetches the partition table; returns the client.
 
         This needs one reachable node, and takes at most `timeout_ms`. Raises ConnectionFailedError,
-        or the node's refusal, such as UnauthorizedError.
+        also if equally many endpoints belong to different clusters, or the node's refusal, such as
+        UnauthorizedError.
 
         Example:
             client = await FloClient("localhost:9000").connect()
@@ -761,6 +761,15 @@ class FloClient:
         namespace = encode_namespace(self.namespace)
         owner = owner or f"{socket.gethostname()}:{os.getpid()}"
         return Terms(namespace, rounded(ttl_s * 1000), wait_s, owner)
+
+
+def _check_limits(in_flight_max: int, retry: object, timeout_ms: Duration) -> None:
+    whole("in_flight_max", in_flight_max)
+    if in_flight_max < 1:
+        raise ValidationError(f"in_flight_max of {in_flight_max}: at least 1 is needed")
+    if not isinstance(retry, RetryPolicy):
+        raise ValidationError(f"retry of {retry!r}: give a RetryPolicy")
+    timeout_s(timeout_ms)
 
 
 def _status_object(document: bytes) -> dict[str, object]:

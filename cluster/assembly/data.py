@@ -3,6 +3,7 @@
 founding.json, peers.json    the node's identity, and the peers it knows
 replicas.json, members.json  its replicas and the cluster's members, once they have changed
 addresses.json               where other nodes have moved (`cluster/control/address_book.py`)
+identity.json                the identity of the cluster (`cluster/membership/cluster_identity.py`)
 keys.json                    the API keys last in force (`cluster/control/key_file.py`)
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 restore.part                 `flo restore` has not finished this directory

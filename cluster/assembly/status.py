@@ -68,6 +68,8 @@ class NodeDescription:
         """Both are set by the monitor, and told to other nodes."""
         self.refreshed: Callable[[knowledge.Vitals], knowledge.Vitals] = lambda vitals: vitals
         """Set by the monitor. It adds what must show at once, such as the end of a backup."""
+        self.read_identity: Callable[[], str] = lambda: ""
+        """Set by the node; a simulated cluster has no identity."""
         self._plan = Plan()
         self._plan_at = 0
         topology.on_document.append(self._forget_removed)
@@ -105,6 +107,10 @@ class NodeDescription:
         ]
         return NodeList(topology.node_id, tuple(rows))
 
+    def identity(self) -> str:
+        """Of the cluster; empty while this node does not know it."""
+        return self.read_identity()
+
     def status(self, partition: int | None, *, digest: bool) -> bytes:
         """The status document of this node; see docs/cluster-status.md for its fields.
 
@@ -113,8 +119,9 @@ class NodeDescription:
         """
         topology = self._topology
         wanted = sorted(self._partitions) if partition is None else [partition]
-        document = {
+        document: dict[str, object] = {
             "cluster_id": topology.cluster_id,
+            "cluster_identity": self.identity() or None,
             "node_id": topology.node_id,
             "version": self._version,
             "build": build(),

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.control.document import CONTROL
+from cluster.control.identity_row import is_only_row
 from cluster.raft.configuration import NUMBER_BITS
 from cluster.storage.sealed_files import DataDirectoryError
 
@@ -132,6 +133,8 @@ class Hosting:
             return True
         is_alone = self._data.is_new and not partition.group.members.peers
         is_empty = not partition.commands_applied and partition.is_idle
+        if is_alone and not is_empty and partition.partition_id == CONTROL:
+            return partition.look(is_only_row) is True
         return is_alone and is_empty
 
     def _has_left(self, number: int, partition: Partition) -> bool:

@@ -21,7 +21,7 @@ from flo.wire.messages.core import (
     PartitionTable,
     PartitionTableRequest,
 )
-from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.rules import checked
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -205,7 +205,7 @@ class LocalChannel:
         if isinstance(body, PartitionTableRequest):
             self._answer(reply, self._table)
             return
-        if isinstance(body, NodeListRequest):
+        if isinstance(body, (NodeListRequest, ClusterIdentityRequest)):
             # The client asks no more after this refusal.
             self._answer(reply, Refusal(Reason.UNKNOWN_OP, Ran.NO, _ONLY_HERE))
             return

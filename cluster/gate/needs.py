@@ -20,7 +20,7 @@ from flo.wire.messages.export import ExportRead, ImportRows
 from flo.wire.messages.export_runs import OF_POSTS
 from flo.wire.messages.group import GroupDlqPurge
 from flo.wire.messages.kv import NamespaceList, NamespaceSet
-from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.queue import QueueDelete, QueueDlqPurge, QueuePurge
 from flo.wire.messages.run import Commit, RunReport, TxnCommitPosts
 from flo.wire.messages.stream import StreamDelete
@@ -48,6 +48,7 @@ OF_NODE: Final[frozenset[type]] = frozenset(
         wire.Ping,
         wire.PartitionTableRequest,
         NodeListRequest,
+        ClusterIdentityRequest,
         wire.ClusterStatusRequest,
         wire.CancelWait,
     )

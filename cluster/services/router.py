@@ -41,7 +41,12 @@ from flo.wire.messages.export import (
 )
 from flo.wire.messages.kv import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvWatch
-from flo.wire.messages.node import NodeList, NodeListRequest
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+)
 from flo.wire.messages.queue import QueueList
 from flo.wire.messages.run import TxnCommitPosts
 from flo.wire.messages.secret import SecretOpen, SecretSeal
@@ -78,6 +83,8 @@ class Describe(Protocol):
     def partition_table(self) -> wire.PartitionTable: ...
 
     def node_list(self) -> NodeList: ...
+
+    def identity(self) -> str: ...
 
     def level(self) -> int: ...
 
@@ -153,6 +160,7 @@ class Router:
             StreamList: listings.streams,
             wire.PartitionTableRequest: self._partition_table,
             NodeListRequest: self._node_list,
+            ClusterIdentityRequest: self._identity,
             wire.OpenSession: self._open_session,
             TxnBegin: self._transactions.begin,
             TxnCommit: self._transactions.commit,
@@ -279,6 +287,9 @@ class Router:
 
     def _node_list(self, _ask: "Ask", done: "DoneCallback") -> None:
         done(self._describe.node_list())
+
+    def _identity(self, _ask: "Ask", done: "DoneCallback") -> None:
+        done(ClusterIdentity(self._describe.identity()))
 
     def _cluster_status(self, ask: "Ask", done: "DoneCallback") -> None:
         body = cast(wire.ClusterStatusRequest, ask.body)

@@ -25,7 +25,7 @@ class WrongKeyError(OSError):
 
 
 class NotYetError(OSError):
-    """The node cannot check the key at the moment."""
+    """The node cannot check the key, or name its cluster, at the moment."""
 
 
 class KeyConnector:
@@ -45,7 +45,7 @@ class KeyConnector:
     async def _connect(self, endpoint: Endpoint, on_lost: LostCallback, auth: Auth) -> Channel:
         channel = await self._connector.connect(endpoint, on_lost)
         try:
-            _check(await channel.send(auth, CallContext(deadline_ms=_AUTH_MS)))
+            check_answer(await channel.send(auth, CallContext(deadline_ms=_AUTH_MS)))
         except BaseException:
             channel.close("its key was not accepted")
             raise
@@ -83,9 +83,10 @@ def checked_key(key: object) -> str | None:
     return key
 
 
-def _check(answer: Reply) -> None:
+def check_answer(answer: Reply) -> None:
+    """Raises OSError if a node has turned down a request that opens a connection."""
     if isinstance(answer, Lost):
         raise OSError(answer.message)
-    # A node of an earlier release knows no keys, and needs none.
+    # A node of an earlier release does not know the request, and does not need it.
     if isinstance(answer, Refusal) and answer.reason is not Reason.UNKNOWN_OP:
         raise (WrongKeyError if answer.status in _WRONG_KEY else NotYetError)(answer.message)

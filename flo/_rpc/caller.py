@@ -357,8 +357,12 @@ class Caller:
         return await self._within(
             call,
             self.sessions.obtain(partition, call.deadline),
-            lambda: "no session could be opened",
+            self._no_session_message,
         )
+
+    def _no_session_message(self) -> str:
+        why = "" if self._router.pool.connected else f": {self._unreachable_message()}"
+        return f"no session could be opened{why}"
 
     async def _usable_channel(self, call: Call) -> Channel:
         while True:

@@ -33,7 +33,8 @@ class ClientHealth:
 
     For `leaders_known` of `partitions`, the client knows the leader's address; it sends other
     requests to any node. `calls_in_flight` are running; `calls_waiting`, beyond `in_flight_max`,
-    are queued.
+    are queued. `cluster_identity` is that of the cluster that the client keeps to, None while the
+    nodes tell none.
     """
 
     nodes: tuple[NodeHealth, ...]
@@ -41,6 +42,7 @@ class ClientHealth:
     leaders_known: int
     calls_in_flight: int
     calls_waiting: int
+    cluster_identity: str | None = None
 
     @property
     def connected(self) -> bool:

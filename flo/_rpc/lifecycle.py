@@ -10,6 +10,7 @@ from flo._rpc.discovery import Roster
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.failover import Detours
 from flo._rpc.health import ClientHealth
+from flo._rpc.identity import IdentityConnector
 from flo._rpc.observer import ClientObserver, Reporter
 from flo._rpc.pool import Pool
 from flo._rpc.router import Router
@@ -38,6 +39,7 @@ class LinkSettings:
     tracing: bool | None
     stays: bool = False
     """Whether it connects to the `endpoints` alone."""
+    cluster_identity: str | None = None
 
 
 class Link:
@@ -50,13 +52,22 @@ class Link:
         tracer = find_tracer(settings.tracing)
         watched = settings.observer is not None or tracer is not None
         self._router = Router(self._forget_sessions)
+        self._connector = IdentityConnector(
+            settings.connector,
+            settings.endpoints,
+            settings.cluster_identity,
+            self._tasks,
+            known=self._addresses,
+            on_change=self._invalidate_sessions,
+        )
         self.pool = Pool(
             settings.endpoints,
-            settings.connector,
+            self._connector,
             self._tasks,
             self._router.changed,
             reporter=reporter,
             stays=settings.stays,
+            unconfirmed=self._connector.unconfirmed,
         )
         self._router.attach(self.pool)
         self.caller = Caller(
@@ -94,12 +105,14 @@ class Link:
         """Closes all connections and tasks; running calls end with NotConnectedError."""
         self.caller.close()
         await self._tasks.close()
+        self._connector.close_unconfirmed("the client is closed")
         await self.pool.close()
 
     def interrupt(self) -> None:
         """Closes all connections and ends running calls, but stays open."""
         self.caller.home.check()
         self.caller.interrupt()
+        self._connector.close_unconfirmed("interrupted by the program")
         self.pool.interrupt()
 
     async def wait_connected(self, within_s: float) -> None:
@@ -131,6 +144,7 @@ class Link:
             leaders_known=self._router.leaders_known,
             calls_in_flight=self._settings.in_flight_max - slots.free,
             calls_waiting=slots.waiting,
+            cluster_identity=self._connector.identity or None,
         )
 
     async def _open(self, wait_s: float | None) -> None:
@@ -141,7 +155,11 @@ class Link:
         else:
             await self.wait_connected(wait_s)
             deadline = loop.time() + timeout_s(self._settings.timeout_ms)
-        self._router.learn(await self._first_table(deadline))
+        table = await self._first_table(deadline)
+        if await self._connector.settle((deadline - loop.time()) / 2):
+            # The table may be that of another cluster.
+            table = await self._first_table(deadline)
+        self._router.learn(table)
         if not self._router.partition_count:
             raise ProtocolError("the node knows no partitions: is it a node of a founded cluster?")
         self.pool.start()
@@ -176,3 +194,9 @@ class Link:
 
     def _forget_sessions(self) -> None:
         self.caller.sessions.discard_all()
+
+    def _invalidate_sessions(self) -> None:
+        self.caller.sessions.invalidate_all()
+
+    def _addresses(self) -> list[Endpoint]:
+        return self.pool.addresses

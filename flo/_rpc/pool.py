@@ -1,7 +1,7 @@
 """The connections of one client: at most one per node, opened on demand, closed when silent."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from flo._rpc.endpoints import Endpoint
@@ -47,7 +47,8 @@ class Pool:
 
     The user's `endpoints` are kept forever; other addresses come from the partition table and the
     list of nodes, and are removed with them. `on_change` is called after each connect and
-    disconnect. A pool that `stays` uses only the `endpoints`.
+    disconnect. A pool that `stays` uses only the `endpoints`. `unconfirmed` has channels that the
+    connector withholds, which only `open` returns.
     """
 
     def __init__(
@@ -59,7 +60,9 @@ class Pool:
         *,
         reporter: Reporter,
         stays: bool = False,
+        unconfirmed: Mapping[Endpoint, Channel] | None = None,
     ) -> None:
+        self._unconfirmed = {} if unconfirmed is None else unconfirmed
         self._stays = stays
         self._reporter = reporter
         self._endpoints = tuple(endpoints)
@@ -83,6 +86,10 @@ class Pool:
     @property
     def channels(self) -> list[Channel]:
         return self._ready
+
+    @property
+    def addresses(self) -> list[Endpoint]:
+        return list(self._nodes)
 
     @property
     def has_others(self) -> bool:
@@ -187,6 +194,8 @@ class Pool:
         if self._stays and endpoint not in self._endpoints:
             raise ConnectionFailedError(f"{endpoint} {NOT_DIALLED}")
         node, clock = self._nodes.setdefault(endpoint, PoolNode()), asyncio.get_running_loop().time
+        if node.channel is None and endpoint in self._unconfirmed:
+            return self._unconfirmed[endpoint]
         if node.channel is None and not node.refuses(clock()):
             task = self._start(endpoint)
             if task is None:
@@ -194,12 +203,13 @@ class Pool:
             await asyncio.wait((task,))
         if refused := refusal_among({endpoint: node}, clock()):
             raise refused.error
-        if node.channel is None:
+        channel = node.channel or self._unconfirmed.get(endpoint)
+        if channel is None:
             raise ConnectionFailedError(
                 f"{endpoint} could not be reached: {node.error}. Check the address, and that the"
                 " node runs"
             )
-        return node.channel
+        return channel
 
     def describe_failures(self) -> str:
         """Lists every unconnected address with the reason, in one line."""

@@ -54,7 +54,7 @@ class PoolNode:
         self.not_before_s = 0.0
         self.error = "not tried yet"
         self.is_busy = False
-        """At the last try it could not check the key yet."""
+        """At the last try it could not check the key, or name its cluster, yet."""
         self.refused_s: float | None = None
         """When it refused the key, if it did so at the last try."""
 

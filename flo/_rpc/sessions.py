@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 # Limit on the results that replicas keep for one session. Beyond it a new session is opened, as one
 # long call would hold the floor, and with it all later results.
 WINDOW_MAX = 32_768
+_NEVER_GIVEN = (1 << 63) - 1
 
 
 class Session:
@@ -84,4 +85,11 @@ class Sessions:
 
     def discard_all(self) -> None:
         """Removes all sessions after the number of partitions has changed."""
+        self._current.clear()
+
+    def invalidate_all(self) -> None:
+        """Removes all sessions after a change of the cluster, where their ids may be those of other
+        clients. A write that is under way is told that its session is unknown."""
+        for session in self._current.values():
+            session.session_id = _NEVER_GIVEN
         self._current.clear()

@@ -15,7 +15,7 @@ import click
 
 from flo._util.shutdown import StopSignals
 from flo.cli.common.output import EXIT_FAILED, need_server
-from flo.cli.common.settings import Settings, check_host, config_option, option_of
+from flo.cli.common.settings import Settings, check_host, config_option, identity_of, option_of
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.cli.config.display import to_toml
 from flo.cli.config.errors import ConfigurationError
@@ -84,6 +84,7 @@ def node_command(
         _warn(warnings)
         chosen = load(TABLES, given)
         check_host(chosen)
+        identity_of(chosen)
         # The secret is not read; access = "required" only asks that there is one.
         secret = None if chosen["node.secret_file"].value is None else b"-" * 32
         config = build_config(chosen, secret=secret)

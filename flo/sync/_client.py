@@ -73,6 +73,7 @@ class FloClient:
         connector: Connector | None = None,
         observer: ClientObserver | None = None,
         tracing: bool | None = None,
+        cluster_identity: str | None = None,
     ) -> None:
         """Creates a client; `connect` opens the connections.
 
@@ -89,6 +90,7 @@ class FloClient:
         connector: opens the connections, instead of TCP.
         observer: is called with an event for each call, retry and connection.
         tracing: whether calls make OpenTelemetry spans; None: if the program has set it up.
+        cluster_identity: only nodes that tell this identity are used; None: that of most endpoints.
 
         Raises InvalidEndpointError, ValidationError.
         """
@@ -104,6 +106,7 @@ class FloClient:
             connector=connector,
             observer=observer,
             tracing=tracing,
+            cluster_identity=cluster_identity,
         )
         self._bind(Runner())
 
@@ -146,7 +149,8 @@ class FloClient:
         """Connects to the cluster and fetches the partition table; returns the client.
 
         This needs one reachable node, and takes at most `timeout_ms`. Raises ConnectionFailedError,
-        or the node's refusal, such as UnauthorizedError.
+        also if equally many endpoints belong to different clusters, or the node's refusal, such as
+        UnauthorizedError.
 
         Example:
             client = FloClient("localhost:9000").connect()

@@ -69,7 +69,12 @@ from flo.wire.messages.kv_watch import (
     KvTtlLeft,
     KvWatch,
 )
-from flo.wire.messages.node import NodeList, NodeListRequest
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+)
 from flo.wire.queue import ops as queue_ops
 from flo.wire.runs import action_ops, redis_ops, run_ops, workflow_ops
 from flo.wire.stream import ops as stream_ops
@@ -196,6 +201,12 @@ _ROWS = (
         "cluster.node_list",
         NODE,
         messages(NodeListRequest, NodeList, own_ops.NODE_LIST, None),
+    ),
+    row(
+        0xF00F,
+        "cluster.identity",
+        NODE,
+        messages(ClusterIdentityRequest, ClusterIdentity, own_ops.IDENTITY, None),
     ),
     row(
         0xF030,

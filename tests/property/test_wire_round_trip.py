@@ -55,7 +55,13 @@ from flo.wire import (
     Values,
 )
 from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
-from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+    NodeRow,
+)
 from flo.wire.messages.worker import WorkerHeartbeat, WorkerRegister
 from tests.property import (
     wire_access,
@@ -202,6 +208,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
             NodeList, U32, st.lists(st.builds(NodeRow, U32, ADDRESSES, st.booleans())).map(tuple)
         ),
     ),
+    st.tuples(st.just(ClusterIdentityRequest()), st.builds(ClusterIdentity, st.text("0123abcdef"))),
     st.tuples(st.just(OpenSession(1)), st.builds(SessionOpened, U64)),
     st.tuples(st.just(CancelWait(1)), st.just(Done())),
     st.tuples(st.just(ClusterStatusRequest()), st.builds(ClusterStatus, BLOBS)),
@@ -275,7 +282,7 @@ def test_every_operation_is_tried(code: int) -> None:
     tried = {KvPut, KvGet, KvMget, KvDelete, KvScan, KvIncr, KvExpire, KvExists, Ping}
     tried |= {KvHistory, KvJsonGet, KvJsonSet, KvJsonDelete, TxnBegin, TxnCommit, TxnRollback}
     tried_v1 = {PartitionTableRequest, OpenSession, CancelWait, ClusterStatusRequest}
-    tried_v1 |= {NodeListRequest}
+    tried_v1 |= {NodeListRequest, ClusterIdentityRequest}
     tried |= {WorkerRegister, WorkerHeartbeat}
     tried_v1 |= {ExportRead, ImportRows} | wire_runs.TRIED_V1 | wire_access.TRIED_V1
     tried |= wire_queues.TRIED | wire_streams.TRIED | wire_runs.TRIED | wire_access.TRIED

@@ -26,7 +26,7 @@ from flo.wire import (
     TxnRollback,
 )
 from flo.wire.messages.export import ExportRead, ImportRows, Place
-from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerHeartbeat,
@@ -126,6 +126,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(WorkerDeregister, NAMESPACES, KEYS),
     st.builds(PartitionTableRequest),
     st.builds(NodeListRequest),
+    st.builds(ClusterIdentityRequest),
     st.builds(OpenSession, U16),
     st.builds(CancelWait, U64),
     st.builds(ClusterStatusRequest, st.none() | U16, st.booleans()),

@@ -62,7 +62,7 @@ def status(settings: Settings, *, check: bool) -> None:
     The exit code is 0 when any node answered; with --check, 1 if a partition has no leader.
 
     \b
-    JSON: {"cluster_id", "node_count", "partition_count", "replication",
+    JSON: {"cluster_id", "cluster_identity", "node_count", "partition_count", "replication",
       "nodes": [{"id", "zone", "client_address", "peer_address", "reachable", "connected", "error",
         "version", "build", "state"}],
       "partitions": [{"partition", "leader", "term", "missing": [ids],
@@ -99,6 +99,7 @@ def _document(views: Views, partitions: list[Partition], found: "list[Finding]")
     nodes = overview.nodes(best)
     return {
         "cluster_id": views.first.get("cluster_id"),
+        "cluster_identity": overview.identity(views),
         "node_count": len(nodes),
         "partition_count": views.first.get("partition_count"),
         "replication": best.get("replication"),

@@ -152,6 +152,12 @@ async def ask_all(client: FloClient, *, timeout_ms: float, hosts: str = "") -> V
     return Views(first, documents, errors, _reports(documents))
 
 
+def identity(views: Views) -> object:
+    """The identity of the cluster; None if no node that answered knows it."""
+    told = (each.get("cluster_identity") for each in (views.first, *views.documents.values()))
+    return next(filter(None, told), None)
+
+
 async def _ask_whoever(client: FloClient, addresses: list[str], timeout_ms: float) -> list[Object]:
     documents: list[Object] = []
 

@@ -100,7 +100,9 @@ class _FirstContact:
         self._timeout_ms = settings.timeout_ms
         self._scope: asyncio.Timeout | None = None
         self._somebody_listens = False
-        self._has_handshake = bool(settings.credentials.key or settings.credentials.tls)
+        self._has_handshake = bool(
+            settings.credentials.key or settings.credentials.tls or settings.cluster_identity
+        )
         self._tries = 0
         self._cause = ""
 
@@ -109,7 +111,7 @@ class _FirstContact:
         if isinstance(event, Connected):
             self._somebody_listens = True
         elif isinstance(event, ConnectFailed):
-            # A node that is there fails only with a key or TLS: before the client is connected.
+            # A node that is there fails this early only with a key, TLS or an expected identity.
             self._somebody_listens |= (
                 self._has_handshake and "Connection refused" not in event.cause
             )

@@ -9,6 +9,7 @@ from typing import Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
 import click
 
 from flo._rpc.endpoints import parse_endpoints
+from flo._rpc.identity import checked_identity
 from flo._rpc.observer import ClientObserver
 from flo._util.api_keys import looks_like_key
 from flo.cli.common.credentials import (
@@ -25,7 +26,7 @@ from flo.cli.config.load import DEFAULT, Configuration, Given, load, settings_of
 from flo.cli.config.setting import Kind, Setting
 from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMENT
 from flo.client import FloClient
-from flo.exceptions import InvalidEndpointError
+from flo.exceptions import InvalidEndpointError, ValidationError
 
 Format: TypeAlias = Literal["text", "json"]
 
@@ -40,6 +41,7 @@ class Settings:
     """The global options: first as given, then resolved for the command."""
 
     host: str = ""
+    cluster_identity: str | None = None
     namespace: str = ""
     has_namespace: bool = False
     """Whether a namespace was given; otherwise it is the default."""
@@ -61,6 +63,7 @@ class Settings:
             namespace=self.namespace,
             timeout_ms=self.timeout_ms,
             observer=observer,
+            cluster_identity=self.cluster_identity,
         )
 
     def given(self, flags: dict[str, str | None] | None = None) -> Given:
@@ -172,6 +175,7 @@ def _resolve(settings: Settings) -> None:
     settings.timeout_ms = float(chosen["client.timeout_ms"].value or 0)
     settings.output_format = cast(Format, chosen["client.format"].value)
     check_host(chosen)
+    settings.cluster_identity = identity_of(chosen)
     settings.credentials = credentials_of(chosen, settings.key_flags, os.environ)
 
 
@@ -184,6 +188,15 @@ def check_host(chosen: Configuration) -> None:
     except InvalidEndpointError as error:
         if source != "--host":
             raise ConfigurationError(f"{error} [client.host: {source}]") from error
+
+
+def identity_of(chosen: Configuration) -> str | None:
+    """The identity of the cluster to expect. Raises ConfigurationError."""
+    identity, source = chosen["client.cluster_identity"]
+    try:
+        return checked_identity(identity)
+    except ValidationError as error:
+        raise ConfigurationError(f"{error} [client.cluster_identity: {source}]") from error
 
 
 def _keep(

@@ -477,6 +477,16 @@ _CLIENT = (
     ),
     Setting(
         "client",
+        "cluster_identity",
+        Kind.TEXT,
+        None,
+        "Use only nodes of the cluster with this identity.",
+        unset="that of most hosts",
+        flag="--cluster-identity",
+        metavar="HEX",
+    ),
+    Setting(
+        "client",
         "namespace",
         Kind.TEXT,
         "default",

@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 import click
 
 from flo._rpc.endpoints import Endpoint, parse_endpoint, parse_endpoints
+from flo._rpc.identity import OTHER_CLUSTER
 from flo._util.display import escaped
 from flo._util.happy_eyeballs import own_addresses
 from flo.cli.common import output
@@ -26,10 +27,12 @@ from flo.cli.import_redis.ledger import Ledger
 from flo.cli.import_redis.reading import Reader
 from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, Server, parse_url
 from flo.client import FloClient
+from flo.exceptions import FloError
 from flo.export_types import PROBLEMS_MAX
 
 _FLO_CREDENTIALS = "the API key (give a valid one with FLO_KEY or --key-file)"
 _DATABASE_MAX = 15
+_PING_MS = 2_000
 _CAUSES_MAX = 100
 _NAMED_MAX = 1_000
 """Keys that JSON names for each cause."""
@@ -139,13 +142,24 @@ def _node_urls(settings: Settings) -> list[str]:
             addresses.extend(_own_addresses(client))
             return EXIT_OK
         nodes = cast("list[dict[str, object]]", (await client.cluster_status())["nodes"])
-        addresses.extend(map(str, parse_endpoints(settings.host)))
-        addresses.extend(node.get("client_address") for node in nodes)
+        told = [str(node["client_address"]) for node in nodes if node.get("client_address")]
+        found = list(dict.fromkeys([*map(str, parse_endpoints(settings.host)), *told]))
+        # Redis's protocol does not check the cluster's identity.
+        foreign = await asyncio.gather(*[_is_of_other_cluster(client, each) for each in found])
+        addresses.extend(each for each, other in zip(found, foreign, strict=True) if not other)
         return EXIT_OK
 
     if code := asyncio.run(run_with_client(settings, ask)):
         raise SystemExit(code)
     return [_url(each, settings.credentials.tls) for each in dict.fromkeys(addresses) if each]
+
+
+async def _is_of_other_cluster(client: FloClient, address: str) -> bool:
+    try:
+        await client.ping(address, timeout_ms=_PING_MS)
+    except FloError as error:
+        return OTHER_CLUSTER in str(error)
+    return False
 
 
 def _own_addresses(client: FloClient) -> list[Endpoint]:

@@ -5,6 +5,8 @@
                              ?leader:b16 replicas:u8 (address:b16)*
     node list        value   empty
                      answer  node_id:u32 nodes:u16 (node_id:u32 address:b16 draining:u8)*
+    identity         value   empty
+                     answer  identity:b16, in ASCII
     open session     value   partition:u16
                      answer  session:u64
     cancel wait      value   request_id:u64
@@ -34,14 +36,22 @@ from flo.wire.messages.core import (
     Pong,
     SessionOpened,
 )
-from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+    NodeRow,
+)
 
 
 def _decode_ping(_payload: Payload, _value_bytes_max: int) -> Ping:
     return Ping()
 
 
-def _encode_empty(_request: Ping | PartitionTableRequest | NodeListRequest) -> Payload:
+def _encode_empty(
+    _request: Ping | PartitionTableRequest | NodeListRequest | ClusterIdentityRequest,
+) -> Payload:
     return EMPTY_PAYLOAD
 
 
@@ -106,6 +116,24 @@ def _decode_nodes(data: bytes, _request: NodeListRequest) -> NodeList:
     rows = [NodeRow(reader.u32(), _address(reader.b16()), reader.flag()) for _ in range(count)]
     reader.finish()
     return NodeList(node_id, tuple(rows))
+
+
+def _decode_identity_request(payload: Payload, _value_bytes_max: int) -> ClusterIdentityRequest:
+    Reader(payload.value).finish()
+    return ClusterIdentityRequest()
+
+
+def _encode_identity(answer: ClusterIdentity) -> bytes:
+    return b16(answer.identity.encode())
+
+
+def _decode_identity(data: bytes, _request: ClusterIdentityRequest) -> ClusterIdentity:
+    reader = Reader(data)
+    encoded = reader.b16()
+    reader.finish()
+    if not encoded.isascii():
+        raise unreadable(f"an identity of {len(encoded)} bytes is not ASCII")
+    return ClusterIdentity(encoded.decode())
 
 
 def _decode_open_session(payload: Payload, _value_bytes_max: int) -> OpenSession:
@@ -175,6 +203,9 @@ PARTITION_TABLE: Codec[PartitionTableRequest, PartitionTable] = Codec(
 )
 NODE_LIST: Codec[NodeListRequest, NodeList] = Codec(
     _decode_nodes_request, _encode_empty, _encode_nodes, _decode_nodes
+)
+IDENTITY: Codec[ClusterIdentityRequest, ClusterIdentity] = Codec(
+    _decode_identity_request, _encode_empty, _encode_identity, _decode_identity
 )
 OPEN_SESSION: Codec[OpenSession, SessionOpened] = Codec(
     _decode_open_session, _encode_open_session, _encode_session, _decode_session

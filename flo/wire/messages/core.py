@@ -38,7 +38,12 @@ from flo.wire.messages.kv_watch import (
     KvWatch,
 )
 from flo.wire.messages.member import MemberBody, MemberResult
-from flo.wire.messages.node import NodeList, NodeListRequest
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+)
 from flo.wire.messages.queue import QueueBody, QueueResult
 from flo.wire.messages.redis import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
 from flo.wire.messages.run import RunBody, RunResult
@@ -332,6 +337,7 @@ Body: TypeAlias = (
     | MemberBody
     | PartitionTableRequest
     | NodeListRequest
+    | ClusterIdentityRequest
     | OpenSession
     | CancelWait
     | ClusterStatusRequest
@@ -372,6 +378,7 @@ Result: TypeAlias = (
     | MemberResult
     | PartitionTable
     | NodeList
+    | ClusterIdentity
     | SessionOpened
     | ClusterStatus
     | ExportPage

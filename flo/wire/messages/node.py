@@ -1,4 +1,4 @@
-"""The nodes of a cluster, as clients learn them."""
+"""The nodes and the identity of a cluster, as clients learn them."""
 
 from __future__ import annotations
 
@@ -23,3 +23,13 @@ class NodeList(NamedTuple):
 
     node_id: int
     nodes: tuple[NodeRow, ...]
+
+
+class ClusterIdentityRequest(NamedTuple):
+    """Returns the identity of the cluster that the answering node belongs to."""
+
+
+class ClusterIdentity(NamedTuple):
+    """`identity` is random, and empty while the node does not know it."""
+
+    identity: str

@@ -31,6 +31,7 @@ def _status(cluster: FakeCluster) -> dict[str, object]:
     node = {"zone": "", "peer_address": "127.0.0.1:9500"}
     return {
         "cluster_id": "c1",
+        "cluster_identity": "i1",
         "node_id": 1,
         "upgrade": "level 4, of Flo 0.2.0: in 60 s",
         "version": "0.2.0 (commit 1234567)",
@@ -68,6 +69,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
         name: document[name] for name in document if name not in ("partitions", "findings")
     } == {
         "cluster_id": "c1",
+        "cluster_identity": "i1",
         "node_count": 2,
         "partition_count": 1,
         "replication": 2,

@@ -6,6 +6,7 @@ gives `node.script` to refuse, hold, lose or garble what it likes.
 
 import asyncio
 import json
+import secrets
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeAlias, cast
@@ -13,7 +14,13 @@ from typing import TypeAlias, cast
 from cluster.util.listening import stop_listening
 from flo.wire.connection import Rejected, Request, ServerConnection, encode_answer
 from flo.wire.messages import core as wire
-from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+    NodeRow,
+)
 from flo.wire.status import Ran, Reason, Refusal
 
 Answer: TypeAlias = wire.Result | Refusal
@@ -197,6 +204,8 @@ class FakeNode:
             return self.cluster.table()
         if isinstance(body, NodeListRequest):
             return self.cluster.node_list(self)
+        if isinstance(body, ClusterIdentityRequest):
+            return ClusterIdentity(self.cluster.identity)
         if isinstance(body, wire.OpenSession):
             return wire.SessionOpened(store.open_session())
         if isinstance(body, wire.ClusterStatusRequest):
@@ -220,6 +229,7 @@ class FakeCluster:
         self.nodes = [FakeNode(self) for _ in range(node_count)]
         self.leaders: list[str | None] | None = None
         self.table_version = 1
+        self.identity = secrets.token_hex(16)
 
     @property
     def endpoints(self) -> str:

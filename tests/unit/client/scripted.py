@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from flo import FloClient, FloError
 from flo.wire.connection import Request
 from flo.wire.messages import core as wire
-from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode
 
 
@@ -39,7 +39,7 @@ class Scripted:
 
     def _last(self) -> Request:
         """But for what the client asks for itself, from time to time."""
-        own = (wire.PartitionTableRequest, NodeListRequest, wire.Ping)
+        own = (wire.PartitionTableRequest, NodeListRequest, ClusterIdentityRequest, wire.Ping)
         return next(each for each in reversed(self.node.requests) if not isinstance(each.body, own))
 
     def _script(self, request: Request) -> Action:

@@ -70,6 +70,7 @@ async def test_calls_stay_while_no_other_node_answers() -> None:
     async with FakeCluster(2) as cluster:
         first, other = led_by_first(cluster)
         async with FloClient(first.address) as client:
+            await client.ping(other.address)
             first.script = other.script = lambda _: Hold()
             getting = asyncio.create_task(client.kv.get("key"))
             await other.until(lambda _: len(other.of_type(wire.PartitionTableRequest)) > 2)

@@ -323,7 +323,8 @@ class TestMessages:
                 await kv.expire("key", 1, KVExpireOptions(cas_version=-2))
             with pytest.raises(ValidationError, match="timeout_ms of nan"):
                 await kv.get("key", timeout_ms=float("nan"))
-            assert len(cluster.nodes[0].requests) == 1
+            asked = [each.op.name for each in cluster.nodes[0].requests]
+            assert asked == ["cluster.identity", "cluster.partition_table"]
 
 
 def test_names_in_messages_of_errors_that_programs_make() -> None:

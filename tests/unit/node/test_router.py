@@ -74,7 +74,7 @@ from flo.wire.messages.kv import (
     TxnRollback,
 )
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch
-from flo.wire.messages.node import NodeListRequest
+from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.outcomes import Retries
 from flo.wire.messages.queue import (
     QueueAck,
@@ -158,6 +158,7 @@ BODIES: dict[int, Body] = {
     0xF005: ExportRead(0),
     0xF006: ImportRows(0, 1, 0, ()),
     0xF00E: NodeListRequest(),
+    0xF00F: ClusterIdentityRequest(),
     0xF030: NamespaceList(0, 10),
     0xF031: NamespaceSet(0, NS, 0),
     0xF034: KvTtl(NS, b"k"),

@@ -76,5 +76,6 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
     (slot,) = answers._slots
     status = RESPONSE_HEADER.unpack(slot.frame[: RESPONSE_HEADER.size])[5]
     of_node = ("cluster.partition_table", "cluster.status", "secret.seal", "secret.open")
-    has_content = op.kind == "read" or op.name in (*of_node, "cluster.node_list", "backup.plan")
+    of_cluster = ("cluster.node_list", "cluster.identity", "backup.plan")
+    has_content = op.kind == "read" or op.name in (*of_node, *of_cluster)
     assert (status == Status.OVERLOADED) == has_content

@@ -47,7 +47,13 @@ from flo.wire import (
     ValueEntry,
     Values,
 )
-from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
+from flo.wire.messages.node import (
+    ClusterIdentity,
+    ClusterIdentityRequest,
+    NodeList,
+    NodeListRequest,
+    NodeRow,
+)
 from tests.unit.wire import (
     vectors_access,
     vectors_action,
@@ -212,6 +218,8 @@ def request_of(vector: Vector) -> Body:
             return PartitionTableRequest()
         case "cluster.node_list":
             return NodeListRequest()
+        case "cluster.identity":
+            return ClusterIdentityRequest()
         case "cluster.open_session":
             return OpenSession(as_integer(args, "partition") or 0)
         case "cluster.cancel_wait":
@@ -303,6 +311,8 @@ def _result(vector: Vector, ok: Json) -> Result | Refusal:
         case "cluster.node_list":
             nodes = tuple(_node(as_dict(row)) for row in as_list(fields["nodes"]))
             return NodeList(as_integer(fields, "node_id") or 0, nodes)
+        case "cluster.identity":
+            return ClusterIdentity(str(fields["identity"]))
         case "cluster.open_session":
             return SessionOpened(as_integer(fields, "session") or 0)
         case "cluster.cancel_wait":
