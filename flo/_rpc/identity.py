@@ -21,6 +21,7 @@ from flo._util.tasks import TaskOwner
 from flo.exceptions import ConnectionFailedError, ValidationError
 from flo.retry import RetryPolicy
 from flo.wire.messages.node import ClusterIdentity, ClusterIdentityRequest
+from flo.wire.status import Reason, Refusal
 
 OTHER_CLUSTER = "it belongs to another cluster"
 VOTE_S = 0.5
@@ -67,6 +68,7 @@ class IdentityConnector:
         self._told: dict[Channel, str | None] = {}
         """The answers on the used channels, as `_identity_in` returns them."""
         self._unheard = set(given)
+        self._may_ask = False
         self._news = asyncio.Event()
         self._is_settled = False
         self._provisional_until_s = 0.0
@@ -83,11 +85,20 @@ class IdentityConnector:
                 await self._admit(channel)
             else:
                 self._use(channel)
-                self._listen_on(channel)
+                if self._may_ask:
+                    self._listen_on(channel)
         except OSError:
             self._heard(endpoint)
             raise
         return channel
+
+    def begin_asking(self) -> None:
+        """Call it when the request for the table is sent. That must come first, since a port that
+        needs TLS answers only the first request, and the program has to see this answer."""
+        if not self._may_ask:
+            self._may_ask = True
+            for channel in self._used - self._told.keys():
+                self._listen_on(channel)
 
     async def settle(self, within_s: float) -> bool:
         """Chooses the cluster of a client that opens; true if it has closed channels for that.
@@ -305,5 +316,7 @@ async def _ask(channel: Channel) -> str | None:
 
 def _identity_in(answer: Reply) -> str | None:
     """Empty if the node does not know it yet, None if its release has none. Raises OSError."""
+    if isinstance(answer, Refusal) and answer.reason is Reason.MALFORMED:
+        raise OSError(answer.message)  # From a port that needs TLS: asking again would not help.
     check_answer(answer)
     return answer.identity if isinstance(answer, ClusterIdentity) else None

@@ -181,6 +181,7 @@ class Link:
             while True:
                 left_ms = max(1.0, (deadline - loop.time()) * 1000)
                 asking.append(asyncio.create_task(self.caller.partition_table(left_ms)))
+                loop.call_soon(self._connector.begin_asking)
                 done, _ = await asyncio.wait(
                     asking, timeout=pause_s, return_when=asyncio.FIRST_COMPLETED
                 )

@@ -1,6 +1,7 @@
 """Keys at the door of Redis clients."""
 
 import asyncio
+import math
 from contextlib import suppress
 
 import pytest
@@ -193,12 +194,16 @@ async def test_a_client_without_a_key_can_make_the_node_hold_little(nodes):
 
 async def test_a_node_that_is_behind_with_the_keys_has_clients_try_again(nodes):
     async with connect(nodes, "write", 3) as known, connect(nodes) as new:
-        nodes.gate().is_behind = True
+        # Each tick sets `gate.is_behind` anew, so the test sets its cause.
+        access = nodes.nodes[1]._core._parts.access
+        access._alone_until = math.inf
+        access.tick()
         try:
             assert await new("AUTH newer", "PING") == ["LOADING", "LOADING"]
             assert await known("GET k") == ["LOADING"]
         finally:
-            nodes.gate().is_behind = False
+            access._alone_until = 0.0
+            access.tick()
         assert await known("EXISTS nothing") == [0]
 
 

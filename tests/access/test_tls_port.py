@@ -174,6 +174,9 @@ async def test_a_plain_client_is_told_in_its_protocol_and_logged_once(tmp_path, 
             # With this timeout, a client that tried again would outlast the test.
             with pytest.raises(FloError, match="speaks TLS alone: connect with flos://"):
                 await FloClient(node.nodes.endpoint(), key=key, timeout_ms=3_600_000).connect()
+        named = FloClient(node.nodes.endpoint(), cluster_identity="a" * 32, timeout_ms=3_600_000)
+        with pytest.raises(FloError, match="speaks TLS alone: connect with flos://"):
+            await named.connect()
         assert node.gateway.connection_count == 0
     assert caplog.text.count("speaks without TLS") == 1
 

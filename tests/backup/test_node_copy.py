@@ -3,28 +3,28 @@
 import asyncio
 import os
 import shutil
-from contextlib import closing, contextmanager
 from types import SimpleNamespace
 
 import pytest
 
 from cluster.control.data_directory import read_founding
 from cluster.control.topology import CONTROL
-from cluster.primitives.runs.delivery import to_posts
 from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch, read_count
-from cluster.state.commands import encode_entry
-from cluster.storage.files import DiskStorage
-from cluster.storage.records import HardState
 from cluster.storage.sealed_files import LEVEL_FORMAT, read_sealed, write_sealed
-from cluster.storage.wal import Wal
-from cluster.storage.wal_config import WalConfig
 from flo.functions._store import secrets as _secrets
 from flo.wire.messages.core import KvIncr
 from flo.wire.messages.run import Commit
-from flo.wire.routing import partition_of
-from flo.wire.runs.run_ops import SYSTEM_COMMIT
 from tests.access.kit import SECRET, running
+from tests.backup.node_logs import (
+    COUNTERS,
+    NS,
+    append,
+    counting,
+    is_same_everywhere,
+    log_of,
+    posting,
+)
 from tests.backup.restore_kit import (
     APART,
     client_of,
@@ -40,24 +40,6 @@ from tests.backup.restore_kit import (
 )
 from tests.integration.nodes_here import all_level, check_written, nodes_here, write
 from tests.support.waiting import until
-
-NS = b"default"
-COUNTERS = [
-    next(key for n in range(99) if partition_of(NS, key := b"n%d" % n, 2) == number)
-    for number in range(2)
-]
-"""One of each partition."""
-
-
-async def is_same_everywhere(nodes):
-    def is_same():
-        cores = [each._core for each in nodes.nodes.values()]
-        return all(
-            len({core._data.replicas[number].applied_index for core in cores}) == 1
-            for number in (0, 1, CONTROL)
-        )
-
-    await until(is_same)
 
 
 async def live(folder):
@@ -87,33 +69,6 @@ def old(original, tmp_path):
     """The directory of each node, to be changed."""
     folder = shutil.copytree(original.folder, tmp_path / "old")
     return {node: folder / f"node-{node}" for node in (1, 2, 3)}
-
-
-@contextmanager
-def log_of(path):
-    with closing(DiskStorage(str(path / "wal"))) as storage:
-        wal = Wal.open(storage, WalConfig(segment_bytes=5 << 20))
-        yield wal
-        ticket = wal.seal()
-        wal.write_and_sync(ticket)
-        wal.complete(ticket)
-        wal.close()
-
-
-def append(log, command, *, term=None, commits=False):
-    term = term or log.last_term
-    log.set_hard_state(HardState(max(term, log.hard_state.term), *log.hard_state[1:]))
-    log.append(log.last_index + 1, term, b"\0" + encode_entry(0, [command]))
-    if commits:
-        log.note_commit(log.last_index)
-
-
-def counting(partition, delta):
-    return to_posts((KvIncr(NS, COUNTERS[partition], delta),))
-
-
-def posting(posts):
-    return SYSTEM_COMMIT, 0, 0, 0, NS, (), (), posts
 
 
 async def counted(nodes, partition):

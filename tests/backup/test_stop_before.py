@@ -6,6 +6,7 @@ import shutil
 import struct
 from contextlib import ExitStack
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,9 +17,11 @@ from cluster.restore.node_files import NodeFiles
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState, UnknownCommand
 from flo import FloClient
+from flo.wire.registry import OPS
 from flo.wire.routing import partition_of
 from tests.access.kit import ROOT_KEY, running
 from tests.backup.client_kit import cluster_of, following
+from tests.backup.node_logs import NS, append, counting, is_same_everywhere, log_of, posting
 from tests.backup.restore_kit import (
     back_up,
     client_of,
@@ -30,14 +33,13 @@ from tests.backup.restore_kit import (
     refusal,
     restored,
 )
-from tests.backup.test_node_copy import NS, append, counting, is_same_everywhere, log_of, posting
 from tests.integration.kit import eventually
 from tests.support.builds import interpreted_only
 from tests.support.waiting import until
-from tests.unit.node.test_failing_entry import PUT, raising
 
 KEYS = [next(k for n in range(99) if partition_of(NS, k := b"k%d" % n, 2) == p) for p in (0, 1)]
 BAD = b"the value that shows the bug"
+PUT = next(code for code, op in OPS.items() if op.name == "kv.put")
 put = RULES.handlers[PUT]
 
 
@@ -222,7 +224,7 @@ async def test_the_control_partition_is_named_and_restored(tmp_path, monkeypatch
         key = await nodes.create_key("kept")
         control = nodes.nodes[1]._core._parts.groups[CONTROL]
         entry = control.group.last_index + 1
-        monkeypatch.setitem(RULES.handlers, 0x7777, raising(RuntimeError("a bug")))
+        monkeypatch.setitem(RULES.handlers, 0x7777, Mock(side_effect=RuntimeError("a bug")))
         monkeypatch.setitem(RULES.field_counts, 0x7777, 4)
         control.group.propose(encode_entry(0, [(0x7777, 0, 0, 0)]))
         nodes.nodes[1]._core._parts.request_turn(CONTROL)

@@ -41,7 +41,6 @@ class Settings:
     """The global options: first as given, then resolved for the command."""
 
     host: str = ""
-    cluster_identity: str | None = None
     namespace: str = ""
     has_namespace: bool = False
     """Whether a namespace was given; otherwise it is the default."""
@@ -52,6 +51,7 @@ class Settings:
     key_flags: dict[str, str] = field(default_factory=dict[str, str], repr=False)
     """The values of --key and --secret-file."""
     credentials: Credentials = field(default_factory=Credentials)
+    cluster_identity: str | None = None
 
     def client(self, observer: ClientObserver | None = None) -> FloClient:
         """A client that is not connected yet. Raises FloError, ConfigurationError."""

@@ -324,7 +324,7 @@ class TestMessages:
             with pytest.raises(ValidationError, match="timeout_ms of nan"):
                 await kv.get("key", timeout_ms=float("nan"))
             asked = [each.op.name for each in cluster.nodes[0].requests]
-            assert asked == ["cluster.identity", "cluster.partition_table"]
+            assert asked == ["cluster.partition_table", "cluster.identity"]
 
 
 def test_names_in_messages_of_errors_that_programs_make() -> None:

@@ -128,8 +128,8 @@ async def test_the_first_node_is_asked_for_identity_and_table_in_one_round_trip(
     await connecting
     await client.close()
     assert [type(each.body) for each in node.requests[:2]] == [
-        ClusterIdentityRequest,
         wire.PartitionTableRequest,
+        ClusterIdentityRequest,
     ]
 
 
