@@ -90,12 +90,6 @@ def configure(
     return document if after == document else planned(after, away)
 
 
-def set_replication(document: Document, replication: int, away: Collection[int] = ()) -> Document:
-    if not replication:
-        _check_replication(document, replication)
-    return configure(document, replication, {}, away)
-
-
 def set_zone(document: Document, node_id: int, zone: str, away: Collection[int] = ()) -> Document:
     return configure(document, 0, {node_id: zone}, away)
 

@@ -43,7 +43,6 @@ CONFIGURATION_KIND: Final = 5
 """First byte of an entry that names the group's replicas: see `cluster/raft/configuration.py`."""
 
 GROUP_ID_MAX: Final = 0xFFFF
-NODE_ID_MAX: Final = 0xFFFF
 
 
 @dataclass(slots=True, init=False)

@@ -11,7 +11,6 @@ and is sent to replicas that are far behind.
 
 from __future__ import annotations
 
-import logging
 import os
 import re
 from contextlib import suppress
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from io import FileIO
     from pathlib import Path
-
-_log = logging.getLogger("flo.storage")
 
 _DIGEST_BYTES = 16
 _READ_BYTES = 1 << 20

@@ -64,7 +64,7 @@ async def live(folder):
         await cluster.put(some("before"))
         await lose_disk(cluster, 3)
         await cluster.compact()
-        await change(cluster, changes.set_replication, replication=1)
+        await change(cluster, changes.configure, zones={}, replication=1)
         await cluster.put(some("after"))
         await cluster.create(folder / "backups", through=[3])
         return {number: cluster.leader(number) for number in range(2)}
@@ -130,7 +130,7 @@ async def test_follow_goes_on_in_its_set_while_a_disk_is_lost_and_replicas_leave
         await cluster.put(some("after"))
 
         async def shrink(_):
-            await change(cluster, changes.set_replication, replication=1)
+            await change(cluster, changes.configure, zones={}, replication=1)
 
         # The cut is made, and the replicas that the backup would ask first are deleted.
         deleting = once(

@@ -6,9 +6,9 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable
 
 from bench.chaos.load import Load, Scene
-from bench.chaos.loads.queue_verdict import check_logs
 from bench.chaos.loads.run_remains import has_no_posts
 from bench.chaos.result import Check
+from tests.chaos.evidence import check_logs
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import Calls
 from tests.histories.ironflow import CLUSTER, Span

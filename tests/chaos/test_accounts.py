@@ -14,10 +14,10 @@ from bench.chaos.cluster import ChaosCluster, Stop
 from bench.chaos.histories.deliveries import Evidence
 from bench.chaos.histories.timing import ONE_CLOCK
 from bench.chaos.loads.queue_accounts import KINDS, Account, Queue
-from bench.chaos.loads.queue_verdict import check_evidence
 from bench.chaos.loads.queues import HISTORY_FILE, Queues, check_enough
 from bench.chaos.result import Check
 from bench.chaos.rounds import Rounds, Settings, TooLittle
+from tests.chaos.evidence import check_evidence
 from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 216

@@ -132,7 +132,7 @@ async def test_an_embedded_node_joins_and_hears_of_its_removal(tmp_path):
             assert node.node_id == 2
             await node.ready()
             assert await node.client().kv.get("key-0") is not None
-            await change(nodes, partial(changes.set_replication, replication=1))
+            await change(nodes, partial(changes.configure, zones={}, replication=1))
             await change(nodes, partial(changes.remove, node_id=2))
             with pytest.raises(NodeRemovedError):
                 await asyncio.wait_for(node.wait_failed(), 60)

@@ -9,17 +9,12 @@ from random import Random
 from bench.chaos.loads.callers import Caller
 from bench.chaos.loads.queue_accounts import Account, Queue, Stream, Target
 from bench.chaos.loads.queue_load import Traffic
-from bench.chaos.loads.queue_verdict import (
-    check_evidence,
-    check_logs,
-    collect,
-    judge_traffic,
-    reading,
-)
+from bench.chaos.loads.queue_verdict import collect, judge_traffic, reading
 from bench.harness.cluster_view import leaders_of
 from bench.harness.local_cluster import LocalCluster
 from flo import FloClient
 from flo.wire.routing import partition_of, stream_home
+from tests.chaos.evidence import check_evidence, check_logs
 from tests.integration.kit import check_replicas_agree
 
 _DEFAULT_NAMESPACE = b"default"

@@ -56,7 +56,9 @@ def _drain(world: MemberWorld) -> None:
 
 def set_replication(world: MemberWorld, replication: int = 0) -> None:
     possible = [each for each in (1, 2, 3, 3, 3, 4, 5, 5) if each <= len(_staying(world))]
-    edit = partial(changes.set_replication, replication=replication or world.rng.choice(possible))
+    edit = partial(
+        changes.configure, zones={}, replication=replication or world.rng.choice(possible)
+    )
     world.order(Change(edit, "replication"))
 
 

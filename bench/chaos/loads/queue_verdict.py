@@ -28,8 +28,6 @@ from bench.chaos.loads.queue_load import Reader, Traffic
 from bench.chaos.waiting import eventually
 from flo import FloClient
 
-_SURE_MIN = 0.5
-
 
 @asynccontextmanager
 async def reading(client: FloClient, readers: Sequence[Reader]) -> AsyncGenerator[None]:
@@ -144,19 +142,3 @@ def _as_text(payload: bytes) -> str:
 def _or_none(moment: float) -> float | None:
     """JSON has no infinity."""
     return None if moment == NEVER_ANSWERED else moment
-
-
-def check_evidence(account: Account, evidence: Evidence, faults: int) -> None:
-    """Fails unless there was enough to judge. What clients do is spread so that there is."""
-    told = (account.target.name, evidence, dict(account.counts))
-    assert account.least() >= faults, told
-    assert evidence.again >= faults, told
-    assert evidence.certain >= 5 * faults, told
-    assert evidence.sure >= _SURE_MIN * (evidence.delivered + evidence.again), told
-    assert account.counts["given back"], told
-
-
-def check_logs(directory: Path) -> None:
-    """No node ran into a mistake of its own, not even one that it survived."""
-    for log in directory.glob("node-*.log"):
-        assert "Traceback" not in log.read_text(), log.read_text()

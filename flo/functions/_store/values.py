@@ -47,7 +47,7 @@ class Codec(Generic[_T]):
             data = _write(self._dump(value)).encode()
         except _ERRORS as error:
             raise _invalid(what, error) from None
-        return _bounded(data, what)
+        return within_limit(what, data)
 
     def decode(self, data: bytes, what: str) -> _T:
         try:
@@ -61,7 +61,9 @@ class _Bytes(Codec[bytes]):
     """Bytes stay as they are."""
 
     def encode(self, value: object, what: str) -> bytes:
-        return _bounded(value, what) if isinstance(value, bytes) else super().encode(value, what)
+        return (
+            within_limit(what, value) if isinstance(value, bytes) else super().encode(value, what)
+        )
 
     def decode(self, data: bytes, what: str) -> bytes:
         return data
@@ -71,7 +73,9 @@ class _Unknown(Codec[object]):
     """For a function that is known by name only. It may be an action, whose data is no JSON."""
 
     def encode(self, value: object, what: str) -> bytes:
-        return _bounded(value, what) if isinstance(value, bytes) else super().encode(value, what)
+        return (
+            within_limit(what, value) if isinstance(value, bytes) else super().encode(value, what)
+        )
 
     def decode(self, data: bytes, what: str) -> object:
         try:
@@ -160,7 +164,7 @@ def text_of(data: bytes) -> str:
     return data.decode(errors="replace")
 
 
-def _bounded(data: bytes, what: str) -> bytes:
+def within_limit(what: str, data: bytes) -> bytes:
     if len(data) > DATA_BYTES_MAX:
         raise ValueTooLargeError(
             f"{what} has {len(data)} bytes: at most {DATA_BYTES_MAX}. Store the data elsewhere, and"

@@ -42,9 +42,6 @@ from flo.wire.messages.core import (
 from flo.wire.status import Reason
 from flo.wire.tuples import build
 
-_FOUND = 0
-_MISSING = 2
-
 
 def _transaction_options(routing_key: bytes | None, txn: int | None) -> dict[int, bytes]:
     options: dict[int, bytes] = {}

@@ -17,6 +17,10 @@ from flo.wire.run_terms import DATA_BYTES_MAX
 from tests.unit.members.documents import copies, founded, of_data
 
 
+def set_replication(document, replication, away=()):
+    return changes.configure(document, replication, {}, away)
+
+
 def joined(document, zone="", away=()):
     return changes.join(document, NodeRecord(zone=zone, incarnation=f"i{document.next_id}"), away)
 
@@ -32,7 +36,7 @@ def changed(document, rng, zones, away):
                 lambda: joined(document, zone, away),
                 lambda: changes.remove(document, node, away),
                 lambda: changes.set_zone(document, node, zone, away),
-                lambda: changes.set_replication(document, rng.randint(1, 6), away),
+                lambda: set_replication(document, rng.randint(1, 6), away),
             ]
         )()
     return planned(document, away)
@@ -99,8 +103,8 @@ def test_only_the_replicas_of_the_node_that_comes_or_goes_move(zones, partitions
 
 def test_fewer_replicas_copy_nothing_and_more_keep_voters_and_leaders():
     before = founded("-----", partitions=20)
-    assert not copies(before, changes.set_replication(before, 1))
-    for old, new in zip(of_data(before), of_data(changes.set_replication(before, 4)), strict=True):
+    assert not copies(before, set_replication(before, 1))
+    for old, new in zip(of_data(before), of_data(set_replication(before, 4)), strict=True):
         assert new.voters == old.voters
 
 
@@ -114,9 +118,9 @@ def test_the_plan_of_a_founding_needs_no_rebalance():
 def test_an_even_founding_keeps_its_voters_until_the_replication_changes():
     document = changes.set_zone(founded("----", 2), 1, "a")
     assert document.plan[CONTROL].voter_count == 4
-    document = changes.set_replication(changes.remove(joined(document), 2), 2)
+    document = set_replication(changes.remove(joined(document), 2), 2)
     assert {each.voter_count for each in of_data(document)} == {2}
-    document = changes.set_replication(changes.set_replication(document, 3), 2)
+    document = set_replication(set_replication(document, 3), 2)
     assert {each.voter_count for each in of_data(document)} == {1}
 
 
@@ -124,7 +128,7 @@ def test_a_node_that_is_away_gets_nothing_keeps_its_own_and_goes_first():
     before = founded("-----", partitions=20)
     assert planned(before, {5}) is before
     assert 5 not in copies(before, changes.remove(before, 1, {5}))
-    fewer = changes.set_replication(founded("---"), 2, {3})
+    fewer = set_replication(founded("---"), 2, {3})
     assert all(3 not in each.nodes for each in of_data(fewer))
 
 
@@ -136,7 +140,7 @@ def test_a_large_plan_is_quick():
         lambda: joined(document, "a"),
         lambda: changes.remove(document, 7),
         lambda: changes.set_zone(document, 7, "e"),
-        lambda: changes.set_replication(document, 5),
+        lambda: set_replication(document, 5),
     ):
         took = []
         for _ in range(3):

@@ -9,10 +9,9 @@ from typing import Any
 
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.values import dump, stored, time_text
-from flo.exceptions import ValueTooLargeError
 from flo.functions._store.event_records import HEAD, headed, path_of
+from flo.functions._store.values import within_limit
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import DATA_BYTES_MAX
 
 INVOKED = {"name": "ironflow/function.invoked", "source": "invoke"}
 _OF_HEAD = ("id", "name", "source", "version", "metadata", "data")
@@ -22,15 +21,6 @@ _TIME_MS_MAX = 1 << 47
 def input_of(head: Message, data: object, *, with_head: bool = True) -> bytes:
     """Raises ValueTooLargeError."""
     return within_limit("the input", dump(headed(head, data) if with_head else data))
-
-
-def within_limit(what: str, data: bytes) -> bytes:
-    if len(data) > DATA_BYTES_MAX:
-        raise ValueTooLargeError(
-            f"{what} has {len(data)} bytes: at most {DATA_BYTES_MAX}. Store it elsewhere, and pass"
-            " its key"
-        )
-    return data
 
 
 def event_of_run(run: bytes, created_ms: int, given: bytes) -> Message:

@@ -5,12 +5,13 @@ from typing import NamedTuple
 from cluster.engine.ironflow.calls import ApiError, Message, invalid
 from cluster.engine.ironflow.runs import definitions, steps
 from cluster.engine.ironflow.runs.functions import find
-from cluster.engine.ironflow.runs.inputs import INVOKED, input_of, path_into, within_limit
+from cluster.engine.ironflow.runs.inputs import INVOKED, input_of, path_into
 from cluster.engine.ironflow.runs.job_tokens import Memo, Ticket
 from cluster.engine.ironflow.values import dump, field, stored, time_ms
 from flo._util.durations import amount_of
 from flo.functions._store.event_records import MATCH_BYTES_MAX, event_name
 from flo.functions._store.gateway import Gateway, listening
+from flo.functions._store.values import within_limit
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.engine_terms import Listen, encode_listen, match_value, value_at
 from flo.wire.messages.run import (

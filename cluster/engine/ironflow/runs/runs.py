@@ -19,7 +19,7 @@ from cluster.engine.ironflow.calls import (
     not_found,
 )
 from cluster.engine.ironflow.runs import definitions, steps
-from cluster.engine.ironflow.runs.inputs import event_of_run, within_limit
+from cluster.engine.ironflow.runs.inputs import event_of_run
 from cluster.engine.ironflow.runs.job_tokens import memo_of
 from cluster.engine.ironflow.values import dump, field, load_object, stored, time_text
 from flo.exceptions import ConflictError, NotFoundError
@@ -28,7 +28,7 @@ from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.values import UNKNOWN, text_of
+from flo.functions._store.values import UNKNOWN, text_of, within_limit
 from flo.functions.run import Run
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW

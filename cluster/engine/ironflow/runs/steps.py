@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Sequence
 
 from cluster.engine.ironflow.calls import ApiError, Message, invalid, not_found
-from cluster.engine.ironflow.runs.inputs import event_of_wait, within_limit
+from cluster.engine.ironflow.runs.inputs import event_of_wait
 from cluster.engine.ironflow.values import dump, field, stored
 from flo.functions._history.core import History, has_succeeded
-from flo.functions._store.values import text_of
+from flo.functions._store.values import text_of, within_limit
 from flo.wire.limits import TTL_MS_MAX, cut_text
 from flo.wire.messages.run import NewStep, Step
 from flo.wire.messages.run_ids import format_id
