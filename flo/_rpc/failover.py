@@ -19,7 +19,10 @@ CHECK_S = 0.15
 LATE_S = 0.1
 """A node that owes answers and sends nothing for so long gets a ping."""
 PING_WAIT_S = 0.2
-"""It is silent if it answers nothing within this time, nor until another node has answered."""
+"""It is silent if it answers nothing within this time and a round trip, nor until another node has
+answered."""
+ROUND_TRIP_MAX_S = 0.5
+"""A longer round trip was probably measured while the node was paused."""
 _CONNECT_S = 0.02
 
 
@@ -49,9 +52,9 @@ class Detours:
         """Returns when the node has answered a ping, or its channel has closed."""
         clock = asyncio.get_running_loop().time
         asked_s, led = clock(), self._router.leads(late)
-        pong = late.send(Ping(), PING)
+        pong, wait_s = late.send(Ping(), PING), PING_WAIT_S + self._round_trip_s(late)
         try:
-            while not (await asyncio.wait((pong,), timeout=PING_WAIT_S))[0]:
+            while not (await asyncio.wait((pong,), timeout=wait_s))[0]:
                 if late in self._router.silent:
                     continue
                 has_choice = await self._learn_from_others(late)
@@ -66,6 +69,9 @@ class Detours:
             self._asked.discard(late)
             self._router.trust(late)
 
+    def _round_trip_s(self, channel: Channel) -> float:
+        return min(self._router.pool.round_trip_s(channel), ROUND_TRIP_MAX_S)
+
     async def _learn_from_others(self, late: Channel) -> bool:
         """Whether another node has answered. If none does, the network may be slow."""
         pool = self._router.pool
@@ -74,15 +80,18 @@ class Detours:
             await asyncio.sleep(_CONNECT_S)
         others = [each for each in pool.channels if each is not late]
         asked = [each.send(PartitionTableRequest(), PING) for each in others]
-        table = await _first_table(asked)
+        nearest_s = min(map(self._round_trip_s, others), default=0.0)
+        table = await _first_table(asked, 2 * PING_WAIT_S + nearest_s)
         if table is not None:
             self._router.learn(table)
         return table is not None
 
 
-async def _first_table(asked: "list[asyncio.Future[Reply]]") -> PartitionTable | None:
+async def _first_table(
+    asked: "list[asyncio.Future[Reply]]", wait_s: float
+) -> PartitionTable | None:
     with suppress(TimeoutError):
-        for each in asyncio.as_completed(asked, timeout=2 * PING_WAIT_S):
+        for each in asyncio.as_completed(asked, timeout=wait_s):
             if isinstance(reply := await each, PartitionTable):
                 return reply
     return None

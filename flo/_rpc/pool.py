@@ -238,6 +238,11 @@ class Pool:
         if node is not None:
             node.round_trip_s = seconds
 
+    def round_trip_s(self, channel: Channel) -> float:
+        """That of the program's last ping, else the time that opening the channel took."""
+        node = self._nodes.get(channel.endpoint)
+        return 0.0 if node is None else node.round_trip_s or 0.0
+
     def _by_other_name(self, endpoint: Endpoint) -> Channel | None:
         """The channel whose peer has this address, whatever name it was opened with."""
         return next((each for each in self._ready if each.peer == endpoint), None)

@@ -66,6 +66,23 @@ async def test_a_slow_call_stays_at_a_node_that_answers_pings(
             assert not other.connections_total
 
 
+async def test_a_distant_node_gets_a_round_trip_more_for_its_ping(monkeypatch) -> None:
+    monkeypatch.setattr(_detours, "ROUND_TRIP_MAX_S", 1000)
+    async with FakeCluster(2) as cluster:
+        late, other = led_by_first(cluster)
+        async with FloClient(late.address) as distant, FloClient(late.address) as near:
+            await distant.ping(other.address)
+            pool = distant._link.pool
+            pool.note_round_trip(pool.channels[0].endpoint, 1000)
+            late.script = lambda _: Hold()
+            getting = asyncio.create_task(distant.kv.get("key"))
+            await late.until(lambda _: bool(late.of_type(wire.Ping)))
+            await near.kv.exists("key")
+            assert not other.of_type(wire.KvGet)
+            late.release()
+            await getting
+
+
 async def test_calls_stay_while_no_other_node_answers() -> None:
     async with FakeCluster(2) as cluster:
         first, other = led_by_first(cluster)
