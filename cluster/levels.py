@@ -75,6 +75,7 @@ LEVELS: tuple[Level, ...] = (
         "Configuration entries and replica ids; members and plan in the control partition; logs"
         " of deleted replicas are dropped; replicas.json and members.json.",
     ),
+    Level(15, "0.13.0", "Runs outlast deploys."),
 )
 """All levels that this program knows, in order."""
 
@@ -107,6 +108,9 @@ PULSES: Final = 13
 
 MEMBERS: Final = 14
 """From this level on the replicas of a partition can change."""
+
+DEPLOYS: Final = 15
+"""From this level on runs can be blocked, continue as new, and compensate when they are stopped."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

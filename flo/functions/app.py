@@ -3,7 +3,7 @@
 import inspect
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from functools import cached_property, partial, update_wrapper
+from functools import cached_property, partial, update_wrapper, wraps
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
 
@@ -11,6 +11,7 @@ from flo._util.annotations import signature_of
 from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
+from flo.functions._editions import Policy, edition_of
 from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._options import (
     Cancellers,
@@ -20,7 +21,7 @@ from flo.functions._options import (
     rules_of,
     settings_of,
 )
-from flo.functions._store.arguments import name_of
+from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.schedules import Schedule, check_name, schedule_of
 from flo.functions._store.secrets import declared
 from flo.functions._store.values import Codec, annotated, annotation_of, codec_of
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from flo.functions.context import Context
 
 _NO_RULES = Rules()
+_FIRST_POLICY = Policy()
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -62,6 +64,7 @@ class Function(Generic[In, Out]):
         on: tuple[str, ...] = (),
         schedule: Schedule | None = None,
         secrets: tuple[str, ...] = (),
+        policy: Policy = _FIRST_POLICY,
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -74,6 +77,7 @@ class Function(Generic[In, Out]):
         self._on = on
         self._schedule = schedule
         self._secrets = secrets
+        self._policy = policy
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
@@ -198,6 +202,12 @@ class _Decorator(Protocol):
         throttle: tuple[int, Duration] | None = ...,
         key: str | None = ...,
         secrets: str | Iterable[str] = ...,
+        keep_failed: Duration | None = ...,
+        compensate_on_cancel: bool = ...,
+        early_events: bool = ...,
+        overlap: bool = ...,
+        catch_up: bool = ...,
+        inherit_priority: bool = ...,
     ) -> "_Decorator": ...
 
 
@@ -207,25 +217,34 @@ def _schedule(every: Duration | None, timezone: str | None) -> Schedule | None:
     return None if every is None else schedule_of(every, timezone)
 
 
-def _typed(method: Callable[..., object]) -> _Decorator:
-    return cast(_Decorator, method)
+def _with_defaults_of_edition(method: Callable[..., object]) -> _Decorator:
+    @wraps(method)
+    def function(app: "App", *args: object, **options: object) -> object:
+        return method(app, *args, **{**app._edition.options, **options})
+
+    return cast(_Decorator, function)
 
 
 class App:
     """A set of functions. A worker warns when runs wait for a function that its code lacks and that
     an app of the same `name` has defined.
 
+    `edition=2` selects the rules and defaults that are safe through deploys and outages, and is
+    what new programs should use. Edition 1 keeps those that older programs rely on.
+
     Example:
-        app = App("shop")
+        app = App("shop", edition=2)
 
         @app.function
         async def greet(name: str) -> str:
             return f"Hello, {name}"
     """
 
-    def __init__(self, name: str = "app") -> None:
+    def __init__(self, name: str = "app", *, edition: int = 1) -> None:
         name_of("app name", name)
         self.name = name
+        self.edition = edition
+        self._edition = edition_of(edition)
         self._functions: dict[str, Function[Any, Any]] = {}
         self._projections: dict[str, Projection[Any]] = {}
 
@@ -282,7 +301,7 @@ class App:
 
         return add
 
-    @_typed
+    @_with_defaults_of_edition
     def function(
         self,
         code: Callable[..., object] | None = None,
@@ -305,6 +324,12 @@ class App:
         throttle: tuple[int, Duration] | None = None,
         key: str | None = None,
         secrets: str | Iterable[str] = (),
+        keep_failed: Duration | None = None,
+        compensate_on_cancel: bool = False,
+        early_events: bool = False,
+        overlap: bool = True,
+        catch_up: bool = False,
+        inherit_priority: bool = False,
     ) -> object:
         """A decorator that adds a function. Times as numbers are seconds. Raises ValidationError.
 
@@ -325,6 +350,15 @@ class App:
         throttle: so many runs begin in a period, evenly spaced, such as (10, "1m").
         key: the field of the input, such as "customer.id", by which the last three count.
         secrets: the names of up to 64 secrets that `ctx.secrets` has.
+        keep_failed: how long a failed or timed-out run stays, if that is longer than `keep`.
+        compensate_on_cancel: whether a run that is cancelled or times out runs its compensations.
+        early_events: whether `wait_for` sees the events since the run was created.
+        overlap: whether a scheduled run starts while the previous one has not ended.
+        catch_up: whether scheduled times that were missed start one run.
+        inherit_priority: whether the runs that it starts get its priority by default.
+
+        The signature has the defaults of edition 1. Those of edition 2 are attempts=20,
+        backoff=(1, "5m"), keep_failed="14d", overlap=False, and True for the other four above.
 
         Example:
             @App().function(attempts=5, timeout="30s")
@@ -341,6 +375,16 @@ class App:
             on=patterns_of(on),
             schedule=_schedule(every, timezone),
             secrets=declared(secrets),
+            policy=self._edition.policy._replace(
+                keep_failed_ms=0
+                if keep_failed is None
+                else span_ms("keep_failed", keep_failed, 1000),
+                compensate_on_cancel=bool(compensate_on_cancel),
+                early_events=bool(early_events),
+                overlap=bool(overlap),
+                catch_up=bool(catch_up),
+                inherit_priority=bool(inherit_priority),
+            ),
         )
         return partial(self._add, make, name) if code is None else self._add(make, name, code)
 

@@ -122,7 +122,9 @@ class Attempt:
         if task.step_count:
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             self._journal.load(await insist(read))
-        replay = self._replay = Replay(self._host, task, self._journal, self.seat)
+        replay = self._replay = Replay(
+            self._host, task, self._journal, self.seat, self._function._policy
+        )
         if journal.rollback is not None:
             replay.failure, replay.is_sealed = Ending(Next.FAIL, journal.rollback), True
         ending = await self._replay_code(replay)
@@ -146,7 +148,7 @@ class Attempt:
             saga.begin(journal, failure.output)
         backoff_ms = settings.backoff_first_ms, settings.backoff_max_ms
         rules = Rules(settings.attempts, backoff_ms, settings.task_ms or None)
-        rollback = saga.Rollback(self._host, self.task, journal, self.seat)
+        rollback = saga.Rollback(self._host, self.task, journal, self.seat, replay.policy)
         try:
             return await rollback.run(replay.undos, rules)
         finally:

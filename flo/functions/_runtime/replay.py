@@ -8,6 +8,7 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
+from flo.functions._editions import Policy
 from flo.functions._runtime.branches import Activity, Branch, Tree, current
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
@@ -70,7 +71,10 @@ def _turn_of(entries: Sequence[Entry], need: int) -> int:
 class Replay:
     """`drive` runs in the worker's task; branches call the other methods."""
 
-    def __init__(self, host: Host, task: Task, journal: Journal, seat: Seat) -> None:
+    def __init__(
+        self, host: Host, task: Task, journal: Journal, seat: Seat, policy: Policy
+    ) -> None:
+        self.policy = policy
         self.host = host
         self.task = task
         self.journal = journal
@@ -209,6 +213,12 @@ class Replay:
     def refuse(self, error: ValidationError) -> NoReturn:
         """Fails the run in a way that its code cannot catch."""
         self.end(Ending(Next.FAIL, describe(error)))
+        raise asyncio.CancelledError
+
+    def block(self, reason: str) -> NoReturn:
+        """Ends the task without failing the run, which waits for code that can replay it."""
+        _logger.warning("run %s is blocked: %s", format_id(self.task.run), reason)
+        self.end(Ending(Next.RELEASE, amount=2000))
         raise asyncio.CancelledError
 
     def end(self, ending: Ending) -> None:

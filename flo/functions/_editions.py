@@ -1,0 +1,61 @@
+"""The editions of an app. Each is a table of defaults: no other module asks for its number."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from flo.exceptions import ValidationError
+
+
+class Policy(NamedTuple):
+    """How workers treat the runs of a function. The defaults are those of edition 1."""
+
+    blocks_mismatch: bool = False
+    """A stored step of other code or other arguments blocks its run, and is not only noted."""
+    owns_name: bool = False
+    """A worker refuses to start with a function whose name another live app has."""
+    leaves_input: bool = False
+    """An input that a worker cannot read is left to others while attempts remain."""
+    is_strict: bool = False
+    """Values that would not come back equal, and calls that a replay would break, are refused."""
+
+    # Options of `App.function`:
+    keep_failed_ms: int = 0
+    """0 for as long as other runs."""
+    compensate_on_cancel: bool = False
+    early_events: bool = False
+    overlap: bool = True
+    catch_up: bool = False
+    inherit_priority: bool = False
+
+
+class Edition(NamedTuple):
+    policy: Policy
+    options: Mapping[str, object]
+    """Defaults of `App.function` that differ from its signature."""
+
+
+_EDITIONS = {
+    1: Edition(Policy(), {}),
+    2: Edition(
+        Policy(blocks_mismatch=True, owns_name=True, leaves_input=True, is_strict=True),
+        {
+            # The backoffs add up to about an hour.
+            "attempts": 20,
+            "backoff": (1, "5m"),
+            "keep_failed": "14d",
+            "compensate_on_cancel": True,
+            "early_events": True,
+            "overlap": False,
+            "catch_up": True,
+            "inherit_priority": True,
+        },
+    ),
+}
+NEWEST = max(_EDITIONS)
+
+
+def edition_of(number: object) -> Edition:
+    """Raises ValidationError."""
+    if type(number) is not int or number not in _EDITIONS:
+        raise ValidationError(f"edition of {number!r}: give 1 or {NEWEST}")
+    return _EDITIONS[number]
