@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from bench.harness.cluster_view import ask
-from cluster.levels import MEMBERS, NEWEST, PULSES
+from cluster.levels import MEMBERS, NEWEST, PULSES, release_of
 from flo import FloClient
 from flo.wire.messages.core import ClusterStatusRequest
 from tests.integration.kit import Traffic, check_account, check_replicas_agree, eventually
@@ -68,7 +68,7 @@ async def test_nodes_are_upgraded_and_go_back_while_the_level_is_held(before_mem
         with pytest.raises(RuntimeError, match="node 3 did not start"):
             await cluster.restart(3, before_members)
         assert f"node-3 is at level {NEWEST}" in cluster.log(3)
-        assert "use Flo 0.12.0 or newer" in cluster.log(3)
+        assert f"use Flo {release_of(NEWEST)} or newer" in cluster.log(3)
 
 
 @pytest.mark.long
