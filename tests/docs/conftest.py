@@ -94,7 +94,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory for the PATH, with what an installation has in its own."""
     directory = tmp_path_factory.mktemp("bin")
-    for name, arguments in (("flo", "-m flo.cli"), ("python", "")):
+    for name, arguments in (("flo", "-m flo.cli"), ("python", ""), ("pytest", "-m pytest")):
         program = directory / name
         program.write_text(f'#!/bin/sh\nexec {quote(sys.executable)} {arguments} "$@"\n')
         program.chmod(0o755)

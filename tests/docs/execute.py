@@ -6,12 +6,15 @@ A line such as `print(name)  # Ada` says so in its comment, where `...` stands f
 import ast
 import asyncio
 import inspect
+import os
 import re
 import sys
 from dataclasses import dataclass, field
 from dis import get_instructions
 from types import CodeType
 from typing import TYPE_CHECKING, cast
+
+from flo import FloClient
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
@@ -108,5 +111,14 @@ def _free_names(code: CodeType) -> set[str]:
     return read - written
 
 
+async def _run_with_client(code: Code) -> None:
+    async with FloClient(os.environ["FLO_HOST"]) as client:
+        await code.run_in_loop(client=client)
+
+
 if __name__ == "__main__":
-    Code(sys.stdin.read(), filename=sys.argv[1], first_line=int(sys.argv[2])).run()
+    program = Code(sys.stdin.read(), filename=sys.argv[1], first_line=int(sys.argv[2]))
+    if "client" in program.wanted:
+        asyncio.run(_run_with_client(program))
+    else:
+        program.run()

@@ -30,7 +30,7 @@ def run_program(block: Block, site: Site) -> None:
         if "client" in code.wanted:
             asyncio.run(_with_client(code, site))
         else:
-            _run_apart(block, text, site)
+            run_apart(block, text, site)
 
 
 def run_example(example: Example, site: Site) -> None:
@@ -115,7 +115,7 @@ async def _with_client(code: Code, site: Site, **names: object) -> None:
         await code.run_in_loop(**names, client=client)
 
 
-def _run_apart(block: Block, text: str, site: Site) -> None:
+def run_apart(block: Block, text: str, site: Site) -> None:
     """A whole program has a process of its own, since it may set up logging or tracing for good."""
     done = subprocess.run(
         [sys.executable, "-W", "error", "-m", Code.__module__, str(block.page), str(block.line)],

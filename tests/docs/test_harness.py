@@ -11,6 +11,7 @@ from tests.docs.conftest import Site
 from tests.docs.console import Command, commands, run_command
 from tests.docs.docstrings import examples
 from tests.docs.execute import Code, like
+from tests.docs.in_order import MARK, run_in_order, runs_in_order
 from tests.docs.pages import ROOT, Block, anchors, blocks, links
 from tests.docs.programs import run_program
 
@@ -113,6 +114,67 @@ def test_a_command_must_print_what_stands_below_it(site: Site) -> None:
         run_command(command("flo kv get a", "2"), site)
     with pytest.raises(AssertionError, match="ends with 1"):
         run_command(command("flo kv get nothing"), site)
+
+
+SHOP = """\
+```python
+# shop.py
+import flo
+
+app = flo.App()
+
+@app.function
+async def add(a: int) -> int:
+    return a + 1
+```
+
+```console
+$ flo worker shop:app
+... worker ... serves add (version 1); ...
+```
+
+```python
+# shop.py, continued
+@app.function
+async def double(a: int) -> int:
+    return a * 2
+```
+
+```python
+from shop import double
+
+run = await client.start(double, 21)
+print(await run.result())  # 42
+```
+"""
+
+
+def run_page(text: str, site: Site) -> None:
+    page = site.directory / "page.md"
+    page.write_text(text)
+    assert runs_in_order(page)
+    run_in_order(page, site, site.directory)
+
+
+def test_a_worker_serves_the_named_blocks_until_the_page_ends(site: Site) -> None:
+    run_page(SHOP, site)
+    run_command(command("flo worker ls | grep -c active", "0"), site)
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        (SHOP.replace("# 42", "# 43"), "prints '42'"),
+        (SHOP.replace("serves add", "serves other"), "shop:app\nprints"),
+        (SHOP.replace("import flo", "import nothing"), "shop:app\nends"),
+        ("```python\n# unused.py\n1 / 0\n```\n", "ZeroDivisionError"),
+        (f"{MARK}\n```console\n$ false\n```\n", "ends with 1"),
+    ],
+    ids=["result", "log", "worker", "unused file", "command"],
+)
+def test_a_mistake_in_a_page_that_runs_in_order(text: str, error: str, site: Site) -> None:
+    with pytest.raises(AssertionError, match=error):
+        run_page(text, site)
 
 
 def test_blocks_and_links_of_a_page(tmp_path: Path) -> None:

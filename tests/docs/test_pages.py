@@ -7,13 +7,19 @@ import pytest
 
 from tests.docs.conftest import Site
 from tests.docs.console import commands_of, run_command
+from tests.docs.in_order import is_tested_elsewhere, run_in_order, runs_in_order
 from tests.docs.pages import ROOT, Block, all_blocks, anchors, blocks, links, page_id, pages
 from tests.docs.programs import check_workflow, run_program
 
 LANGUAGES = {"python", "console", "toml", "sh", "yaml", "text"}
 """All are run, or at least parsed, but `text`: pictures and the like."""
-PROGRAMS = [each for each in all_blocks("python") if not each.text.startswith("# greet.py")]
-"""That one runs until it is stopped, in tests/ironflow/test_first_program.py."""
+IN_ORDER = [each for each in pages() if runs_in_order(each)]
+PROGRAMS = [
+    each
+    for each in all_blocks("python")
+    if each.page not in IN_ORDER and not is_tested_elsewhere(each)
+]
+WITH_COMMANDS = [each for each in pages() if each not in IN_ORDER and commands_of(each)]
 
 
 @pytest.mark.parametrize("page", pages(), ids=page_id)
@@ -29,11 +35,18 @@ def test_the_program_runs(block: Block, site: Site) -> None:
 
 @pytest.mark.early
 @pytest.mark.timeout(900)  # Some pages have more than a hundred commands, each a process.
-@pytest.mark.parametrize("page", [each for each in pages() if commands_of(each)], ids=page_id)
+@pytest.mark.parametrize("page", WITH_COMMANDS, ids=page_id)
 def test_the_commands_print_what_stands_below_them(page: Path, new_site: Site) -> None:
     """In their order, since later ones show what earlier ones did."""
     for command in commands_of(page):
         run_command(command, new_site)
+
+
+@pytest.mark.early
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("page", IN_ORDER, ids=page_id)
+def test_the_blocks_run_in_their_order(page: Path, new_site: Site) -> None:
+    run_in_order(page, new_site, ROOT)
 
 
 @pytest.mark.parametrize("block", all_blocks("toml"), ids=lambda block: block.id)
