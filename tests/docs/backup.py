@@ -1,5 +1,5 @@
-"""Runs the commands of docs/backup.md. The nodes that a restore names are started, and the rest of
-its section talks to them."""
+"""Runs the commands of docs/operate/backup.md. The nodes that a restore names are started, and the
+rest of its section talks to them."""
 
 import asyncio
 import re

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.docs.conftest import Site
 from tests.docs.execute import like
-from tests.docs.pages import ROOT, Block, blocks, page_id
+from tests.docs.pages import Block, blocks
 
 PROMPT = "$ "
 TIMEOUT_S = 60
@@ -23,11 +23,8 @@ ELSEWHERE: tuple[tuple[str | None, str, str], ...] = (
     (None, r"flo node (?!.*--print-config)", "tests/unit/cli/test_node_commands.py"),
     (None, r"docker ", "deploy/"),
     (None, r"eval ", "tests/unit/cli/test_completion.py"),
-    ("docs/backup.md", r"", "tests/docs/test_backup_page.py"),
-    *(
-        (page_id(page), r"", "tests/docs/test_operations_pages.py")
-        for page in (ROOT / "docs" / "operations").glob("*.md")
-    ),
+    ("docs/operate/backup.md", r"", "tests/docs/test_backup_page.py"),
+    ("docs/operate/membership.md", r"", "tests/docs/test_operations_pages.py"),
     ("docs/configuration.md", r"FLO_CONFIG=client\.toml ", "tests/unit/cli/test_config_client.py"),
     ("docs/ironflow.md", r"curl .*TriggerSync", "tests/ironflow/test_first_program.py"),
     ("examples/README.md", r"", "tests/integration/test_examples.py"),

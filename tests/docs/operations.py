@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations/ with real nodes. The addresses of the pages become
+"""Runs the commands of docs/operate/membership.md with real nodes. The addresses of the page become
 ports of this machine, and each machine gets a directory."""
 
 import re
@@ -46,8 +46,8 @@ class Network(Site):
 class Machines:
     """The last number of an address is the machine. A start stops the node that runs there."""
 
-    def __init__(self, site: Network, folder: Path) -> None:
-        self.site, self.sections = site, sections(folder)
+    def __init__(self, site: Network, pages: Path) -> None:
+        self.site, self.sections = site, sections(pages)
         self._nodes: dict[int, tuple[subprocess.Popen[str], str]] = {}
 
     def follow(self, section: str) -> None:
@@ -112,12 +112,12 @@ class Machines:
         self.kill(machine)
 
 
-def sections(folder: Path) -> dict[str, list[Command]]:
-    """By "page: heading"."""
+def sections(pages: Path) -> dict[str, list[Command]]:
+    """By "page: heading", for one page or a folder of pages."""
     found: dict[str, list[Command]] = {}
-    for page in sorted(folder.glob("*.md")):
+    for page in sorted(pages.glob("*.md")) if pages.is_dir() else [pages]:
         lines = page.read_text().splitlines()
-        for block in blocks(page, folder):
+        for block in blocks(page, page.parent):
             if block.language == "console":
                 heading = next(each for each in lines[block.line :: -1] if each.startswith("#"))
                 found.setdefault(f"{page.stem}: {heading.lstrip('# ')}", []).extend(commands(block))
@@ -125,7 +125,7 @@ def sections(folder: Path) -> dict[str, list[Command]]:
 
 
 @contextmanager
-def machines_for(folder: Path, programs: Path, directory: Path) -> Iterator[Machines]:
+def machines_for(pages: Path, programs: Path, directory: Path) -> Iterator[Machines]:
     require_program("curl")
     hosts = [*(f"10.0.0.{number}" for number in range(1, 6)), "10.0.1.3"]
     shown = [f"{host}:{port}" for host in hosts for port in (9000, 9500)]
@@ -134,14 +134,16 @@ def machines_for(folder: Path, programs: Path, directory: Path) -> Iterator[Mach
     with ExitStack() as stack:
         ports = stack.enter_context(HeldPorts(len(shown))).numbers
         site = Network((ports[0],), directory, programs, dict(zip(shown, ports, strict=True)))
-        running = Machines(site, folder)
+        running = Machines(site, pages)
         stack.callback(running.kill_all)
         yield running
 
 
 def found_three(machines: Machines) -> None:
-    text = machines.sections["replace-disk: With the same command"][0].text
+    """Uses the command with which node 3 restarts after it has lost its disk."""
     own = "--id {0} --listen 10.0.0.{0}:"
+    texts = (command.text for section in machines.sections.values() for command in section)
+    (text,) = (each for each in texts if own.format(3) in each and "--zone" not in each)
     machines.start_all([text.replace(own.format(3), own.format(node)) for node in (1, 2, 3)])
 
 

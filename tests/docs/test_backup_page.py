@@ -1,11 +1,11 @@
-"""The commands of docs/backup.md."""
+"""The commands of docs/operate/backup.md."""
 
 import pytest
 
 from tests.docs.backup import run_cases, run_continuous
 from tests.docs.pages import ROOT
 
-PAGE = ROOT / "docs" / "backup.md"
+PAGE = ROOT / "docs" / "operate" / "backup.md"
 CONTINUOUS = ("Continuous backup", "Restore to yesterday 14:05")
 LAST = "One node left"
 

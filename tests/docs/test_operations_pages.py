@@ -1,4 +1,4 @@
-"""Two clusters go through all sections of docs/operations/."""
+"""Two clusters go through all sections of docs/operate/membership.md."""
 
 from pathlib import Path
 
@@ -7,37 +7,37 @@ import pytest
 from tests.docs.operations import Step, found_three, machines_for, run_story, sections
 from tests.docs.pages import ROOT
 
-FOLDER = ROOT / "docs" / "operations"
+PAGE = ROOT / "docs" / "operate" / "membership.md"
 STORIES: dict[str, list[Step]] = {
     "begun by one node": [
-        "add-node: From one node to three",
-        "add-node: Add a node",
-        "replicas: More replicas",
-        "replicas: Fewer replicas",
-        "remove-node: A running node",
+        "membership: From one node to three",
+        "membership: Add a node",
+        "membership: More replicas",
+        "membership: Fewer replicas",
+        "membership: Remove a node",
         lambda machines: machines.kill(4),
-        "remove-node: A dead node",
-        "remove-node: When it is refused",
-        "remove-node: Only for a while",
+        "membership: Remove a dead node",
+        "membership: Too few nodes",
+        "membership: Drain a node",
         lambda machines: machines.lose_disk(1),
-        "replace-disk: With `--join` and `--id`",
+        "membership: A node without a cluster list",
     ],
     "founded by three": [
         found_three,
         lambda machines: machines.lose_disk(3),
-        "replace-disk: With the same command",
-        "address-and-zone: Zones",
-        "address-and-zone: An address",
-        "replace-machine: While the old one runs",
+        "membership: Replace a lost disk",
+        "membership: Zones",
+        "membership: Change an address",
+        "membership: Replace a machine",
         lambda machines: machines.kill(2),
-        "replace-machine: When the old one is dead",
+        "membership: Replace a dead machine",
     ],
 }
 
 
 def test_every_section_is_in_a_story() -> None:
     told = {step for story in STORIES.values() for step in story if isinstance(step, str)}
-    assert told == sections(FOLDER).keys()
+    assert told == sections(PAGE).keys()
 
 
 @pytest.mark.early
@@ -46,5 +46,5 @@ def test_every_section_is_in_a_story() -> None:
 def test_the_commands_print_what_stands_below_them(
     story: str, programs: Path, tmp_path: Path
 ) -> None:
-    with machines_for(FOLDER, programs, tmp_path) as machines:
+    with machines_for(PAGE, programs, tmp_path) as machines:
         run_story(STORIES[story], machines)
