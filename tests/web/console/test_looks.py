@@ -1,6 +1,6 @@
 """Every page with the data of a small shop: in light and dark, and on a telephone.
 
-This also takes the pictures of docs/console.md. They go into the directory that FLO_PICTURES names,
+This also takes the pictures of the manual. They go into the directory that FLO_PICTURES names,
 and then the shop works for a minute first, so that the charts have something to show.
 """
 
@@ -204,6 +204,7 @@ async def test_the_pictures_of_the_documentation(
         await console.shows("charge_card")
         await take("run")
 
-    used = re.findall(r"images/(console-\w+\.png)", (ROOT / "docs/console.md").read_text())
+    manual = "".join(page.read_text() for page in (ROOT / "docs").rglob("*.md"))
+    used = set(re.findall(r"images/(console-\w+\.png)", manual))
     assert sorted(sizes) == sorted(used)
     assert sum(sizes.values()) < PICTURE_BYTES_MAX
