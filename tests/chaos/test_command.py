@@ -238,7 +238,7 @@ def test_it_refuses_where_it_cannot_judge(flo, monkeypatch):
 def test_the_list_and_the_manual_name_everything(flo):
     listed = json.loads(flo("--list", "--json").stdout)
     assert listed["faults"] == {group: list(kinds) for group, kinds in catalog.GROUPS.items()}
-    text, manual = flo("--list").stdout, (ROOT / "docs" / "chaos.md").read_text()
+    text, manual = flo("--list").stdout, (ROOT / "docs" / "reference" / "chaos.md").read_text()
     for name in (*catalog.GROUPS, *LOADS, *DEFECTS):
         assert f"\n{name} " in text
         assert f"`{name}`" in manual

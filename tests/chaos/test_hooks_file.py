@@ -90,7 +90,7 @@ def test_only_faults_with_commands_are_possible():
 
 
 def test_the_examples_of_the_manual_are_read(hooks_of):
-    page = ROOT / "docs" / "chaos.md"
+    page = ROOT / "docs" / "reference" / "chaos.md"
     examples = [each.text for each in blocks(page) if "[commands]" in each.text]
     assert len(examples) == 2
     for hooks in map(hooks_of, examples):
