@@ -1,12 +1,12 @@
-"""`python -m scripts.generate_ironflow_table` writes the table of docs/ironflow.md from the catalog
-and the routes, which also decide what answers 402 and 501."""
+"""`python -m scripts.generate_ironflow_table` writes the table of docs/compatibility/ironflow.md
+from the catalog and the routes, which also decide what answers 402 and 501."""
 
 from pathlib import Path
 
 from cluster.engine.ironflow import catalog
 from cluster.engine.ironflow.routes import ROUTES
 
-PAGE = Path(__file__).parents[1] / "docs" / "ironflow.md"
+PAGE = Path(__file__).parents[1] / "docs" / "compatibility" / "ironflow.md"
 _BEGIN = "<!-- `make generate` writes this table. -->\n"
 _END = "<!-- End of the table. -->\n"
 
@@ -14,7 +14,7 @@ _END = "<!-- End of the table. -->\n"
 def table() -> str:
     """One table of the areas that are served, and one of all other calls."""
     missing = catalog.missing(ROUTES)
-    served, others = "| area | served |\n|---|---|\n", "| area | calls | answer |\n|---|---|---|\n"
+    served, others = "| Area | Served |\n|---|---|\n", "| Area | Calls | Status |\n|---|---|---|\n"
     for area in catalog.AREAS:
         if present := [_group(_short(call)) for call in area.calls if call not in missing]:
             served += f"| {area.name} | {_listed(present)} |\n"

@@ -1,4 +1,4 @@
-"""The first program of docs/ironflow.md, and the command below it."""
+"""The first program of docs/compatibility/ironflow.md, and the command below it."""
 
 import asyncio
 import subprocess
@@ -12,7 +12,7 @@ from tests.support.processes import child_environment
 
 
 def test_the_worker_answers_the_command(url, env, http, tmp_path):
-    program, console, *_ = blocks(ROOT / "docs" / "ironflow.md")
+    program, console, *_ = blocks(ROOT / "docs" / "compatibility" / "ironflow.md")
     (command,) = commands(console)
     (tmp_path / "greet.py").write_text(program.text)
     settings = child_environment(IRONFLOW_SERVER_URL=url, IRONFLOW_ENV=env)
