@@ -5,6 +5,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 NODE   := $(VENV)/.node
 STAMP  := $(VENV)/.installed
+SITE   := $(VENV)/.site
 # Apart, as an environment that sees this checkout would run its sources.
 COMPILED := .apart/compiled
 WHEEL    := .apart/wheel
@@ -27,7 +28,7 @@ PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format generate pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
+.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format generate site pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -54,6 +55,11 @@ $(STAMP): pyproject.toml setup.py
 	$(new_enough)
 	$(call install,.[dev])
 	@touch $(NODE) $(STAMP)
+
+$(SITE): pyproject.toml
+	$(new_enough)
+	$(call install,.[site])
+	@touch $@
 
 run: $(NODE) ## start a three-node cluster on this machine (ARGS="--base-port 9100")
 	@$(BIN)/flo up $(ARGS)
@@ -100,11 +106,16 @@ format: $(STAMP) ## format the tree
 	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
 
-generate: $(STAMP) ## write flo/sync and the blocking context from the asynchronous ones, the lists of Redis commands and Ironflow's calls, alerts and dashboard
+generate: $(STAMP) ## write the generated files: flo/sync, the blocking context, the reference pages, alerts and dashboard
 	@$(BIN)/python -m scripts.generate_sync
 	@$(BIN)/python -m scripts.generate_redis_commands
 	@$(BIN)/python -m scripts.generate_ironflow_table
 	@$(BIN)/python -m scripts.generate_monitoring
+	@$(BIN)/python -m scripts.reference
+
+site: $(SITE) ## build the manual as a website in build/site
+	@$(BIN)/mkdocs build
+	@echo "built build/site; to read it: $(BIN)/mkdocs serve"
 
 pytest: $(STAMP) ## all tests; ARGS=--long adds long runs, fresh seeds and more examples
 	@$(BIN)/pytest $(PARALLEL) $(ARGS)

@@ -4,12 +4,22 @@ from pathlib import Path
 
 from cluster.doors.resp.table import GROUPS
 
-PAGE = Path(__file__).parents[1] / "docs" / "redis-commands.md"
-_TITLES = {"string": "Strings", "generic": "Keys", "sorted-set": "Sorted sets"}
+PAGE = Path(__file__).parents[1] / "docs" / "reference" / "redis-commands.md"
+_TITLES = {
+    "string": "Strings",
+    "generic": "Keys",
+    "hash": "Hashes",
+    "list": "Lists",
+    "set": "Sets",
+    "sorted-set": "Sorted sets",
+    "stream": "Streams",
+    "pubsub": "Pub/Sub",
+}
 _HEAD = """<!-- `make generate` writes this page. -->
 # Redis commands
 
-Flo serves these commands, which `COMMAND DOCS` lists too. [Redis clients](redis.md) has limits.
+Flo serves these commands, which `COMMAND DOCS` lists too.
+[Redis compatibility](../compatibility/redis.md) describes the differences and limits.
 """
 
 

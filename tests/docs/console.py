@@ -25,8 +25,16 @@ ELSEWHERE: tuple[tuple[str | None, str, str], ...] = (
     (None, r"eval ", "tests/unit/cli/test_completion.py"),
     ("docs/operate/backup.md", r"", "tests/docs/test_backup_page.py"),
     ("docs/operate/membership.md", r"", "tests/docs/test_operations_pages.py"),
-    ("docs/configuration.md", r"FLO_CONFIG=client\.toml ", "tests/unit/cli/test_config_client.py"),
-    ("docs/ironflow.md", r"curl .*TriggerSync", "tests/ironflow/test_first_program.py"),
+    (
+        "docs/reference/settings.md",
+        r"FLO_CONFIG=client\.toml ",
+        "tests/unit/cli/test_config_client.py",
+    ),
+    (
+        "docs/compatibility/ironflow.md",
+        r"curl .*TriggerSync",
+        "tests/ironflow/test_first_program.py",
+    ),
     ("examples/README.md", r"", "tests/integration/test_examples.py"),
     ("examples/webapp/README.md", r"", "tests/integration/test_example_webapp.py"),
 )

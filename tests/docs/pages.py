@@ -13,11 +13,12 @@ _INLINE_CODE = re.compile(r"`[^`]*`")
 
 
 def pages(root: Path = ROOT) -> list[Path]:
-    """The pages that users read; DESIGN.md files are for those who work on Flo."""
+    """The pages that users read, and transcripts of commands that no page shows."""
     return [
         root / "README.md",
         *sorted((root / "docs").rglob("*.md")),
         *sorted((root / "examples").rglob("README.md")),
+        *sorted((root / "tests" / "docs" / "transcripts").glob("*.md")),
     ]
 
 

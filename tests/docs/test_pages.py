@@ -1,4 +1,4 @@
-"""The pages are true: programs run, commands print what stands below them, links lead on."""
+"""The pages are true: programs run, and commands print what stands below them."""
 
 import subprocess
 from pathlib import Path
@@ -8,11 +8,12 @@ import pytest
 from tests.docs.conftest import Site
 from tests.docs.console import commands_of, run_command
 from tests.docs.in_order import is_tested_elsewhere, run_in_order, runs_in_order
-from tests.docs.pages import ROOT, Block, all_blocks, anchors, blocks, links, page_id, pages
+from tests.docs.pages import ROOT, Block, all_blocks, blocks, page_id, pages
 from tests.docs.programs import check_workflow, run_program
 
 LANGUAGES = {"python", "console", "toml", "sh", "yaml", "text"}
-"""All are run, or at least parsed, but `text`: pictures and the like."""
+"""All are run, or at least parsed, but `text`: pictures and the like. The Python reference has
+`py`, which test_docstrings.py runs."""
 IN_ORDER = [each for each in pages() if runs_in_order(each)]
 PROGRAMS = [
     each
@@ -24,8 +25,8 @@ WITH_COMMANDS = [each for each in pages() if each not in IN_ORDER and commands_o
 
 @pytest.mark.parametrize("page", pages(), ids=page_id)
 def test_every_block_is_of_a_kind_that_is_tested(page: Path) -> None:
-    unknown = {block.id: block.language for block in blocks(page)}
-    assert not {where for where, language in unknown.items() if language not in LANGUAGES}, unknown
+    known = {"py"} if page.parent == ROOT / "docs" / "reference" / "python" else LANGUAGES
+    assert not [block.id for block in blocks(page) if block.language not in known]
 
 
 @pytest.mark.parametrize("block", PROGRAMS, ids=lambda block: block.id)
@@ -72,20 +73,3 @@ def test_the_workflow_has_no_mistake(block: Block) -> None:
 def test_the_lines_are_shell(block: Block) -> None:
     """Lines for a file that a shell reads; what can be shown at a prompt is a console block."""
     subprocess.run(["bash", "-n"], input=block.text, text=True, check=True)
-
-
-@pytest.mark.parametrize("page", pages(), ids=page_id)
-def test_the_links_lead_somewhere(page: Path) -> None:
-    for link in links(page):
-        name, _, anchor = link.partition("#")
-        target = (page.parent / name).resolve() if name else page
-        assert target.exists(), f"{page_id(page)}: {link}"
-        if anchor:
-            assert anchor in anchors(target), f"{page_id(page)}: {link}"
-
-
-def test_every_page_can_be_found() -> None:
-    index = ROOT / "docs" / "README.md"
-    linked = {(index.parent / link.partition("#")[0]).resolve() for link in links(index)}
-    docs = {page for page in pages() if page.is_relative_to(ROOT / "docs")} - {index}
-    assert not {page_id(page) for page in docs - linked}, "docs/README.md names every page"

@@ -15,7 +15,7 @@ QUICK_ONLY = {
     "chaos": "",
     "compat": "",
     "deploy": "",
-    "docs": "",
+    "docs": "links reference",
     "integration": """action_worker data_plane embedded export export_round_trip failover locks
         other_systems resp_connections status stored_founding storing sync_client watch
         worker_contract""",

@@ -4,7 +4,6 @@ import json
 import re
 from base64 import b64decode
 from contextlib import suppress
-from pathlib import Path
 from urllib.parse import quote, quote_plus
 
 import jsonschema_rs
@@ -110,16 +109,3 @@ def test_lines_end_in_either_way(lines, data):
 def test_routes_and_operations_have_their_own_names():
     assert len({(each.method, each.path) for each in TABLE}) == len(TABLE)
     assert len({each.handler.__name__ for each in TABLE}) == len(TABLE)
-
-
-def test_the_manual_lists_every_route_with_its_parameters():
-    page = (Path(__file__).parents[2] / "docs" / "http.md").read_text()
-    rows = re.findall(r"^\| `([A-Z]+) (/\S*)` \|(.*?)\|", page, re.MULTILINE)
-    listed = {(method, path): re.findall(r"\w+", rest) for method, path, rest in rows}
-    assert listed == {
-        (route.method, route.path.replace("/v1/streams/{stream}/groups/{group}/", "/.../")): [
-            *(each.name for each in route.query),
-            *(route.body.schema["properties"] if isinstance(route.body, Record) else ()),
-        ]
-        for route in TABLE
-    }

@@ -1,7 +1,7 @@
 """All settings: each row defines the name in `flo.toml`, the environment variable and the flag.
 
 This imports nothing of the server, so that client commands start fast. A test compares the rows
-with `cluster.config` and with docs/configuration.md.
+with `cluster.config`, and `make generate` writes them into docs/reference/settings.md.
 """
 
 from flo._rpc.caller import TIMEOUT_MS_MAX

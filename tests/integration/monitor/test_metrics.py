@@ -5,7 +5,6 @@ import re
 import subprocess
 import sys
 from dataclasses import replace
-from pathlib import Path
 
 import httpx
 import pytest
@@ -258,14 +257,6 @@ async def test_leaderships_that_were_handed_over_come_back_later(
 def test_a_node_that_is_not_scraped_does_not_load_the_library() -> None:
     script = "import sys, cluster.process; sys.exit('prometheus_client' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0
-
-
-def test_the_manual_has_every_metric() -> None:
-    rows = re.findall(r"^\| `flo_.*", Path("docs/monitoring.md").read_text(), re.MULTILINE)
-    assert rows == [
-        f"| `{name}` | {kind} | {', '.join(f'`{each}`' for each in labels)} | {text} |"
-        for name, kind, labels, text in METRICS
-    ]
 
 
 async def test_http_requests_count_as_their_operations(one: Watched, client: FloClient) -> None:

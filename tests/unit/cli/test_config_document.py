@@ -1,4 +1,4 @@
-"""docs/configuration.md: its examples work."""
+"""docs/reference/settings.md: its examples work."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from flo.cli.config.load import Given, load
 from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "configuration.md"
+DOCUMENT = Path(__file__).parents[3] / "docs" / "reference" / "settings.md"
 SECRET = b"in the place of the file that an example names"
 EXAMPLES = re.findall(r"```toml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
 

@@ -1,9 +1,7 @@
-"""The rows of the settings agree with the server, with the documentation, and with each other."""
+"""The rows of the settings agree with the server and with each other."""
 
-import re
 from dataclasses import fields
 from inspect import signature
-from pathlib import Path
 
 import pytest
 
@@ -15,8 +13,6 @@ from cluster.util.addresses import NODE_ID_MAX
 from flo.cli.config.setting import Kind, Setting
 from flo.cli.config.table import PARTITIONS_MAX, SETTINGS, TABLES
 
-ROOT = Path(__file__).parents[3]
-DOCUMENT = ROOT / "docs" / "configuration.md"
 NUMBERS = (Kind.WHOLE, Kind.BYTES, Kind.MILLISECONDS)
 SERVERS_OWN = {"batch_bytes_max", "groups_max"}
 """Of the log, and no settings: they decide what data a node can read."""
@@ -24,30 +20,6 @@ SERVERS_OWN = {"batch_bytes_max", "groups_max"}
 
 def rows(table: str) -> list[Setting]:
     return [setting for setting in SETTINGS if setting.table == table]
-
-
-def row_in_document(setting: Setting) -> str:
-    """The line of docs/configuration.md for a setting."""
-    default = setting.unset if setting.default is None else f"`{setting.default}`"
-    if setting.kind is Kind.SWITCH:
-        default = default.lower()
-    if setting.kind is Kind.BYTES and isinstance(setting.default, int):
-        for power, unit in ((30, "GiB"), (20, "MiB"), (10, "KiB")):
-            if setting.default >= 1 << power and setting.default % (1 << power) == 0:
-                default = f'`"{setting.default >> power} {unit}"`'
-                break
-    cells = [f"`{setting.name}`"]
-    if setting.table in ("node", "tls", "client"):
-        cells.append(f"`{setting.flag}`" if setting.flag else "")
-    cells += [f"`{setting.environment}`", default, setting.help]
-    return f"| {' | '.join(cells)} |"
-
-
-@pytest.mark.parametrize("table", TABLES)
-def test_the_document_has_every_setting_and_no_other(table: str) -> None:
-    section = DOCUMENT.read_text().split(f"### `[{table}]`")[1].split("\n#")[0]
-    lines = [line for line in section.splitlines() if re.match(r"\| `", line)]
-    assert lines == [row_in_document(setting) for setting in rows(table)]
 
 
 @pytest.mark.parametrize(("table", "kind"), [("limits", Limits), ("wal", WalConfig)])

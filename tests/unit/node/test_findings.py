@@ -305,13 +305,8 @@ def test_a_condition_is_found(known: Known, code: str, sentence: str) -> None:
     assert found.severity == row.severity
 
 
-def test_every_row_has_a_case_and_a_place_in_the_manual() -> None:
+def test_every_row_has_a_case() -> None:
     assert {row.code for row in TABLE} == {code for _, code, _ in CASES}
-    manual = Path("docs/monitoring.md").read_text()
-    rows = re.findall(
-        r"^\| `(\w+)` \| (critical|warning|advisory) \| (.+?) \|", manual, re.MULTILINE
-    )
-    assert sorted(rows) == sorted((row.code, row.severity, row.condition) for row in TABLE)
 
 
 def test_advice_names_only_commands_and_options_that_exist() -> None:

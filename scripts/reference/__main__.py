@@ -1,0 +1,4 @@
+from scripts.reference import pages
+
+for path, text in pages().items():
+    path.write_text(text)
