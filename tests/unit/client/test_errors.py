@@ -49,7 +49,7 @@ from flo.wire.messages import core as wire
 from flo.wire.status import STATUS_OF_REASON, Refusal, Status
 from tests.unit.client.fake_node import Action, FakeCluster, Garble, Hold, Lose, Script
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "client" / "errors.md"
+DOCUMENT = Path(__file__).parents[3] / "docs" / "reference" / "errors.md"
 ONCE = RetryPolicy(max_attempts=1)
 
 
