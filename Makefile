@@ -114,7 +114,7 @@ generate: $(STAMP) ## write the generated files: flo/sync, the blocking context,
 	@$(BIN)/python -m scripts.reference
 
 site: $(SITE) ## build the manual as a website in build/site
-	@$(BIN)/mkdocs build
+	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
 	@echo "built build/site; to read it: $(BIN)/mkdocs serve"
 
 pytest: $(STAMP) ## all tests; ARGS=--long adds long runs, fresh seeds and more examples

@@ -2,6 +2,8 @@
 site_name: Flo
 site_dir: build/site
 strict: true
+extra_css: [site.css]
+hooks: [scripts/site_hooks.py]
 
 validation:
   omitted_files: warn

@@ -6,7 +6,7 @@
 # `--build-arg COMPILE=0` the build is minutes shorter, and the node slower.
 #
 # Clients need a key, so a node needs the cluster's secret: name its file with FLO_SECRET_FILE.
-# docs/deployment.md says how to make the first key, and how to turn TLS on.
+# docs/operate/deploy.md says how to make the first key, and how to turn TLS on.
 
 # The whole image of Python has the compiler that the build needs.
 FROM python:3.12 AS build

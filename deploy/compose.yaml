@@ -9,7 +9,7 @@
 #   flo --host localhost:9001,localhost:9002,localhost:9003 kv set greeting hello
 #
 # The ports are open to this machine alone, since keys travel in the clear without TLS.
-# docs/deployment.md says how to turn it on, and how to start Prometheus.
+# docs/operate/deploy.md says how to turn it on, and how to start Prometheus.
 x-node: &node
   image: flo
   # node1 builds it; it is in no registry.

@@ -313,10 +313,10 @@ class FloClient:
     ) -> AsyncGenerator[dict[str, object], None]:
         """Yields all keys, queues, streams, functions and runs, one object after the other.
 
-        Covers one namespace, or all with None; `prefix` filters by name. docs/export.md lists the
-        objects, which are those of `flo export`. Their order is fixed, so an interrupted export
-        continues `after` the last object received. Only a few pages are held in memory. Raises
-        FloError.
+        Covers one namespace, or all with None; `prefix` filters by name. docs/reference/formats.md
+        lists the objects, which are those of `flo export`. Their order is fixed, so an interrupted
+        export continues `after` the last object received. Only a few pages are held in memory.
+        Raises FloError.
 
         Example:
             async for found in client.export():
@@ -332,8 +332,9 @@ class FloClient:
         """Imports exported objects, in their order; returns how many were written or left out.
 
         Existing objects stay, unless `overwrite` is set. `source` is a name for the data: repeat an
-        interrupted import with the same one, and nothing is imported twice. docs/export.md has the
-        details. Raises FloError; earlier objects may have been written.
+        interrupted import with the same one, and nothing is imported twice.
+        docs/reference/limits/operations.md#import has the details. Raises FloError; earlier objects
+        may have been written.
 
         Example:
             objects = [each async for each in client.export("default", prefix="greet")]
@@ -669,7 +670,7 @@ class FloClient:
         """A lock that one holder at a time has, in the whole cluster.
 
         The block begins when the lock is taken. It is renewed meanwhile; if that fails, the body is
-        ended, and LockLostError raised. docs/client/locks.md says what that promises.
+        ended, and LockLostError raised. docs/data/key-value.md#locks says what that promises.
 
         ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
             0.1 s to a day.

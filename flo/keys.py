@@ -29,7 +29,7 @@ from flo.wire.messages.access import (
 
 class KeyOperations:
     """`client.keys`: who may use the cluster, and what admins have done. Each call needs the right
-    `admin` in all namespaces; docs/keys.md is the manual.
+    `admin` in all namespaces; docs/operate/security.md is the manual.
 
     Example:
         print((await client.keys.list()).required)  # False

@@ -1,4 +1,4 @@
-"""Locks, made by `client.lock`. docs/client/locks.md says what they promise.
+"""Locks, made by `client.lock`. docs/data/key-value.md#locks says what they promise.
 
 A lock is a key with a time to live. Whoever creates the key has the lock, and renews it; the key's
 version is the fencing token. Whoever releases it writes another value, which wakes those who wait,

@@ -1,4 +1,4 @@
-"""Runs a function in a test, without a server; docs/testing.md has the other ways."""
+"""Runs a function in a test, without a server; docs/functions/testing.md has the other ways."""
 
 import asyncio
 from collections.abc import Iterable, Mapping

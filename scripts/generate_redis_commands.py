@@ -15,8 +15,9 @@ _TITLES = {
     "stream": "Streams",
     "pubsub": "Pub/Sub",
 }
-_HEAD = """<!-- `make generate` writes this page. -->
-# Redis commands
+_HEAD = """# Redis commands
+
+<!-- `make generate` writes this page. -->
 
 Flo serves these commands, which `COMMAND DOCS` lists too.
 [Redis compatibility](../compatibility/redis.md) describes the differences and limits.

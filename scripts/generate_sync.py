@@ -103,8 +103,8 @@ Example:
     "FloClient.lock": """A lock that one holder at a time has, in the whole cluster.
 
 The block begins when the lock is taken, and it is renewed meanwhile. If that fails, `check`
-raises LockLostError, and so does the end of the block. docs/client/locks.md says what that
-promises.
+raises LockLostError, and so does the end of the block. docs/data/key-value.md#locks says
+what that promises.
 
 ttl: after what time the lock is free when its holder has died: seconds, or text as "30s";
     0.1 s to a day.

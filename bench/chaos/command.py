@@ -128,7 +128,7 @@ def _check_together(settings: Settings, options: Options) -> None:
     if options.hurt is None and "client.host" in settings.flags:
         raise click.UsageError(
             "flo chaos starts a cluster of its own, so leave --host out. To hurt the cluster at"
-            " that address, add --hurt with a file that allows it: see docs/chaos.md"
+            " that address, add --hurt with a file that allows it: see docs/reference/chaos.md"
         )
     if "client.namespace" in settings.flags:
         raise click.UsageError("flo chaos chooses its namespace itself: leave --namespace out")

@@ -1,7 +1,7 @@
 """Disks that fill up. They need the disks of `power`.
 
-A node with a full disk neither stops nor needs a restart (docs/disks.md), so freeing the space is
-all that heals it.
+A node with a full disk neither stops nor needs a restart (docs/operate/monitoring.md#a-full-disk),
+so freeing the space is all that heals it.
 """
 
 import asyncio

@@ -20,7 +20,7 @@ _TAIL_BYTES = 1 << 14
 _TAIL_LINES = 20
 
 Document = dict[str, Any]
-"""See docs/cluster-status.md."""
+"""See docs/reference/formats.md."""
 
 
 async def status_of(port: int, request: ClusterStatusRequest | None = None) -> Document:

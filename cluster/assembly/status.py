@@ -112,7 +112,7 @@ class NodeDescription:
         return self.read_identity()
 
     def status(self, partition: int | None, *, digest: bool) -> bytes:
-        """The status document of this node; see docs/cluster-status.md for its fields.
+        """The status document of this node; see docs/reference/formats.md for its fields.
 
         A digest reads a whole partition, and blocks the node meanwhile, so it is only made when one
         partition is requested.

@@ -79,7 +79,8 @@ class Certificates:
             self._in_force = _load(tls, _content(tls))
         except _UnusableError as error:
             raise StartError(
-                f"{error}.\nCorrect the file, or its name in [tls]; see docs/tls.md"
+                f"{error}.\nCorrect the file, or its name in [tls];"
+                " see docs/operate/security.md#tls"
             ) from error
         self._following = _Following(ssl.PROTOCOL_TLS_SERVER)
         self._following.follow(self._in_force.context)

@@ -34,7 +34,7 @@ def keys_in_clear(known: Known) -> list[Trouble]:
         Trouble(
             f"node {each.node} requires keys and has no [tls]: keys travel in the clear",
             f"name a certificate and its key in [tls] of node {each.node}, restart it, and let"
-            " clients connect over TLS (docs/tls.md)",
+            " clients connect over TLS (docs/operate/security.md#tls)",
             (each.node,),
         )
         for each in known.nodes

@@ -1,4 +1,4 @@
-# Scrapes the three nodes of ../compose.yaml with a key. docs/deployment.md says how to make it.
+# Scrapes the three nodes of ../compose.yaml with a key. docs/operate/deploy.md says how to make it.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

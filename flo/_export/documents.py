@@ -1,6 +1,6 @@
 """Converts exported rows to JSON documents and back.
 
-docs/export.md describes the documents, `flo.wire.messages.export` the rows.
+docs/reference/formats.md describes the documents, `flo.wire.messages.export` the rows.
 """
 
 from typing import cast

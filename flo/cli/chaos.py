@@ -56,7 +56,7 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
     Starts a cluster of its own. While clients use all primitives, it kills and freezes nodes, cuts
     links, fills disks, cuts the power, sets clocks and changes members. Then it heals everything,
     judges what the clients were told, and writes a report. Only with --hurt does it touch another
-    cluster. docs/chaos.md is the manual.
+    cluster. docs/reference/chaos.md is the manual.
 
     A good run leaves only the report; any other also histories, logs, data and repeat.sh. The first
     Ctrl-C ends the faults, and the run is judged; a second one cancels it.

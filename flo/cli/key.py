@@ -32,7 +32,7 @@ def key_group() -> None:
     """Create, list and remove API keys.
 
     These commands need a key with the right admin in all namespaces, or --secret-file.
-    docs/keys.md is the manual.
+    docs/operate/security.md is the manual.
 
     \b
     Example: flo key list

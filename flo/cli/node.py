@@ -66,7 +66,7 @@ def node_command(
     """Run one node in the foreground until SIGTERM or Ctrl-C.
 
     Brackets show the default and the environment variable. Options override variables, and these
-    the file. docs/configuration.md has all settings, also those without an option.
+    the file. docs/reference/settings.md has all settings, also those without an option.
 
     \b
     Example: flo node --listen 0.0.0.0:9000 --data-dir /var/lib/flo \\

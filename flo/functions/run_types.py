@@ -80,7 +80,8 @@ class RunEntry:
 
     at_ms: int
     type: str
-    """Such as run.created, step.completed or step.patched; docs/history.md lists them."""
+    """Such as run.created, step.completed or step.patched;
+    docs/reference/limits/functions.md#run-history lists them."""
     summary: str
     """One sentence for people."""
     significant: bool

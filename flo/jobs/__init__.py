@@ -1,4 +1,5 @@
-"""Typed jobs that share their queues with Flowli, a JavaScript library; see docs/jobs.md.
+"""Typed jobs that share their queues with Flowli, a JavaScript library.
+See docs/compatibility/flowli.md.
 
 A call goes from `_bound` or `_runner` to `_drivers`, which runs the transactions of `_transitions`
 through one of `_transports`. `flo.jobs.web` has the helpers for web frameworks.

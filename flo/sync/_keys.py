@@ -12,7 +12,7 @@ from flo.sync._runner import Runner
 
 class KeyOperations:
     """`client.keys`: who may use the cluster, and what admins have done. Each call needs the right
-    `admin` in all namespaces; docs/keys.md is the manual.
+    `admin` in all namespaces; docs/operate/security.md is the manual.
 
     Example:
         print((client.keys.list()).required)  # False

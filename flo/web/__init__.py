@@ -1,4 +1,4 @@
-"""Flo over HTTP, as an ASGI application. docs/http.md has the routes."""
+"""Flo over HTTP, as an ASGI application. docs/reference/http.md has the routes."""
 
 from flo.web._app import create_app
 

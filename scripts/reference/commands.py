@@ -75,11 +75,8 @@ def _option(option: click.Option) -> tuple[str, str]:
     notes = [prose(option.help or "")]
     kind = option.type
     if not option.is_flag:
-        # A bar in a table's code span is not the same on GitHub and on the site.
         value = option.metavar or ("VALUE" if isinstance(kind, click.Choice) else kind.name.upper())
         choices = kind.choices if isinstance(kind, click.Choice) else ()
-        if "|" in value:
-            value = value.replace("|", " or ")
         names[-1] += f" {value}"
         if choices:
             notes.append(f"One of {code(*choices)}.")

@@ -65,7 +65,7 @@ def index() -> str:
 
 def pages() -> dict[str, str]:
     return {
-        f"python/{page}.md": paragraphs([_HEAD, f"# {_PAGES[page][0]}", *_sections(found)]) + "\n"
+        f"python/{page}.md": paragraphs([f"# {_PAGES[page][0]}", _HEAD, *_sections(found)]) + "\n"
         for page, found in _by_page().items()
     }
 

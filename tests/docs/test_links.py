@@ -40,8 +40,8 @@ def test_the_pages_that_files_name_exist():
     found = [
         (page_id(path), link)
         for path in files()
-        if not page_id(path).startswith(_OWN_PAGES)
-        for link in _PAGE.findall(path.read_bytes().decode(errors="replace"))
+        if not page_id(path).startswith(_OWN_PAGES) and b"docs/" in (content := path.read_bytes())
+        for link in _PAGE.findall(content.decode(errors="replace"))
     ]
     assert found
     assert not [each for each in found if not leads_somewhere(each[1], ROOT / "README.md")]

@@ -17,5 +17,6 @@ def test_the_site_is_built(tmp_path):
     assert done.returncode == 0, done.stderr
     index = json.loads((tmp_path / "search" / "search_index.json").read_text())
     assert "reference/cli/#flo-kv-set" in {each["location"] for each in index["docs"]}
+    assert "[NX|XX]" in (tmp_path / "reference" / "redis-commands" / "index.html").read_text()
     page = (tmp_path / "index.html").read_text()
     assert not re.findall(r'<(?:link|script|img)\b[^>]*(?:href|src)="(?:https?:)?//[^"]*', page)

@@ -1,7 +1,7 @@
 """Ten times the load that a cluster can serve: it stays up, and says what it did not do.
 
-What a node may hold is bounded by docs/overload.md. Every refusal says that nothing ran, and is
-believed only as far as the counters agree.
+What a node may hold is bounded by docs/reference/limits/nodes.md#memory. Every refusal says that
+nothing ran, and is believed only as far as the counters agree.
 
 Leaders must stay, also beside other programs, unless the machine makes a node stand still. That no
 deadline passes is required only while the cluster has the machine to itself.
@@ -34,8 +34,8 @@ logger = logging.getLogger("flo.tests")
 
 MIB = 1 << 20
 MEMORY_MAX = 384 * MIB
-"""Of each node. With default limits docs/overload.md allows more than twice as much; without bounds
-these tests need several times as much."""
+"""Of each node. With default limits docs/reference/limits/nodes.md#memory allows more than twice as
+much; without bounds these tests need several times as much."""
 PATIENCE_S = 300.0
 CAPACITY_S = 1.0
 LARGE_BYTES_PER_S = 400 * MIB

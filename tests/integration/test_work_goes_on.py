@@ -1,4 +1,4 @@
-"""Workers as docs/client/workers.md shows them: an outage, restarts, and the loss of a node."""
+"""Workers as docs/data/queues-and-streams.md shows them: an outage, restarts, a lost node."""
 
 import asyncio
 import signal

@@ -38,7 +38,7 @@ FORMS = (
 )
 _SUBCOMMANDS = {form.split()[1].encode() for form in FORMS if form.startswith(("XGROUP", "XINFO"))}
 _OWN = words("radix-tree-keys radix-tree-nodes entries-read lag")
-"""Fields of XINFO whose values differ: see docs/redis-streams.md."""
+"""Fields of XINFO whose values differ: see docs/reference/limits/compatibility.md."""
 
 
 def _id(each) -> bytes:

@@ -1,4 +1,4 @@
-"""The table of all Redis commands. `COMMAND` and docs/redis-commands.md are made from it."""
+"""The table of all Redis commands. It yields `COMMAND` and docs/reference/redis-commands.md."""
 
 from __future__ import annotations
 

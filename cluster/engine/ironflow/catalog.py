@@ -1,5 +1,5 @@
 """Every call of Ironflow's API by area, served or not. The answers 402 and 501 and the table in
-docs/ironflow.md all come from here."""
+docs/compatibility/ironflow.md all come from here."""
 
 import re
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-# Three nodes. docs/deployment.md has the details.
+# Three nodes. docs/operate/deploy.md has the details.
 #
 #   openssl rand -hex 32 | kubectl create secret generic flo --from-file=cluster-secret=/dev/stdin
 #   kubectl apply -k deploy/kubernetes/base      # or deploy/kubernetes/tls

@@ -85,7 +85,7 @@ spec:
               port: client
             periodSeconds: 2
             timeoutSeconds: 2
-          # docs/overload.md says how much memory a node can take.
+          # docs/reference/limits/nodes.md#memory says how much memory a node can take.
           resources:
             requests:
               cpu: "1"

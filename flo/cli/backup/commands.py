@@ -35,7 +35,7 @@ def backup_group() -> None:
     """Back a running cluster up to a directory, and check backups.
 
     A backup shows all partitions at one moment, its cut. flo restore makes a new cluster of it.
-    With API keys, it needs the right admin in all namespaces. docs/backup.md is the manual.
+    With API keys, it needs the right admin in all namespaces. docs/operate/backup.md is the manual.
 
     \b
     Example: flo backup create backups

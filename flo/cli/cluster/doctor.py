@@ -37,8 +37,8 @@ def doctor_command(settings: Settings, *, as_json: bool) -> None:
     """Say what is wrong with the cluster, and what helps.
 
     Asks every node that can be reached; one is enough. Critical findings come first: with them,
-    requests fail now. docs/monitoring.md lists all codes. Drains, removals and moves of replicas
-    are no findings: notes tell of them.
+    requests fail now. docs/reference/findings.md lists all codes. Drains, removals and moves of
+    replicas are no findings: notes tell of them.
 
     The exit code is 0 without a finding, 1 with one, and 3 if no node answered or took the key.
     Advisory findings change neither the exit code nor "healthy".

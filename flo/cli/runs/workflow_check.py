@@ -41,7 +41,7 @@ def check(settings: Settings, files: tuple[str, ...]) -> None:
     """Tell every mistake in files of workflows. It needs no server.
 
     Each mistake is a line FILE:LINE:COLUMN: MESSAGE. The file - is standard input.
-    docs/workflow-definitions.md describes the format.
+    docs/reference/workflows.md describes the format.
 
     The exit code is 0 without a mistake, 1 with one, and 2 if a file cannot be read.
 

@@ -29,7 +29,7 @@ class Target(NamedTuple):
         what = f"{self.name.removeprefix(f'{ANY} ')} ({self.area.name})"
         if self.area.instead:
             return enterprise_only(what, self.area.instead)
-        message = f"Flo does not serve {what}: docs/ironflow.md lists what it does"
+        message = f"Flo does not serve {what}: docs/compatibility/ironflow.md lists what it does"
         return ApiError("unimplemented", message)
 
 
