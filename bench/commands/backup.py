@@ -28,14 +28,18 @@ _LOG_LINES = 3
 
 @measurement("backup", "--keys 100000")
 @click.option(
-    "--keys", type=click.IntRange(1_000), default=BackupPlan.keys, metavar="N", help="In the end."
+    "--keys",
+    type=click.IntRange(1_000),
+    default=BackupPlan.keys,
+    metavar="N",
+    help="Final number of keys.",
 )
 @click.option(
     "--value-bytes",
     type=click.IntRange(1, VALUE_BYTES_MAX),
     default=BackupPlan.value_bytes,
     metavar="N",
-    help="Of a value, up to 65536.",
+    help="Bytes of a value, up to 65536.",
 )
 @click.option(
     "--rate",
@@ -49,7 +53,7 @@ _LOG_LINES = 3
     type=click.IntRange(1),
     default=BackupPlan.repetitions,
     metavar="N",
-    help="Of create under load, and at most of each command without.",
+    help="Repetitions of create under load, and at most of each command without load.",
 )
 @seconds_option(
     "--window", Seconds(0.1), BackupPlan.window_s, "Seconds of each window without a backup."
@@ -59,7 +63,7 @@ _LOG_LINES = 3
     type=click.IntRange(1),
     default=BackupPlan.cuts,
     metavar="N",
-    help="Of flo backup follow, one a second.",
+    help="Restore points of flo backup follow, one a second.",
 )
 @click.option(
     "--repartition/--no-repartition",
@@ -71,7 +75,7 @@ _LOG_LINES = 3
     type=click.FloatRange(0, min_open=True),
     default=15.0,
     metavar="M",
-    help="It gives up after so long.",
+    help="Time limit of the whole bench, in minutes.",
 )
 @place_options
 def backup(
@@ -88,9 +92,10 @@ def backup(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Back up under load: what do writers notice?
+    """Measure the effect of a backup on writers.
 
-    And the time and memory of create, check and restore, at a tenth of the keys and at all.
+    Also measures the time and memory of create, check and restore, at a tenth of the keys and at
+    all.
     """
     plan = BackupPlan(keys, value_bytes, rate, repetitions, window, cuts, repartition)
     tables = Tables(sizes.steps_of(plan) + loaded.steps_of(plan))

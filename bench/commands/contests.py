@@ -89,9 +89,11 @@ def contest_options(
             default="1,64",
             metavar="N,...",
             callback=numbers(1, OUTSTANDING_MAX),
-            help=f"Units that are under way at a time, 1 to {OUTSTANDING_MAX}; a row for each.",
+            help=f"Units in flight, 1 to {OUTSTANDING_MAX}; a row for each.",
         ),
-        seconds_option("--seconds", Seconds(0.1, 600), window.seconds, "Of a measured window."),
+        seconds_option(
+            "--seconds", Seconds(0.1, 600), window.seconds, "Seconds of a measured window."
+        ),
         seconds_option(
             "--warmup", Seconds(0, 600), window.warmup_s, "Seconds of load before the first one."
         ),

@@ -41,7 +41,7 @@ def idle(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Do nothing: how much CPU time do the nodes use?"""
+    """Measure the CPU time of idle nodes."""
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         keep(json, uvloop.run(run_idle(cluster, settle_s=settle, seconds=seconds)))
 
@@ -52,7 +52,7 @@ def idle(
     type=click.IntRange(10),
     default=10_000,
     metavar="N",
-    help="Made by many tasks; a single task makes a tenth of them.",
+    help="Operations with many tasks; a single task makes a tenth of them.",
 )
 @repetitions_option
 @cluster_options
@@ -68,8 +68,8 @@ def client_cost(
 ) -> None:
     """Measure the CPU time of clients.
 
-    Ours, beside the official SDK and redis-py: these are installed from PyPI, apart, the first
-    time, and redis-py needs a redis-server.
+    Compares Flo's client with the upstream SDK and redis-py. The first run installs these from PyPI
+    into separate environments, and redis-py needs a redis-server.
     """
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         rows = run_client_cost(cluster, operations=operations, repetitions=repetitions)
@@ -89,12 +89,14 @@ def client_cost(
     type=click.IntRange(1, OUTSTANDING_MAX),
     default=QueueLengthPlan.outstanding,
     metavar="N",
-    help="Operations under way at a time.",
+    help="Operations in flight.",
 )
 @seconds_option(
-    "--seconds", Seconds(0, min_open=True), QueueLengthPlan.seconds, "Of a measured window."
+    "--seconds", Seconds(0, min_open=True), QueueLengthPlan.seconds, "Seconds of a measured window."
 )
-@seconds_option("--warmup", Seconds(0), QueueLengthPlan.warmup_s, "Seconds of load before it.")
+@seconds_option(
+    "--warmup", Seconds(0), QueueLengthPlan.warmup_s, "Seconds of load before the measurement."
+)
 @value_bytes_option
 @repetitions_option
 @cluster_options
@@ -112,7 +114,7 @@ def queue_length(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Hold long queues against short ones.
+    """Compare the throughput of long and short queues.
 
     Dequeues and acknowledges with so many messages in the queue, while as many are put back.
     """

@@ -26,7 +26,7 @@ from bench.scenarios.report import endurance_table, recovery_tables, write_betwe
 
 
 @measurement("failover", "--trials 3 --freeze")
-@click.option("--trials", type=click.IntRange(1), default=10, metavar="N", help="Faults in all.")
+@click.option("--trials", type=click.IntRange(1), default=10, metavar="N", help="Number of faults.")
 @click.option(
     "--freeze",
     is_flag=True,
@@ -49,7 +49,7 @@ def failover(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Kill or freeze nodes: how long do writes stand still?
+    """Measure how long writes stall after a node is killed or frozen.
 
     One node after the other is killed with kill -9 and started again. A trial's value is the gap
     between two acknowledgements of the slowest partition that the node led.
@@ -65,17 +65,21 @@ def failover(
     type=click.FloatRange(0, min_open=True),
     default=30.0,
     metavar="M",
-    help="Of full load.",
+    help="Minutes of full load.",
 )
 @click.option(
-    "--keys", type=click.IntRange(100), default=20_000, metavar="N", help="That are written."
+    "--keys",
+    type=click.IntRange(100),
+    default=20_000,
+    metavar="N",
+    help="Number of keys that are written.",
 )
 @click.option(
     "--outstanding",
     type=click.IntRange(1, OUTSTANDING_MAX),
     default=256,
     metavar="N",
-    help="Puts under way at a time, over all partitions.",
+    help="Puts in flight, over all partitions.",
 )
 @value_bytes_option
 @page_option
@@ -97,7 +101,7 @@ def endurance(
 ) -> None:
     """Put for minutes under full load.
 
-    Throughput, latency, elections, and each node's memory and disk are looked at every second.
+    Throughput, latency, elections, and each node's memory and disk are sampled every second.
     """
     check_page(page, "endurance")
     with cluster_of(nodes, partitions, directory, setting) as cluster:
@@ -126,7 +130,7 @@ def endurance(
     type=click.IntRange(100),
     default=RecoveryPlan.keys,
     metavar="N",
-    help="That are there before.",
+    help="Keys stored beforehand.",
 )
 @click.option(
     "--rate",
@@ -140,7 +144,7 @@ def endurance(
     type=click.IntRange(1),
     default=RecoveryPlan.missed_writes,
     metavar="N",
-    help="What the others take meanwhile, in that scenario.",
+    help="Writes that the node misses in the scenario missed.",
 )
 @seconds_option(
     "--window",
@@ -166,9 +170,9 @@ def recovery(
     setting: tuple[str, ...],
     json: Path | None,
 ) -> None:
-    """Take a node away: how long until it is back?
+    """Measure how long a node takes to recover.
 
-    And what the others' clients notice, under a steady load.
+    Also measures the effect on the other nodes' clients, under a steady load.
 
     \b
     Scenarios, all of them unless some are given; what happens while the node is away:

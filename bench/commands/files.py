@@ -25,10 +25,10 @@ _RESULTS = click.Path(exists=True, dir_okay=False, path_type=Path)
 @click.argument("first", type=_RESULTS)
 @click.argument("second", type=_RESULTS)
 def compare(first: Path, second: Path) -> None:
-    """Hold two files of --json against each other.
+    """Compare two result files of --json.
 
-    Row by row: a ratio is SECOND by FIRST. Rows with a ratio beyond 15 % are marked, with what it
-    is of.
+    Each ratio is SECOND divided by FIRST. Rows that differ by more than 15 % are marked with the
+    figure that differs.
     """
     try:
         files = [(path, load(path)) for path in (first, second)]

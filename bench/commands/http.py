@@ -32,7 +32,7 @@ _CONNECTIONS_MAX = 768
     default="1,64",
     metavar="N,...",
     callback=numbers(1, _CONNECTIONS_MAX),
-    help=f"Requests under way at a time, 1 to {_CONNECTIONS_MAX}; a row for each.",
+    help=f"Requests in flight, 1 to {_CONNECTIONS_MAX}; a row for each.",
 )
 @value_bytes_option
 @partial(window_options, default=Window(seconds=2.0, warmup_s=0.25))

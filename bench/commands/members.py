@@ -61,7 +61,7 @@ def _options(pause: str) -> Callable[[_C], _C]:
             type=click.IntRange(1, 10_000_000),
             default=LoadPlan.keys,
             metavar="N",
-            help="That are there before, up to 10000000.",
+            help="Keys stored beforehand, up to 10000000.",
         ),
         seconds_option(
             "--window",
@@ -83,8 +83,8 @@ def _options(pause: str) -> Callable[[_C], _C]:
 def members(**given: Unpack[_Given]) -> None:
     """Go from 3 to 5 to 3 nodes under load.
 
-    Two nodes join, then two founders are removed. During each change a node is killed with kill -9
-    and started again. The exit code is 1 if a write is lost or replicas differ.
+    Two nodes join, then two of the initial nodes are removed. During each change a node is killed
+    with kill -9 and started again. The exit code is 1 if a write is lost or replicas differ.
     """
     check_page(given["page"], "members")
     with told_in_a_sentence(), _cluster(given) as cluster:
@@ -102,15 +102,16 @@ def members(**given: Unpack[_Given]) -> None:
 @click.option(
     "--founded-by",
     metavar="COMMIT|PYTHON",
-    help="This release founds the cluster and stores the keys. All nodes then stop at once, before"
-    " the load begins.",
+    help="This release bootstraps the cluster and stores the keys. All nodes then stop at once,"
+    " before the load begins.",
 )
 @_options("Seconds from one node's readiness to the stop of the next.")
 def rolling(*, former: str | None, founded_by: str | None, **given: Unpack[_Given]) -> None:
     """Restart or upgrade node by node, under load.
 
     Each of three nodes gets SIGTERM and starts again; the next one follows when /ready says so. An
-    upgrade ends with raising the level. The exit code is 1 if a write is lost or replicas differ.
+    upgrade ends with raising the cluster version. The exit code is 1 if a write is lost or replicas
+    differ.
     """
     name = "rolling-founded" if founded_by else "rolling-upgrade" if former else "rolling"
     check_page(given["page"], name)

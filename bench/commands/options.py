@@ -159,7 +159,7 @@ repetitions_option = click.option(
     type=click.IntRange(1),
     default=3,
     metavar="N",
-    help="Of each row; the median is reported.",
+    help="Repetitions of each row; the median is reported.",
 )
 
 
@@ -168,7 +168,7 @@ value_bytes_option = click.option(
     type=click.IntRange(1, VALUE_BYTES_MAX),
     default=128,
     metavar="N",
-    help="Of a value or payload, up to 65536.",
+    help="Bytes of a value or payload, up to 65536.",
 )
 partitions_option = click.option(
     "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
@@ -201,7 +201,7 @@ def place_options(command: _C) -> _C:
             multiple=True,
             callback=_settings,
             metavar="FLO_...=VALUE",
-            help="For the nodes, as in their environment; may be repeated.",
+            help="Environment variable for the nodes; may be repeated.",
         ),
         json_option,
     )(command)
@@ -211,10 +211,12 @@ def window_options(command: _C, default: Window = _WINDOW) -> _C:
     """The options that `window_of` needs, and --repetitions."""
     return together(
         seconds_option(
-            "--seconds", Seconds(0, min_open=True), default.seconds, "Of a measured window."
+            "--seconds", Seconds(0, min_open=True), default.seconds, "Seconds of a measured window."
         ),
         count_option,
-        seconds_option("--warmup", Seconds(0), default.warmup_s, "Seconds of load before it."),
+        seconds_option(
+            "--warmup", Seconds(0), default.warmup_s, "Seconds of load before the measurement."
+        ),
         repetitions_option,
     )(command)
 

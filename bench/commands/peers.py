@@ -41,7 +41,7 @@ from bench.scenarios.peer_comparison import OPERATIONS, BesidePlan, Case, flo, r
     default="1,64,512",
     metavar="N,...",
     callback=numbers(1, OUTSTANDING_MAX),
-    help="Operations under way at a time, 1 to 4096; a row for each.",
+    help="Operations in flight, 1 to 4096; a row for each.",
 )
 @value_bytes_option
 @window_options
@@ -64,9 +64,10 @@ def peers(
 ) -> None:
     """Measure Flo beside other systems.
 
-    etcd, NATS JetStream, RabbitMQ and Redis, as far as they are installed; of the others it says
-    how to get them. Each is started here, in its most durable form, and stopped again. Servers that
-    run already are left alone. Redis is a single node, which replicates nothing: an upper bound.
+    etcd, NATS JetStream, RabbitMQ and Redis, as far as they are installed; for the others it prints
+    how to install them. Each is started here, in its most durable form, and stopped again. Servers
+    that run already are left alone. Redis is a single node, which replicates nothing: an upper
+    bound.
     """
     present = [PEERS[name] for name in systems if is_installed(PEERS[name])]
     if not present:

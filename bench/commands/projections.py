@@ -38,8 +38,16 @@ _REBUILT = {"App": "app", "App, 1,000 states": "app-keys", "SDK": "sdk"}
 
 @measurement("projections", "--parts projections --events 5000")
 @click.option("--parts", default="all", callback=chosen(_PARTS), help=", ".join(_PARTS) + ".")
-@click.option("--events", type=click.IntRange(10), default=20_000, metavar="N", help="Of a rate.")
-@click.option("--outstanding", type=click.IntRange(1, 1024), default=64, metavar="N", help="Emits.")
+@click.option(
+    "--events",
+    type=click.IntRange(10),
+    default=20_000,
+    metavar="N",
+    help="Events for measuring a rate.",
+)
+@click.option(
+    "--outstanding", type=click.IntRange(1, 1024), default=64, metavar="N", help="Emits in flight."
+)
 @click.option(
     "--subscribers", type=click.IntRange(1, 1000), default=100, metavar="N", help="1 to 1000."
 )
@@ -55,7 +63,7 @@ _REBUILT = {"App": "app", "App, 1,000 states": "app-keys", "SDK": "sdk"}
     type=click.FloatRange(0, min_open=True),
     default=20.0,
     metavar="M",
-    help="It gives up after so long.",
+    help="Time limit of the whole bench, in minutes.",
 )
 @cluster_options
 def projections(

@@ -49,7 +49,7 @@ _CONNECTIONS_MAX = 1_000
     default="1,64,512",
     metavar="N,...",
     callback=numbers(1, _CONNECTIONS_MAX),
-    help=f"Commands under way at a time, 1 to {_CONNECTIONS_MAX}; a row for each.",
+    help=f"Commands in flight, 1 to {_CONNECTIONS_MAX}; a row for each.",
 )
 @value_bytes_option
 @partial(window_options, default=Window(seconds=1.25, warmup_s=0.25))

@@ -60,14 +60,14 @@ _EPILOG = "\b\nOperations:\n" + "\n".join(
     default="1,64,512",
     metavar="N,...",
     callback=numbers(1, OUTSTANDING_MAX),
-    help="Operations under way at a time, 1 to 4096; a row for each.",
+    help="Operations in flight, 1 to 4096; a row for each.",
 )
 @click.option(
     "--value-bytes",
     default="128",
     metavar="N,...",
     callback=numbers(1, VALUE_BYTES_MAX),
-    help="Of a value or payload, up to 65536; rows for each.",
+    help="Bytes of a value or payload, up to 65536; rows for each.",
 )
 @click.option(
     "--keys",
@@ -102,16 +102,17 @@ def run(
 ) -> None:
     """Measure operations of all kinds.
 
-    A closed loop with so many of them under way. A row says how many succeeded in a second, how
-    long one took, and CPU seconds for 1,000 of them: of all nodes, and of the load generator, which
-    shares the machine with them. `units` is that of the nodes by a loop that is timed around each
-    repetition, so that machines and hours compare; `unit s` is what the loop took. `others` is how
-    many cores something else used meanwhile: figures of a busy machine compare with nothing.
+    A closed loop keeps a fixed number of operations in flight. A row says how many succeeded in a
+    second, how long one took, and CPU seconds for 1,000 of them: of all nodes, and of the load
+    generator, which shares the machine with them. `units` is that of the nodes by a loop that is
+    timed around each repetition, so that machines and hours compare; `unit s` is what the loop
+    took. `others` is how many cores something else used meanwhile: figures from a busy machine are
+    not comparable.
 
     With the option --host it puts that cluster under full load instead of starting one; FLO_HOST
     and --config never choose a cluster. It writes under a random prefix in the namespace flo-bench,
     or that of --namespace, and deletes this data afterwards. Queues and streams need a key with the
-    right admin.
+    admin permission.
     """
     plan = RunPlan(
         operations,

@@ -65,9 +65,11 @@ def _points_options(command: _C) -> _C:
     help=f"Of each cluster; but {NODES_PARTITIONS} where nodes grow, 1 with long queues and"
     " streams.",
 )
-@seconds_option("--seconds", Seconds(0, min_open=True), Window.seconds, "Of a measured window.")
+@seconds_option(
+    "--seconds", Seconds(0, min_open=True), Window.seconds, "Seconds of a measured window."
+)
 @count_option
-@seconds_option("--warmup", Seconds(0), Window.warmup_s, "Seconds of load before it.")
+@seconds_option("--warmup", Seconds(0), Window.warmup_s, "Seconds of load before the measurement.")
 @seconds_option(
     "--idle", Seconds(0, min_open=True), 3.0, "Seconds without load, to see what idle nodes use."
 )
@@ -76,7 +78,7 @@ def _points_options(command: _C) -> _C:
     type=click.IntRange(1),
     default=1,
     metavar="N",
-    help="Of each row; the median is reported.",
+    help="Repetitions of each row; the median is reported.",
 )
 @page_option
 @picture_option("--plot", "Draw throughput, latency, memory and idle CPU over each dimension.")
@@ -98,7 +100,7 @@ def scaling(
     json: Path | None,
     **points: tuple[int, ...],
 ) -> None:
-    """Make things larger: what happens to throughput, latency, memory and CPU time?
+    """Measure throughput, latency, memory and CPU time as sizes grow.
 
     \b
     Dimensions, all of them unless some are given (about 20 minutes on two cores):

@@ -31,8 +31,8 @@ def workflows(**given: Unpack[Given]) -> None:
     """Measure workflow steps and events beside DBOS, Temporal and Restate.
 
     \b
-    steps   a workflow of ten actions, which have the workflow's home
-    apart   the same with actions in another home
+    steps   a workflow of ten actions, in the workflow's partition
+    apart   the same with actions in another partition
     local   ten steps inside one function, each stored before the next
     event   an event that starts a run, until that run is completed
 

@@ -80,7 +80,7 @@ TABLE: tuple[Row, ...] = (
         "critical",
         "a partition has no leader",
         _each(no_leader),
-        "start the missing nodes; if they are lost for good, make a new cluster with `flo restore`,"
+        "start the missing nodes; if they cannot return, make a new cluster with `flo restore`,"
         " from a backup or from the data directories that are left",
         pages=True,
     ),

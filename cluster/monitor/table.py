@@ -147,7 +147,7 @@ METRICS: tuple[Metric, ...] = (
         "flo_backup_last_cut_timestamp_seconds",
         "gauge",
         (),
-        "The time of the last cut that a backup has stored; only when there has been one",
+        "The time of the last restore point that a backup has stored, if there is one",
     ),
     Metric("flo_ready", "gauge", (), "1 if /ready answers with 200, else 0"),
     Metric("flo_level", "gauge", (), "The lowest level of this node's replicas"),

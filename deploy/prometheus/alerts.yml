@@ -28,7 +28,7 @@ groups:
           page: "true"
         annotations:
           summary: "{{ $labels.job }}: a partition has no leader"
-          description: "Run `flo doctor`. To do: start the missing nodes; if they are lost for good, make a new cluster with `flo restore`, from a backup or from the data directories that are left."
+          description: "Run `flo doctor`. To do: start the missing nodes; if they cannot return, make a new cluster with `flo restore`, from a backup or from the data directories that are left."
       - alert: FloNoControlLeader
         expr: max by (job, code) (flo_findings{code="no_control_leader"}) > 0
         for: 5m

@@ -31,7 +31,7 @@ _BY_SECRET = (
 def key_group() -> None:
     """Create, list and remove API keys.
 
-    These commands need a key with the right admin in all namespaces, or --secret-file.
+    These commands need a key with the admin permission in all namespaces, or --secret-file.
     docs/operate/security.md is the manual.
 
     \b
@@ -45,20 +45,22 @@ def key_group() -> None:
     "--allow",
     required=True,
     type=click.Choice(list(RIGHTS)),
-    help="Its right; each includes those before it.",
+    help="Permission of the key; each includes those before it.",
 )
-@duration_option("--expires", "Seconds until it ends. [never]", metavar="S", most=KEY_TTL_MS_MAX)
-@click.option("--keep-open", is_flag=True, help="Go on serving clients without a key, if any are.")
+@duration_option(
+    "--expires", "Seconds until the key expires. [never]", metavar="S", most=KEY_TTL_MS_MAX
+)
+@click.option("--keep-open", is_flag=True, help="Keep serving clients that have no key.")
 @global_options
 @pass_settings
 def create(
     settings: Settings, name: str, *, allow: str, expires: int | None, keep_open: bool
 ) -> None:
-    """Make the key NAME, and print it; it cannot be shown again.
+    """Create the key NAME, and print it; it cannot be shown again.
 
-    It reaches the namespace that the option --namespace names; without the option all, whatever
-    FLO_NAMESPACE says. From then on every client needs a key. With --keep-open that begins with
-    flo key require, so that keys can be handed out first.
+    The key is limited to the namespace of the option --namespace; without that option it has access
+    to all namespaces, whatever FLO_NAMESPACE says. From then on every client needs a key. With
+    --keep-open that begins with flo key require, so that keys can be handed out first.
 
     \b
     JSON: {"name", "key", "required", "unconfirmed": [ids]}; required: whether clients need a key
@@ -108,9 +110,9 @@ def _advise(made: NewKey, before: KeyListResult, *, manages: bool) -> None:
 @global_options
 @pass_settings
 def list_keys(settings: Settings) -> None:
-    """List the keys with their rights.
+    """List the keys with their permissions.
 
-    A key of all namespaces has * there. USED is the last use that a running node remembers.
+    A key for all namespaces is shown with *. USED is the last use that a running node remembers.
 
     \b
     JSON: {"keys": [{"name", "allow", "namespace", "created_ms", "created_by", "expires_ms",
@@ -154,7 +156,7 @@ def _key_row(key: KeyInfo) -> tuple[str, ...]:
 @global_options
 @pass_settings
 def remove(settings: Settings, name: str) -> None:
-    """Withdraw the key NAME, and end its connections.
+    """Revoke the key NAME, and close its connections.
 
     Returns when all connected nodes have done so, and names the others; repeat it to ask them
     again. The exit code is 1 if there is no such key, and was none within the last hour.
@@ -179,7 +181,7 @@ def remove(settings: Settings, name: str) -> None:
 
 
 @key_group.command("require")
-@click.option("--off", is_flag=True, help="Open the cluster: everybody may do everything.")
+@click.option("--off", is_flag=True, help="Stop requiring keys: every client has all permissions.")
 @global_options
 @pass_settings
 def require(settings: Settings, *, off: bool) -> None:
@@ -213,10 +215,10 @@ def require(settings: Settings, *, off: bool) -> None:
 @global_options
 @pass_settings
 def audit_command(settings: Settings, limit: int) -> None:
-    """Show what admins have done, the newest first.
+    """Show the audit log, newest first.
 
-    The audit has changes of keys and settings, and what was purged, deleted or imported with the
-    right admin. It needs that right in all namespaces, or --secret-file.
+    The log has changes of keys and settings, and what was purged, deleted or imported with the
+    admin permission. Reading it needs that permission in all namespaces, or --secret-file.
 
     \b
     JSON: {"records": [{"time_ms", "who", "address", "door", "node", "action", "namespace", "name",

@@ -52,7 +52,7 @@ def _change(done: KeyChange | NewKey) -> Document:
 
 @routes.add(
     "GET /v1/access",
-    "Tells the request's own key and rights, and whether keys are required.",
+    "Returns the request's own key and permissions, and whether keys are required.",
     answer=record(
         required=_REQUIRED,
         key=told(nullable(TEXT), "The name of the key; null without a known one."),
@@ -101,7 +101,7 @@ async def list_api_keys(request: Request) -> Document:
     "Creates an API key, which only this answer holds. From then on every client needs a key.",
     body=Record(
         _NAME,
-        Field("allow", Choice(*RIGHTS), "Each right includes those before it.", REQUIRED),
+        Field("allow", Choice(*RIGHTS), "Each permission includes those before it.", REQUIRED),
         Field("namespace", Name(NAMESPACE_BYTES_MAX), "The only one it reaches; without it, all."),
         Field("expires", Span(KEY_TTL_MS_MAX, least_ms=1), "It ends after this time."),
         Field("keep_open", Flag(), "An open cluster goes on serving clients without a key.", False),
@@ -124,7 +124,7 @@ async def create_api_key(request: Request) -> Document:
 
 @routes.add(
     "DELETE /v1/keys/{name}",
-    "Withdraws an API key, and ends what waits with it.",
+    "Revokes an API key, and ends its waiting requests.",
     answer=record(name=TEXT, **_CHANGE),
     is_global=True,
     right=ADMIN,

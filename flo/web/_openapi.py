@@ -86,7 +86,7 @@ def _needs(route: Route) -> str:
     if route.needs in (NO_KEY, ANY_KEY):
         return "Needs no key." if route.needs == NO_KEY else "Any key will do."
     where = "its namespace" if route.has_namespace else "all namespaces"
-    return f"Needs the right {RIGHT_NAMES[route.needs]} in {where}."
+    return f"Needs the {RIGHT_NAMES[route.needs]} permission in {where}."
 
 
 def _parameter(field: Field, place: str) -> Document:

@@ -40,13 +40,13 @@ async def list_schedules(request: Request) -> Document:
     return {"schedules": list(map(asdict, await request.client.schedules.list()))}
 
 
-@routes.add("POST /v1/schedules/{function}/pause", "Skips the slots.", answer=_CHANGED)
+@routes.add("POST /v1/schedules/{function}/pause", "Pauses a schedule.", answer=_CHANGED)
 async def pause_schedule(request: Request) -> Document:
     (function,) = request.names
     return {"function": function, "changed": await request.client.schedules.pause(function)}
 
 
-@routes.add("POST /v1/schedules/{function}/resume", "Goes on with the next slot.", answer=_CHANGED)
+@routes.add("POST /v1/schedules/{function}/resume", "Resumes a schedule.", answer=_CHANGED)
 async def resume_schedule(request: Request) -> Document:
     (function,) = request.names
     return {"function": function, "changed": await request.client.schedules.resume(function)}

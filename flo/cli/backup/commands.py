@@ -34,8 +34,9 @@ _SECOND_MS = 1000
 def backup_group() -> None:
     """Back a running cluster up to a directory, and check backups.
 
-    A backup shows all partitions at one moment, its cut. flo restore makes a new cluster of it.
-    With API keys, it needs the right admin in all namespaces. docs/operate/backup.md is the manual.
+    A backup shows all partitions at one moment, its restore point. flo restore makes a new cluster
+    from it. With API keys, a backup needs the admin permission in all namespaces.
+    docs/operate/backup.md is the manual.
 
     \b
     Example: flo backup create backups
@@ -53,7 +54,7 @@ def backup_group() -> None:
 )
 @duration_option(
     "--expect-every",
-    "Seconds between backups; flo doctor tells when one is an hour late.",
+    "Seconds between backups; flo doctor reports one that is an hour late.",
     metavar="S",
     least=_SECOND_MS,
     most=EVERY_MS_MAX,
@@ -63,8 +64,8 @@ def backup_group() -> None:
 def create(settings: Settings, directory: Path, keep: int | None, expect_every: int | None) -> None:
     """Add a complete backup to DIR.
 
-    The cluster stays in use; writes are held back twice, for at most 150 ms. After an
-    interruption, the same command goes on with what it has copied.
+    The cluster stays in use; writes are held back twice, for at most 150 ms. After an interruption,
+    the same command resumes the backup.
 
     \b
     JSON: {"manifest", "at_ms", "bytes", "deleted_sets"}
@@ -104,7 +105,7 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 @click.argument("directory", metavar="DIR", type=DIRECTORY)
 @duration_option(
     "--every",
-    "Seconds between cuts. [10]",
+    "Seconds between restore points. [10]",
     metavar="S",
     least=_SECOND_MS,
     most=EVERY_MS_MAX,
@@ -112,7 +113,7 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 )
 @duration_option(
     "--keep",
-    "How long cuts are kept. [30d]",
+    "How long restore points are kept. [30d]",
     metavar="AGE",
     least=_SECOND_MS,
     most=_KEEP_MS_MAX,
@@ -121,10 +122,11 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
 @global_options
 @pass_settings
 def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
-    """Add the cluster's log to DIR as it grows, with a cut at each interval.
+    """Copy the cluster's log to DIR continuously, with a restore point at each interval.
 
-    It needs a node at its start, and later waits for nodes that are away. It runs until Ctrl-C or
-    SIGTERM, and goes on where it stopped. flo restore --at goes back to any of its cuts.
+    It needs a reachable node to start, and later waits for nodes that are down. It runs until
+    Ctrl-C or SIGTERM, and resumes where it stopped. flo restore --at restores any of its restore
+    points.
 
     \b
     JSON: {"manifest", "at_ms", "bytes"} for each cut

@@ -29,7 +29,7 @@ _FAULTS_MAX = 20
 @global_options
 @pass_settings
 def list_sets(settings: Settings, directory: Path) -> None:
-    """Show the times that DIR can restore: a line for each set of snapshots with its cuts.
+    """List the restore points in DIR, with a line for each set of snapshots.
 
     \b
     JSON: {"sets": [{"set", "first_ms", "last_ms", "cuts", "bytes"}]}

@@ -87,11 +87,11 @@ def restore_command(
     allow_mismatch: bool,
     stop_before: tuple[str, ...],
 ) -> None:
-    """Make a new cluster from a backup, or from what is left of one.
+    """Make a new cluster from a backup, or from the data directories of nodes.
 
     DIR is a backup, or the data directory of a stopped node; of several nodes, the most advanced
     copy of each partition is taken. DIR is never changed. After an interruption, the same command
-    goes on. It prints the commands that start the new nodes.
+    resumes. It prints the commands that start the new nodes.
 
     \b
     JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",

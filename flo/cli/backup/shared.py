@@ -81,8 +81,8 @@ def at_option(command: _C) -> _C:
         "--at",
         metavar="TIME",
         callback=_read_time,
-        help="The last cut up to this time, as '2026-03-01 14:05', 'yesterday 14:05' or '2h ago';"
-        " local unless it has a zone. [the newest]",
+        help="The last restore point up to this time, as '2026-03-01 14:05', 'yesterday 14:05'"
+        " or '2h ago'; local unless it has a zone. [the newest]",
     )(command)
 
 

@@ -43,7 +43,7 @@ def _change_options(command: _C) -> _C:
 @global_options
 @pass_settings
 def remove(settings: Settings, node: int, *, dry_run: bool, wait: bool) -> None:
-    """Remove a node for good, running or dead.
+    """Remove a running or dead node permanently.
 
     Its replicas move to other nodes; then it exits, and its id is never used again. This is refused
     if fewer nodes than replicas would be left. --wait returns when the node is gone.
@@ -92,7 +92,7 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
 def drain(settings: Settings, node: int, *, undo: bool, dry_run: bool, wait: bool) -> None:
     """Move leaders and clients away from a node.
 
-    The node keeps its replicas and its votes, and stays drained over restarts, until --undo.
+    The node keeps its replicas and its votes, and stays drained across restarts, until --undo.
     --wait returns when it leads nothing; with --undo, when it leads its partitions again.
 
     \b
@@ -131,19 +131,19 @@ def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
 
 
 @click.command("upgrade")
-@click.option("--now", is_flag=True, help="Raise the level without the waiting time.")
-@click.option("--force", is_flag=True, help="With --now: pass over nodes that are away.")
-@click.option("--hold", is_flag=True, help="Keep the level until --resume or --now.")
+@click.option("--now", is_flag=True, help="Raise the cluster version without waiting.")
+@click.option("--force", is_flag=True, help="With --now: ignore nodes that are down.")
+@click.option("--hold", is_flag=True, help="Keep the cluster version until --resume or --now.")
 @click.option("--resume", is_flag=True, help="End --hold.")
 @_change_options
 @global_options
 @pass_settings
 def upgrade(settings: Settings, /, **flags: bool) -> None:
-    """Show the level of the cluster, raise it, or hold it.
+    """Show, raise or hold the cluster version (its level).
 
-    The level rises by itself when all nodes have run a new release for an hour; from then on, the
-    former release cannot open the data. Without options, this tells the level and what it waits
-    for. --wait returns when all partitions have the newest level.
+    The cluster version rises automatically when all nodes have run a new release for an hour; from
+    then on, the previous release cannot open the data. Without options, this prints the version and
+    what it waits for. --wait returns when all partitions have the newest version.
 
     \b
     JSON: {"level", "newest_level", "held", "waits_for": text or null,
@@ -181,8 +181,9 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
 def wait_command(settings: Settings, *, leaders: bool) -> None:
     """Wait until the cluster has reached its plan.
 
-    It returns when all replicas are in place and all removals have ended. It waits for ever,
-    unless --timeout is given; then the exit code is 3. Ending it stops nothing in the cluster.
+    It returns when all replicas are in place and all removals have ended. There is no time limit
+    unless --timeout is given; the exit code is 3 if that expires. Interrupting the command does not
+    stop the changes.
 
     \b
     JSON: {"reached", "nodes": [ids]}

@@ -53,7 +53,7 @@ for _command in cluster_changes.COMMANDS:
 def status(settings: Settings, *, check: bool) -> None:
     """Print nodes and partitions: leaders, terms, commit and applied index, lag.
 
-    Asks every node that can be reached. Those that answer also tell what they know of the others,
+    Asks every node that can be reached. Nodes that answer also report what they know of the others,
     so one node is enough: "connected" is a node that runs, but cannot be reached from here. LAG:
     committed log entries that a replica has not applied yet. WAITING: its unanswered requests.
     Nodes that drain or leave, and partitions that move, follow; then problems, each with what to

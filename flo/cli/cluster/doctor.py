@@ -34,13 +34,13 @@ No node answered at {host}, so nothing is known of the cluster.
 @global_options
 @pass_settings
 def doctor_command(settings: Settings, *, as_json: bool) -> None:
-    """Say what is wrong with the cluster, and what helps.
+    """Report problems of the cluster, each with a remedy.
 
-    Asks every node that can be reached; one is enough. Critical findings come first: with them,
-    requests fail now. docs/reference/findings.md lists all codes. Drains, removals and moves of
-    replicas are no findings: notes tell of them.
+    Asks every node that can be reached; one is enough. Critical findings come first: they make
+    requests fail. docs/reference/findings.md lists all codes. Drains, removals and moves of
+    replicas are shown as notes, not as findings.
 
-    The exit code is 0 without a finding, 1 with one, and 3 if no node answered or took the key.
+    The exit code is 0 without a finding, 1 with one, and 3 if no node answered or accepted the key.
     Advisory findings change neither the exit code nor "healthy".
 
     \b

@@ -129,9 +129,11 @@ def retry_options(command: Callable[_P, _R]) -> Callable[_P, _R]:
             )
         return command(*args, **options)
 
-    longest = duration_option("--retry-max", "The longest pause after a failure. [300000]", least=0)
+    longest = duration_option("--retry-max", "Maximum backoff after a failure. [300000]", least=0)
     first = duration_option(
-        "--retry", "Pause after a worker's first failure, doubled after each. [1000]", least=0
+        "--retry",
+        "Backoff after a worker's first failure; it doubles with each one. [1000]",
+        least=0,
     )
     return first(longest(in_order))
 

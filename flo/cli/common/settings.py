@@ -238,6 +238,6 @@ _SECRET_OPTION = click.option(
     type=click.Path(readable=False),
     expose_value=False,
     callback=_keep_key,
-    help="File with the cluster's secret: all rights, on a node's machine or over TLS."
+    help="File with the cluster's secret: all permissions, on a node's machine or over TLS."
     f" [none; {SECRET_ENVIRONMENT}]",
 )

@@ -21,7 +21,7 @@ from flo.kv_types import KVChange
 @global_options
 @pass_settings
 def time_to_live(settings: Settings, key: str) -> None:
-    """Print how long KEY still lives; exit code 1 when it does not exist.
+    """Print the remaining time to live of KEY; exit code 1 when it does not exist.
 
     \b
     JSON: {"key", "ttl_ms"}; null if it does not expire
@@ -55,7 +55,7 @@ class _WatchOptions(TypedDict):
 @click.option("--prefix", metavar="P", help="All keys that begin with this text.")
 @click.option("--after", metavar="POS", help="Only what has changed since; POS is from the JSON.")
 @click.option("--tail", is_flag=True, help="Only changes from now on.")
-@number_option("--limit", "N", "End after so many changes. [never]")
+@number_option("--limit", "N", "Stop after this number of changes. [never]")
 @global_options
 @pass_settings
 def watch_keys(settings: Settings, key: str | None, **options: Unpack[_WatchOptions]) -> None:

@@ -54,12 +54,12 @@ def action_group() -> None:
 @number_option(
     "--max-retries",
     "N",
-    "Attempts in all, the first included. [3]",
+    "Number of attempts, including the first. [3]",
     least=0,
     most=U32_MAX,
     default=3,
 )
-@click.option("--owner", help="A text for the list of actions.")
+@click.option("--owner", help="Owner to show in the list of actions.")
 @global_options
 @pass_settings
 def register(
@@ -67,7 +67,7 @@ def register(
 ) -> None:
     """Create an action, or replace its settings.
 
-    Here --timeout is the action's. That of the request goes before the word action.
+    Here --timeout is the action's timeout. Put the request's --timeout before the word action.
 
     \b
     JSON: {"action", "registered"}
@@ -200,7 +200,7 @@ def list_actions(settings: Settings, prefix: str, limit: int) -> None:
 @global_options
 @pass_settings
 def delete(settings: Settings, name: str) -> None:
-    """Delete an action; its runs go on.
+    """Delete an action; its runs continue.
 
     \b
     JSON: {"action", "deleted"}

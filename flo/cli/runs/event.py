@@ -41,7 +41,9 @@ def event_group() -> None:
 @click.argument("name")
 @click.argument("value", metavar="[DATA]", required=False)
 @file_option
-@idempotency_option(text="For 24 hours, the same name and key are the same event.")
+@idempotency_option(
+    text="Idempotency key: for 24 hours, the same name and key return the first event."
+)
 @global_options
 @pass_settings
 def emit(
@@ -78,7 +80,7 @@ def emit(
     type=click.IntRange(1, _LIST_MAX),
     default=20,
     show_default=True,
-    help="List at most so many.",
+    help="Maximum number to list.",
 )
 @global_options
 @pass_settings

@@ -152,7 +152,7 @@ async def _rebuilt(client: FloClient, info: ProjectionInfo) -> ProjectionInfo:
 @global_options
 @pass_settings
 def cancel(settings: Settings, name: str) -> None:
-    """End a rebuild, and go back to the former states; exit code 1 when none is under way.
+    """Cancel a rebuild, and return to the previous states; exit code 1 when none is running.
 
     \b
     JSON: {"name", "changed"}
@@ -168,7 +168,7 @@ def cancel(settings: Settings, name: str) -> None:
 @global_options
 @pass_settings
 def pause(settings: Settings, name: str) -> None:
-    """Let the projection NAME apply no more events; exit code 1 when it is paused already.
+    """Pause the projection NAME; exit code 1 when it is paused already.
 
     \b
     JSON: {"name", "changed"}
@@ -184,7 +184,7 @@ def pause(settings: Settings, name: str) -> None:
 @global_options
 @pass_settings
 def resume(settings: Settings, name: str) -> None:
-    """Let the projection NAME go on with its next event; exit code 1 when it is not paused.
+    """Resume the projection NAME at its next event; exit code 1 when it is not paused.
 
     \b
     JSON: {"name", "changed"}

@@ -148,7 +148,7 @@ def history(settings: Settings, run_id: str, at: int | None) -> None:
 @run_argument
 @click.argument("step")
 @click.argument("value", required=False)
-@click.option("--reason", default="", help="The run's history keeps it.")
+@click.option("--reason", default="", help="Reason, stored in the run's history.")
 @file_option
 @raw_option
 @global_options
@@ -163,10 +163,10 @@ def patch(
     file: Path | None,
     raw: bool,
 ) -> None:
-    """Make STEP, a number or a name, a success with the output VALUE.
+    """Mark STEP, a number or a name, as successful with the output VALUE.
 
     VALUE is JSON; - reads stdin. The exit code is 1 while a worker holds the run: pause it first.
-    The run goes on with the value after flo run resume or flo run retry.
+    The run continues with the value after flo run resume or flo run retry.
 
     \b
     JSON: {"id", "patched"}
@@ -222,13 +222,13 @@ def send(
 
 @run_group.command("cancel")
 @run_argument
-@click.option("--reason", default="", help="The run keeps it as its error.")
+@click.option("--reason", default="", help="Reason, stored as the run's error.")
 @global_options
 @pass_settings
 def cancel(settings: Settings, run_id: str, reason: str) -> None:
-    """Cancel a run; exit code 1 when it has ended before.
+    """Cancel a run; exit code 1 when it has already ended.
 
-    Runs that only this one waits for end too.
+    Child runs that no other run waits for are cancelled too.
 
     \b
     JSON: {"id", "changed"}
@@ -245,9 +245,9 @@ def cancel(settings: Settings, run_id: str, reason: str) -> None:
 @global_options
 @pass_settings
 def retry(settings: Settings, run_id: str, from_step: int | None) -> None:
-    """Run an ended run again; steps that succeeded stay.
+    """Retry a finished run; successful steps are not repeated.
 
-    A failed step also stays if the code has gone on to a successful one: --from-step repeats it.
+    A failed step is not repeated either if a successful one followed it; --from-step repeats it.
 
     A completed run needs --from-step. flo run show has the numbers of the steps.
 
@@ -265,7 +265,7 @@ def retry(settings: Settings, run_id: str, from_step: int | None) -> None:
 @global_options
 @pass_settings
 def pause(settings: Settings, run_id: str) -> None:
-    """Let no worker take a run; its waits go on.
+    """Pause a run: no worker takes it, but its sleeps and waits continue.
 
     \b
     JSON: {"id", "changed"}
@@ -281,7 +281,7 @@ def pause(settings: Settings, run_id: str) -> None:
 @global_options
 @pass_settings
 def resume(settings: Settings, run_id: str) -> None:
-    """End the pause of a run.
+    """Resume a paused run.
 
     \b
     JSON: {"id", "changed"}

@@ -49,7 +49,9 @@ def start_options(command: _C) -> _C:
     options: list[Callable[[_C], _C]] = [
         file_option,
         raw_option,
-        idempotency_option("--idempotency-key", text="The same key is the same run."),
+        idempotency_option(
+            "--idempotency-key", text="Idempotency key: a second start returns the existing run."
+        ),
         duration_option("--delay", "Begin after this time.", least=0, most=TTL_MS_MAX, default=0),
         click.option(
             "--priority",
@@ -57,10 +59,10 @@ def start_options(command: _C) -> _C:
             type=click.IntRange(0, U8_MAX),
             default=DEFAULT_PRIORITY,
             show_default=True,
-            help="The highest is taken first.",
+            help="Runs with a higher priority are taken first.",
         ),
         label_option("Only for a worker with this label."),
-        click.option("--wait", is_flag=True, help="Wait for the end, and print the result."),
+        click.option("--wait", is_flag=True, help="Wait until the run ends, and print its result."),
     ]
     for option in reversed(options):
         command = option(command)

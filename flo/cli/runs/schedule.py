@@ -38,7 +38,7 @@ def schedule_group() -> None:
 @global_options
 @pass_settings
 def ls(settings: Settings) -> None:
-    """List the schedules, with their next and last slots.
+    """List the schedules, with their next and last scheduled times.
 
     \b
     JSON: {"schedules": [{"function", "cron", "interval_ms", "timezone", "max_concurrent",
@@ -81,9 +81,9 @@ def _exactly(ms: int) -> str:
 @global_options
 @pass_settings
 def pause(settings: Settings, function: str) -> None:
-    """Skip the slots of FUNCTION until it is resumed; exit code 1 when it is paused already.
+    """Pause the schedule of FUNCTION; exit code 1 when it is paused already.
 
-    The pause outlasts restarts of workers and new deployments.
+    Scheduled times are skipped until it is resumed, also across worker restarts and deployments.
 
     \b
     JSON: {"function", "changed"}
@@ -99,7 +99,7 @@ def pause(settings: Settings, function: str) -> None:
 @global_options
 @pass_settings
 def resume(settings: Settings, function: str) -> None:
-    """Go on with the next slot of FUNCTION; exit code 1 when it is not paused.
+    """Resume the schedule of FUNCTION at its next time; exit code 1 when it is not paused.
 
     \b
     JSON: {"function", "changed"}
@@ -118,7 +118,7 @@ def resume(settings: Settings, function: str) -> None:
 def run(settings: Settings, function: str, *, wait: bool) -> None:
     """Start a run of FUNCTION now, with the input of its schedule, and print its id.
 
-    The slots stay as they are. With --wait the exit code is 1 unless the run completes.
+    The scheduled times do not change. With --wait the exit code is 1 unless the run completes.
 
     \b
     JSON: {"id"}; with --wait as of flo run show

@@ -45,8 +45,8 @@ def set_secret(
 ) -> None:
     """Create the secret NAME, or replace its value.
 
-    The value is text of up to 64 KiB. It comes from --file, from stdin without its last line
-    break, or from a prompt on a terminal. It is no argument, as other users could see that.
+    The value is text of up to 64 KiB. It comes from --file, from stdin without its last line break,
+    or from a prompt on a terminal. It cannot be given as an argument, which other users could see.
 
     \b
     JSON: {"name", "revision", "description", "created_ms", "updated_ms"}

@@ -45,9 +45,17 @@ def worker_group() -> None:
 
 @worker_group.command("start")
 @click.argument("target", metavar="MODULE:APP")
-@number_option("--concurrency", "N", "Runs at once. [10]", most=CONCURRENCY_MAX, default=10)
+@number_option(
+    "--concurrency",
+    "N",
+    "Maximum number of concurrent runs. [10]",
+    most=CONCURRENCY_MAX,
+    default=10,
+)
 @label_option("Also take runs that ask for this label.")
-@click.option("--id", "worker_id", metavar="ID", help="Its name. [the host's, with a random end]")
+@click.option(
+    "--id", "worker_id", metavar="ID", help="Name of the worker. [host name with a random suffix]"
+)
 @click.option(
     "--log-level",
     type=click.Choice(["debug", "info", "warning", "error"], case_sensitive=False),
@@ -110,9 +118,9 @@ def list_workers(settings: Settings, limit: int) -> None:
 @global_options
 @pass_settings
 def drain(settings: Settings, worker: str) -> None:
-    """Ask a worker to finish what it has begun, and to stop.
+    """Ask a worker to finish its current work and stop.
 
-    It learns of this with its next heartbeat.
+    The worker gets the request with its next heartbeat.
 
     \b
     JSON: {"worker", "state"}

@@ -217,7 +217,7 @@ def _row(workflow: WorkflowInfo) -> tuple[str, ...]:
 @global_options
 @pass_settings
 def disable(settings: Settings, name: str) -> None:
-    """Refuse new runs, and pause schedule and trigger; runs go on.
+    """Refuse new runs, and pause schedule and trigger; existing runs continue.
 
     \b
     JSON: {"name", "disabled"}

@@ -38,7 +38,7 @@ def load_checker() -> Callable[[bytes], list["Mistake"]]:
 @global_options
 @pass_settings
 def check(settings: Settings, files: tuple[str, ...]) -> None:
-    """Tell every mistake in files of workflows. It needs no server.
+    """Report all mistakes in workflow files, without a cluster.
 
     Each mistake is a line FILE:LINE:COLUMN: MESSAGE. The file - is standard input.
     docs/reference/workflows.md describes the format.

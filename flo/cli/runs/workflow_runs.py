@@ -63,7 +63,9 @@ def _json_of(argument: str | None, option: str | None, file: Path | None, name: 
 @click.option("--input", "given", metavar="JSON", help="The same as INPUT.")
 @file_option
 @version_option
-@idempotency_option("--idempotency-key", "-k", text="The same key is the same run.")
+@idempotency_option(
+    "--idempotency-key", "-k", text="Idempotency key: a second start returns the existing run."
+)
 @click.option("--run-id", "-r", metavar="NAME", help="A name for the run, in place of an id.")
 @click.option("--wait", is_flag=True, help="Wait for the end, and print the output.")
 @global_options
@@ -190,7 +192,7 @@ def signal(
 
 @click.command("cancel")
 @run_argument
-@click.option("--reason", "-r", help="For the run's history.")
+@click.option("--reason", "-r", help="Reason, stored in the run's history.")
 @global_options
 @pass_settings
 def cancel(settings: Settings, run_id: str, reason: str | None) -> None:
@@ -254,7 +256,9 @@ def history(settings: Settings, run_id: str, limit: int) -> None:
 @click.command("list-runs")
 @click.argument("name", required=False)
 @click.option("--workflow", "-w", metavar="NAME", help="The same as NAME.")
-@click.option("--status", "-s", "wanted", type=click.Choice(STATUSES), help="Only such runs.")
+@click.option(
+    "--status", "-s", "wanted", type=click.Choice(STATUSES), help="Only runs with this status."
+)
 @click.option(
     "--search", "-q", metavar="TEXT", help="Text in id, workflow, step, input or search attributes."
 )

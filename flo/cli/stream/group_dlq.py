@@ -19,7 +19,7 @@ from flo.wire.limits import READ_LIMIT_MAX
 def dlq_group() -> None:
     """Manage dead letters: records that were not acknowledged after ten deliveries.
 
-    Copies of them are in STREAM.dlq, whatever becomes of the letters.
+    Copies of them are in STREAM.dlq, and stay there after a requeue or purge.
 
     \b
     Example: flo stream group dlq list events billing

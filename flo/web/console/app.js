@@ -58,7 +58,7 @@ function Namespaces({ route, access }) {
     target.selectedIndex = names.indexOf(route.namespace);
     ask({
       title: "Another namespace",
-      text: "A namespace needs no creating: write to it.",
+      text: "A namespace is created by the first write to it.",
       fields: html`<${Field} label="Name" name="name" required />`,
       verb: "Open",
       run: (form) => enter(form.name),
@@ -129,11 +129,11 @@ function Silence({ cluster: { data, error, at } }) {
 
 const Lost = () =>
   html`<${Heading} title="No such page" />
-    <${Empty} title="This address leads nowhere"><a href=${href([""])}>Go to the overview</a><//>`;
+    <${Empty} title="There is no such page"><a href=${href([""])}>Go to the overview</a><//>`;
 
 const Elsewhere = ({ route, access }) =>
   html`<${Heading} title=${PAGES.find(({ at }) => at === route.path[0]).title} />
-    <${Lacking} title="The namespace ${shown(route.namespace)} is out of reach" access=${access}>
+    <${Lacking} title="The namespace ${shown(route.namespace)} is not permitted for this key" access=${access}>
       <a href=${href([route.path[0]], { namespace: homeOf(access) })}>Go there</a>
     <//>`;
 

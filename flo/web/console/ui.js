@@ -254,7 +254,7 @@ export function Notices() {
 /** What to tell about an action that failed. */
 export function failure(error) {
   const text = capital(error.message).replace(/\.?$/, ".");
-  return error.ran === "unknown" ? `${text} It may have had its effect: look first.` : text;
+  return error.ran === "unknown" ? `${text} The request may have taken effect: check before you repeat it.` : text;
 }
 
 /** A button that acts at once. `run` returns what to tell. */

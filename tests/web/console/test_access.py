@@ -16,7 +16,7 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 async def created(console: Console, name: str, right: str, namespace: str = "") -> None:
     await console.fill({"Name$": name, "Namespace": namespace})
-    await console.dialog.get_by_label("Right").select_option(right)
+    await console.dialog.get_by_label("Permission").select_option(right)
     await console.dialog.get_by_role("button", name="Create").click()
 
 
@@ -76,7 +76,7 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
         await expect(page).to_have_url(re.compile("namespace=shop"))
         await console.shows("The key report has the right read in shop")
         await console.open("keys", namespace="other")
-        await console.shows("The namespace other is out of reach")
+        await console.shows("The namespace other is not permitted for this key")
         await console.link("Go there").click()
         await console.button("New key").click()
         await console.fill({"Key": "a"})
@@ -104,10 +104,10 @@ async def test_keys_are_made_used_and_withdrawn(browser: Browser, tmp_path, monk
             await sign_in(console, boss)
             await console.shows("following")
             await console.open("access")
-            await console.button("Withdraw boss").click()
+            await console.button("Revoke boss").click()
             await expect(console.dialog).to_contain_text("the last key that manages keys")
             await console.confirm("boss")
-            await console.tells("Withdrew the key boss")
+            await console.tells("Revoked the key boss")
             await console.shows("Sign in to Flo")
         # No page has asked for what its key may not; only the new key was refused.
         assert sum("status of 403" in line for line in console.log) == 1

@@ -99,7 +99,7 @@ async def test_functions_show_their_triggers_and_schedules(
         await expect(console.column("Functions", "Limits")).to_have_text(["3 at once"])
         await console.open("schedules")
         await console.button("Pause").click()
-        await expect(console.column("Schedules", "Next slot")).to_have_text(["paused"])
+        await expect(console.column("Schedules", "Next time")).to_have_text(["paused"])
         await console.button("Run now").click()
         await console.shows("It waits for the event 'closed' with book=7")
         await console.button("Emit the event").click()

@@ -62,7 +62,7 @@ const create = ({ keys, required }, access) =>
     fields: html`<${Field} label="Name" name="name" maxlength="64" required />
       <div class="fields">
         <label class="field">
-          <span>Right</span>
+          <span>Permission</span>
           <select name="allow">
             ${Object.keys(TONES).map(
               (each) =>
@@ -95,9 +95,9 @@ const create = ({ keys, required }, access) =>
 
 const withdraw = (key, { keys }, access) =>
   ask({
-    title: `Withdraw the key ${key.name}`,
+    title: `Revoke the key ${key.name}`,
     text: [
-      "Its connections and waiting requests end at once, on all nodes.",
+      "Its connections are closed at once, on all nodes.",
       key.name === access.key && "This tab uses it, and will ask for another.",
       managesKeys(key) &&
         keys.filter(managesKeys).length === 1 &&
@@ -106,9 +106,9 @@ const withdraw = (key, { keys }, access) =>
       .filter(Boolean)
       .join(" "),
     destroys: key.name,
-    verb: "Withdraw",
+    verb: "Revoke",
     run: async () =>
-      confirmed(await change("DELETE", path`keys/${key.name}`), `Withdrew the key ${key.name}.`),
+      confirmed(await change("DELETE", path`keys/${key.name}`), `Revoked the key ${key.name}.`),
   });
 
 const setRequired = (required) =>
@@ -116,7 +116,7 @@ const setRequired = (required) =>
     title: required ? "Require keys" : "Open the cluster",
     text: required
       ? "Clients without a key are disconnected, and this console needs one too."
-      : "Whoever reaches a node may then read, change and delete everything, without a key.",
+      : "Anyone who can reach a node may then read, change and delete everything, without a key.",
     destroys: required ? undefined : "open",
     verb: required ? "Require keys" : "Open it",
     run: async () =>
@@ -133,7 +133,7 @@ const keyColumns = (listed, access) => [
     cell: ({ name }) =>
       html`<${Name} of=${name} /> ${name === access.key && html`<span class="muted">this tab</span>`}`,
   },
-  { title: "Right", cell: ({ allow }) => html`<${Badge} tone=${TONES[allow]}>${allow}<//>` },
+  { title: "Permission", cell: ({ allow }) => html`<${Badge} tone=${TONES[allow]}>${allow}<//>` },
   {
     title: "Namespace",
     kind: "long",
@@ -162,7 +162,7 @@ const keyColumns = (listed, access) => [
     cell: (key) =>
       html`<button
         class="danger"
-        aria-label="Withdraw ${key.name}"
+        aria-label="Revoke ${key.name}"
         onClick=${() => withdraw(key, listed, access)}
       >
         Withdraw

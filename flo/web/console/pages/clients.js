@@ -38,7 +38,7 @@ const end = ({ id, address }) =>
     verb: "End it",
     run: async () => {
       await change("DELETE", path`clients/${String(id)}`);
-      return `Ended connection ${id}.`;
+      return `Closed connection ${id}.`;
     },
   });
 

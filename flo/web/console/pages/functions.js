@@ -11,7 +11,7 @@ import { pageOfFunction, Rule, workflowOf } from "./schedules.js";
 export const emit = (name = "") =>
   ask({
     title: "Emit an event",
-    text: "It starts the functions that listen to it, ends waits for it, and cancels runs.",
+    text: "The event starts the functions that it triggers, and wakes or cancels runs that wait for it.",
     fields: html`<${Field} label="Name" name="name" initial=${name} required />
       <${Field} label="Data as JSON" name="data" lines="5" placeholder="none" />`,
     verb: "Emit",

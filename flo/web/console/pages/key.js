@@ -105,7 +105,7 @@ const add = ({ key, database }) =>
 const expire = (seen) =>
   ask({
     title: `Time to live of ${shown(seen.key)}`,
-    text: "The key is deleted when this time is over.",
+    text: "The key expires after this time.",
     fields: html`<${TimeField}
       label="Time to live"
       name="ttl"
@@ -118,7 +118,7 @@ const expire = (seen) =>
       const { ttl_ms: ms } = await (seen.type
         ? change("POST", path`redis/${seen.database}/touch/${seen.key}`, { query })
         : overSeen(seen, "POST", (name) => path`touch/${name}`, { query }));
-      return ms ? `The key lives for ${span(ms)}.` : "The key lives for ever.";
+      return ms ? `The key expires in ${span(ms)}.` : "The key does not expire.";
     },
   });
 

@@ -56,7 +56,7 @@ const enqueue = (queue) =>
 const purge = (queue) =>
   ask({
     title: `Purge ${shown(queue)}`,
-    text: "All ready, delayed and leased messages are deleted for good. Dead letters stay.",
+    text: "All ready, delayed and leased messages are deleted permanently. Dead letters stay.",
     destroys: queue,
     verb: "Purge",
     run: async () => {
@@ -68,7 +68,7 @@ const purge = (queue) =>
 const deleteDead = (queue) =>
   ask({
     title: `Delete the dead letters of ${shown(queue)}`,
-    text: "They are deleted for good. Other messages stay.",
+    text: "They are deleted permanently. Other messages stay.",
     destroys: queue,
     verb: "Delete",
     run: async () => {

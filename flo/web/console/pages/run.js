@@ -75,7 +75,7 @@ function again(run, from) {
 const cancel = (run) =>
   ask({
     title: `Cancel this run of ${shown(run.function)}`,
-    text: "It ends, and so do the runs that only it waits for. What it has done is not undone.",
+    text: "Child runs that no other run waits for are cancelled too. Finished steps are not compensated.",
     fields: html`<${Field} label="Reason" name="reason" placeholder="none" />`,
     destroys: run.function,
     verb: "Cancel the run",
@@ -175,7 +175,7 @@ function Step({ run, step, from, to, isPast, isEdited }) {
           ${
             step.status === "open" &&
             step.ended_ms &&
-            ` Its time is over at ${date(step.ended_ms)}.`
+            ` It times out at ${date(step.ended_ms)}.`
           }
           ${isMatch && step.output && html` It must have <code>${shown(step.output)}</code>.`}
           ${child && html` It calls <a href=${href(["runs", child])}>${child}</a>. ${detail}`}
@@ -305,7 +305,7 @@ export function Run({ route, id }) {
         run
           ? html`<${Details} route=${route} run=${past ?? run} history=${history} at=${at} />`
           : html`<${Card}>
-              <${Empty} title="There is no such run">An ended run is kept only for a time.<//>
+              <${Empty} title="There is no such run">Finished runs are deleted after a time.<//>
             <//>`}
     <//>
   `;

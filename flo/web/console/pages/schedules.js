@@ -39,7 +39,7 @@ export const Rule = ({ of: { cron, interval_ms: interval, timezone } }) =>
 
 async function order({ function: name }, verb, done) {
   const { changed } = await write("POST", path`schedules/${name}/${verb}`);
-  return changed ? done : "Nothing was changed: it was so already.";
+  return changed ? done : "Nothing was changed: it already had this state.";
 }
 
 async function runNow({ function: name }) {
@@ -55,7 +55,7 @@ const COLUMNS = [
   },
   { title: "Rule", kind: "long", cell: (row) => html`<${Rule} of=${row} />` },
   {
-    title: "Next slot",
+    title: "Next time",
     kind: "number",
     cell: ({ paused, next_ms: next }) =>
       paused ? html`<${Badge} tone="warning">paused<//>` : html`<${Ago} ms=${next} />`,

@@ -43,7 +43,7 @@ const signal = (run) =>
 const cancel = (run) =>
   ask({
     title: `Cancel this run of ${shown(run.workflow)}`,
-    text: "It ends, and so do the runs that only it waits for. What it has done is not undone.",
+    text: "Child runs that no other run waits for are cancelled too. Finished steps are not compensated.",
     fields: html`<${Field} label="Reason" name="reason" placeholder="none" />`,
     destroys: run.workflow,
     verb: "Cancel the run",
@@ -166,7 +166,7 @@ export function WorkflowRun({ route, name, id }) {
         data
           ? html`<${Details} route=${route} ...${data} />`
           : html`<${Card}>
-              <${Empty} title="There is no such run">An ended run is kept only for a time.<//>
+              <${Empty} title="There is no such run">Finished runs are deleted after a time.<//>
             <//>`}
     <//>
   `;

@@ -36,7 +36,7 @@ start:
 const deploy = (name, source = FIRST) =>
   ask({
     title: name ? `Change ${shown(name)}` : "Deploy a workflow",
-    text: "New runs follow this definition. Runs under way keep theirs.",
+    text: "New runs follow this definition. Existing runs keep theirs.",
     fields: html`${!name && html`<${Field} label="Name" name="name" initial="greeting" required />`}
       <${Field} label="Definition" name="source" lines="16" initial=${source} required />`,
     verb: "Deploy",
@@ -63,7 +63,7 @@ const start = (name, { idempotency }) =>
 
 async function switchTo(name, verb) {
   await write("POST", path`workflows/${name}/${verb}`);
-  return verb === "enable" ? "Enabled the workflow." : "Disabled the workflow: its runs go on.";
+  return verb === "enable" ? "Enabled the workflow." : "Disabled the workflow. Its runs continue.";
 }
 
 const State = ({ of: { disabled } }) =>
