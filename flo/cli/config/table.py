@@ -1,7 +1,7 @@
 """All settings: each row defines the name in `flo.toml`, the environment variable and the flag.
 
 This imports nothing of the server, so that client commands start fast. A test compares the rows
-with `cluster.config` and with docs/configuration.md.
+with `cluster.config`, and `make generate` writes them into docs/reference/settings.md.
 """
 
 from flo._rpc.caller import TIMEOUT_MS_MAX
@@ -82,7 +82,7 @@ _NODE = (
         "cluster",
         Kind.LIST,
         None,
-        "Peer addresses of the founding nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P.",
+        "Peer addresses of the initial nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P.",
         unset="this node alone",
         flag="--cluster",
         metavar="NODES",
@@ -124,7 +124,7 @@ _NODE = (
         "replication",
         Kind.WHOLE,
         None,
-        "Replicas of each partition at the founding; `flo cluster set` changes it later.",
+        "Replicas of each partition in a new cluster; `flo cluster set` changes it later.",
         unset="3, or all",
         flag="--replication",
         metavar="N",
@@ -163,7 +163,7 @@ _NODE = (
         "election_timeout_ms",
         Kind.MILLISECONDS,
         500,
-        "Least election timeout; measured round trips and syncs are added to it.",
+        "Minimum election timeout; measured round trips and syncs are added to it.",
         flag="--election-timeout",
         metavar="MS",
         least=500,
