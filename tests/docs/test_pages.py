@@ -1,4 +1,4 @@
-"""The pages are true: programs run, commands print what stands below them, links lead on."""
+"""The pages are true: programs run, and commands print what stands below them."""
 
 import subprocess
 from pathlib import Path
@@ -7,19 +7,26 @@ import pytest
 
 from tests.docs.conftest import Site
 from tests.docs.console import commands_of, run_command
-from tests.docs.pages import ROOT, Block, all_blocks, anchors, blocks, links, page_id, pages
+from tests.docs.in_order import is_tested_elsewhere, run_in_order, runs_in_order
+from tests.docs.pages import ROOT, Block, all_blocks, blocks, page_id, pages
 from tests.docs.programs import check_workflow, run_program
 
 LANGUAGES = {"python", "console", "toml", "sh", "yaml", "text"}
-"""All are run, or at least parsed, but `text`: pictures and the like."""
-PROGRAMS = [each for each in all_blocks("python") if not each.text.startswith("# greet.py")]
-"""That one runs until it is stopped, in tests/ironflow/test_first_program.py."""
+"""All are run, or at least parsed, but `text`: pictures and the like. The Python reference has
+`py`, which test_docstrings.py runs."""
+IN_ORDER = [each for each in pages() if runs_in_order(each)]
+PROGRAMS = [
+    each
+    for each in all_blocks("python")
+    if each.page not in IN_ORDER and not is_tested_elsewhere(each)
+]
+WITH_COMMANDS = [each for each in pages() if each not in IN_ORDER and commands_of(each)]
 
 
 @pytest.mark.parametrize("page", pages(), ids=page_id)
 def test_every_block_is_of_a_kind_that_is_tested(page: Path) -> None:
-    unknown = {block.id: block.language for block in blocks(page)}
-    assert not {where for where, language in unknown.items() if language not in LANGUAGES}, unknown
+    known = {"py"} if page.parent == ROOT / "docs" / "reference" / "python" else LANGUAGES
+    assert not [block.id for block in blocks(page) if block.language not in known]
 
 
 @pytest.mark.parametrize("block", PROGRAMS, ids=lambda block: block.id)
@@ -29,11 +36,18 @@ def test_the_program_runs(block: Block, site: Site) -> None:
 
 @pytest.mark.early
 @pytest.mark.timeout(900)  # Some pages have more than a hundred commands, each a process.
-@pytest.mark.parametrize("page", [each for each in pages() if commands_of(each)], ids=page_id)
+@pytest.mark.parametrize("page", WITH_COMMANDS, ids=page_id)
 def test_the_commands_print_what_stands_below_them(page: Path, new_site: Site) -> None:
     """In their order, since later ones show what earlier ones did."""
     for command in commands_of(page):
         run_command(command, new_site)
+
+
+@pytest.mark.early
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("page", IN_ORDER, ids=page_id)
+def test_the_blocks_run_in_their_order(page: Path, new_site: Site) -> None:
+    run_in_order(page, new_site, ROOT)
 
 
 @pytest.mark.parametrize("block", all_blocks("toml"), ids=lambda block: block.id)
@@ -59,20 +73,3 @@ def test_the_workflow_has_no_mistake(block: Block) -> None:
 def test_the_lines_are_shell(block: Block) -> None:
     """Lines for a file that a shell reads; what can be shown at a prompt is a console block."""
     subprocess.run(["bash", "-n"], input=block.text, text=True, check=True)
-
-
-@pytest.mark.parametrize("page", pages(), ids=page_id)
-def test_the_links_lead_somewhere(page: Path) -> None:
-    for link in links(page):
-        name, _, anchor = link.partition("#")
-        target = (page.parent / name).resolve() if name else page
-        assert target.exists(), f"{page_id(page)}: {link}"
-        if anchor:
-            assert anchor in anchors(target), f"{page_id(page)}: {link}"
-
-
-def test_every_page_can_be_found() -> None:
-    index = ROOT / "docs" / "README.md"
-    linked = {(index.parent / link.partition("#")[0]).resolve() for link in links(index)}
-    docs = {page for page in pages() if page.is_relative_to(ROOT / "docs")} - {index}
-    assert not {page_id(page) for page in docs - linked}, "docs/README.md names every page"

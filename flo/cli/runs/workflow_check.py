@@ -38,10 +38,10 @@ def load_checker() -> Callable[[bytes], list["Mistake"]]:
 @global_options
 @pass_settings
 def check(settings: Settings, files: tuple[str, ...]) -> None:
-    """Tell every mistake in files of workflows. It needs no server.
+    """Report all mistakes in workflow files, without a cluster.
 
     Each mistake is a line FILE:LINE:COLUMN: MESSAGE. The file - is standard input.
-    docs/workflow-definitions.md describes the format.
+    docs/reference/workflows.md describes the format.
 
     The exit code is 0 without a mistake, 1 with one, and 2 if a file cannot be read.
 
