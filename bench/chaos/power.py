@@ -103,7 +103,7 @@ class Loss:
 
 
 class PowerDisk:
-    """The data directory of one node, with switches for power and space."""
+    """The data directory of one node, with switches for power, space and speed."""
 
     def __init__(self, library: Path, root: Path) -> None:
         self._library = library
@@ -114,6 +114,7 @@ class PowerDisk:
         self._boot_id = side / "boot_id"
         self._lies = side / "lies"
         self._full = side / "full"
+        self._slow = side / "slow"
         # The name of the data directory itself is nothing that the node syncs.
         for folder in (self._root, self._graveyard):
             folder.mkdir(parents=True)
@@ -135,6 +136,7 @@ class PowerDisk:
             "POWER_BOOT_ID": str(self._boot_id),
             "POWER_LIES": str(self._lies),
             "POWER_FULL": str(self._full),
+            "POWER_SLOW": str(self._slow),
         }
 
     def lie(self) -> None:
@@ -156,6 +158,21 @@ class PowerDisk:
     def free(self) -> None:
         """The disk has space again."""
         self._full.unlink(missing_ok=True)
+
+    def slow_down(self, sync_s: float) -> None:
+        """Until `speed_up`, every sync takes at least so long."""
+        new = self._slow.with_suffix(".new")
+        new.write_text(f"{round(sync_s * 1e6)}\n")
+        new.replace(self._slow)
+
+    @property
+    def slowed(self) -> int:
+        """How many syncs have begun since `slow_down`, while the disk is slow."""
+        return len(self._slow.read_text().partition("\n")[2])
+
+    def speed_up(self) -> None:
+        """Further syncs take their own time."""
+        self._slow.unlink(missing_ok=True)
 
     def wipe(self) -> None:
         """With the process dead, an empty disk takes the place of this one."""

@@ -14,6 +14,9 @@
  * begins with "c" the file system copies on write, so a block that was not written since the last sync
  * cannot be overwritten either. Each refusal appends a byte to that file.
  *
+ * While there is a file POWER_SLOW, which begins with a number of microseconds and a newline, every sync
+ * takes at least so long, and appends a byte to that file. This variable is optional.
+ *
  * Not modelled, and aborted on when met below POWER_ROOT: O_SYNC and O_DSYNC, pwritev, shared
  * writable mappings (but LMDB's lock file and SQLite's -shm, which are no data), truncate,
  * link, fallocate, copy_file_range. Not seen at all: descriptors duplicated with dup, stdio, io_uring.
@@ -39,6 +42,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 #define BLOCK 4096ULL
@@ -62,7 +66,7 @@ struct file { /* the blocks of a file that were kept since its last sync */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static const char *root, *graveyard, *boot_id, *lies, *full_switch;
+static const char *root, *graveyard, *boot_id, *lies, *full_switch, *slow_switch;
 static pid_t owner; /* of this memory, which a child of vfork shares */
 static size_t root_length;
 static int journal = -1;
@@ -86,6 +90,7 @@ __attribute__((constructor)) static void start(void) {
     boot_id = getenv("POWER_BOOT_ID");
     lies = getenv("POWER_LIES");
     full_switch = getenv("POWER_FULL");
+    slow_switch = getenv("POWER_SLOW");
     keeps_every = getenv("POWER_EVERY") != NULL;
     if (!path || !root || !graveyard || !boot_id || !lies || !full_switch)
         die("POWER_... is not set");
@@ -327,15 +332,35 @@ int ftruncate(int fd, off_t length) {
 
 int ftruncate64(int fd, off_t length) { return ftruncate(fd, length); }
 
+/* When a sync that begins now may end; long ago unless the disk is slow. */
+static struct timespec sync_due(void) {
+    struct timespec due = {0, 0};
+    char text[24] = {0};
+    if (!slow_switch) return due;
+    int fd = syscall(SYS_openat, AT_FDCWD, slow_switch, O_RDWR | O_APPEND | O_CLOEXEC);
+    if (fd < 0) return due;
+    syscall(SYS_pread64, fd, text, sizeof text - 1, 0L);
+    syscall(SYS_write, fd, "x", 1L);
+    syscall(SYS_close, fd);
+    clock_gettime(CLOCK_MONOTONIC, &due);
+    long long nanoseconds = due.tv_nsec + 1000 * atoll(text);
+    due.tv_sec += nanoseconds / 1000000000;
+    due.tv_nsec = nanoseconds % 1000000000;
+    return due;
+}
+
 static int synced(int fd, long call) {
     uint64_t inode = inode_of(fd), begun = 0;
+    struct timespec due = {0, 0};
     if (inode) {
+        due = sync_due();
         pthread_mutex_lock(&lock);
         begun = journal_end();
         forget_blocks(inode);
         pthread_mutex_unlock(&lock);
     }
     int result = syscall(call, fd);
+    while (due.tv_sec && clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &due, NULL) == EINTR) {}
     if (inode && !result && syscall(SYS_faccessat, AT_FDCWD, lies, F_OK)) {
         pthread_mutex_lock(&lock);
         append((struct record){'S', {0}, 0, 0, inode, begun, 0}, NULL, NULL);
