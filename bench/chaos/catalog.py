@@ -6,11 +6,12 @@ from pathlib import Path
 from bench.chaos.disk_faults import DISK_FAULTS
 from bench.chaos.engine_faults import AHEAD, ENGINE_FAULTS, LEAP
 from bench.chaos.faults import FAULTS, POWER_FAULTS, Draw, Kinds
+from bench.chaos.lasting_faults import LASTING_DISKS, LASTING_LINKS
 from bench.chaos.link_faults import Slow
 from bench.chaos.member_faults import MEMBER_FAULTS
 from bench.chaos.proxy import Slowness
 
-_NEED_SHIM = ("full-disk", "power")
+_NEED_SHIM = ("full-disk", "power", "lasting-disks")
 _NO_SHIM = "it needs a C compiler (gcc or cc)"
 
 
@@ -50,8 +51,13 @@ GROUPS: dict[str, Kinds] = {
     "restart": _of(ENGINE_FAULTS | FAULTS, "restart all in turn", "terminate a node"),
     "members": _of(MEMBER_FAULTS, "remove a dead node", "remove a node", "add a node"),
     "engine": _of(ENGINE_FAULTS, "kill all engines", "kill an engine", "pause an engine"),
+    "lasting-links": LASTING_LINKS,
+    "lasting-disks": LASTING_DISKS,
 }
 """The harshest kind of each comes first."""
+
+LASTING = (*LASTING_LINKS, *LASTING_DISKS)
+"""They bring their own second fault, and their rounds are long."""
 
 SECONDS = ("kill a node", "pause a node", "isolate a node", "delay the links of a node")
 """What may come on top of another fault. None of them loses data or changes members, so two faults

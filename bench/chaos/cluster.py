@@ -99,6 +99,7 @@ class ChaosCluster(LocalCluster):
         self.network.heal()
         for disk in self.disks.values():
             disk.free()
+            disk.speed_up()
         with self._starting:
             self._is_closed = True
         self._awake.clear()

@@ -1,4 +1,4 @@
-"""Disks that fill up. They need the disks of `power`.
+"""Disks that fill up or are slow. They need the disks of `power`.
 
 A node with a full disk neither stops nor needs a restart (docs/disks.md), so freeing the space is
 all that heals it.
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import count, cycle
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Draw, Fault, Ineffective
+from bench.chaos.faults import Draw, Fault, Ineffective, until
 from bench.chaos.waiting import EXPECTED
 from flo.wire.routing import partition_of
 
@@ -51,7 +51,8 @@ class FullDisk:
         its node may then keep writes from the others."""
         deadline = time.monotonic() + _PATIENCE_S
         async with cluster.reach.client() as client:
-            keys = cycle(_key_in_each_partition(client.namespace, cluster.partitions))
+            fillers = key_in_each_partition(client.namespace, cluster.partitions, "filler")
+            keys = cycle(fillers.values())
             while not any(cluster.disks[node].refused for node in self.busy):
                 if time.monotonic() > deadline:
                     raise Ineffective(f"the full disks of nodes {self.busy} have refused nothing")
@@ -61,13 +62,33 @@ class FullDisk:
                 await asyncio.sleep(_PAUSE_S)
 
 
-def _key_in_each_partition(namespace: str, partitions: int) -> list[str]:
+@dataclass
+class SlowSyncs:
+    """Every sync of these nodes takes at least `sync_s`."""
+
+    busy: Sequence[int]
+    sync_s: float
+    silenced: Sequence[int] = ()
+    majority: bool = True
+
+    async def inject(self, cluster: ChaosCluster) -> None:
+        for node in self.busy:
+            cluster.disks[node].slow_down(self.sync_s)
+
+    async def heal(self, cluster: ChaosCluster) -> None:
+        disks = [cluster.disks[node] for node in self.busy]
+        await until("a sync is slow", lambda: any(each.slowed for each in disks))
+        for each in disks:
+            each.speed_up()
+
+
+def key_in_each_partition(namespace: str, partitions: int, prefix: str) -> dict[int, str]:
     found: dict[int, str] = {}
-    keys = (f"filler-{number}" for number in count())
+    keys = (f"{prefix}-{number}" for number in count())
     while len(found) < partitions:
         key = next(keys)
         found.setdefault(partition_of(namespace.encode(), key.encode(), partitions), key)
-    return list(found.values())
+    return found
 
 
 DISK_FAULTS: dict[str, Callable[[Draw], Fault]] = {

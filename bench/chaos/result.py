@@ -30,6 +30,42 @@ class Check:
 
 
 @dataclass
+class Wait:
+    """From the start of a write until it or a later one was acknowledged."""
+
+    node: int
+    """The one that was asked."""
+    partition: int
+    began_s: float
+    seconds: float
+    allowance_s: float
+    """The part of it in which the machine did not run the nodes."""
+    has_ended: bool
+    """False if its phase ended first."""
+
+
+@dataclass
+class Phase:
+    """A time of constant conditions, in a round with lasting ones."""
+
+    began_s: float
+    ended_s: float
+    round_trip_s: float
+    sync_s: float
+    cut: list[int]
+    """The ends of the link that was cut, if any."""
+    killed: int | None
+    """The node that was killed as the phase began."""
+    has_majority: bool
+    bound_s: float
+    """With a majority, no wait may exceed this by more than its allowance."""
+    lost_s: float = 0.0
+    """For so long the machine did not run the nodes."""
+    worst: Wait | None = None
+    """The longest wait, less its allowance."""
+
+
+@dataclass
 class Round:
     """Faults that came together. Times are seconds since the loads began."""
 
@@ -47,6 +83,8 @@ class Round:
     """The longest time in which some partition acknowledged no write, until the next round."""
     recovery_s: float | None = None
     """From the healing until every partition had acknowledged a write."""
+    phases: list[Phase] = field(default_factory=list)
+    """Empty unless its conditions were lasting ones."""
 
 
 @dataclass

@@ -11,9 +11,11 @@ from pathlib import Path
 from random import Random
 from typing import Protocol, runtime_checkable
 
-from bench.chaos.catalog import GROUPS, SECONDS
+from bench.chaos.catalog import GROUPS, LASTING, SECONDS
+from bench.chaos.cluster import ChaosCluster
 from bench.chaos.engine_faults import AHEAD, LEAP, Jump
 from bench.chaos.faults import FAULTS, Draw, Fault, Kinds, PowerCut
+from bench.chaos.lasting_faults import Lasting
 from bench.chaos.link_faults import Cut
 from bench.chaos.power import Loss
 from bench.chaos.result import Check, Round
@@ -157,13 +159,16 @@ def schedule(settings: Settings) -> Iterator[Turn]:
     rest = list((Counter(names) - Counter(harshest)).elements())
 
     def turn(name: str, *, is_harsh: bool = False) -> Turn:
+        if name in LASTING:
+            return Turn([name], 0.0, rng.getrandbits(64), is_harsh)
         group = settings.group_of(name)
         seconds = [each for each in SECONDS if each in names and settings.group_of(each) != group]
         second = [rng.choice(seconds)] if rng.random() < settings.together and seconds else []
         lasts_s = settings.fault_s[1] if is_harsh else rng.uniform(*settings.fault_s)
         return Turn([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
 
-    first = rng.sample(harshest, len(harshest))
+    # Lasting conditions would take up most of a short run.
+    first = sorted(rng.sample(harshest, len(harshest)), key=lambda name: name in LASTING)
     # No other fault shows what was not synced, and a short run on a busy machine has few rounds.
     first[1:] = sorted(first[1:], key=lambda name: name not in GROUPS["power"])
     for name in first:
@@ -232,6 +237,9 @@ class _Hurting:
             record.nodes = _hit(faults)
             said = " + ".join(f"{name} ({_named(_hit([each]))})" for name, each in chosen.items())
             self.say(f"{record.began_s:6.1f} s  {said}")
+        if isinstance(faults[0], Lasting):
+            assert isinstance(cluster, ChaosCluster)
+            await faults[0].hold(cluster, rounds.began, record.phases)
         ends = time.monotonic() + turn.lasts_s
         if turn.lasts_s >= _MOVES_FROM_S and _must_go_on(faults):
             silenced = faults[0].silenced

@@ -7,6 +7,7 @@ from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 
 from bench.chaos.faults import Ineffective
+from bench.chaos.histories import liveness
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.linearizable import Undecided
 from bench.chaos.load import Load, Scene
@@ -110,6 +111,7 @@ class Run:
         for load in self._loads:
             with self._noting(load.name, "What clients were told adds up."):
                 checks += load.judge(has_ended=load in self._ended)
+        checks += liveness.checks(CLUSTER, self.scene.rounds.done)
         if self.scene.healed.is_set():
             with self._noting(CLUSTER, "The faults have happened."):
                 checks += self.scene.rounds.checks()

@@ -58,6 +58,11 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
     judges what the clients were told, and writes a report. Only with --hurt does it touch another
     cluster. docs/chaos.md is the manual.
 
+    The groups lasting-links and lasting-disks keep a long round trip, a cut link or slow syncs for
+    10 s or more, and kill a node halfway. While a majority is connected, every partition must
+    commit within 1 s + 6 round trips + 4 syncs, plus the measured time in which the machine did not
+    run the nodes. Their turn comes after that of all other groups, so a short run may end before.
+
     A good run leaves only the report; any other also histories, logs, data and repeat.sh. The first
     Ctrl-C ends the faults, and the run is judged; a second one cancels it.
 
@@ -67,12 +72,13 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
     \b
     JSON: {"format", "verdict", "seed", "command", "release", "machine", "cluster", "began",
       "seconds", "checks": [{"subject", "claim", "evidence", "status", "detail"}],
-      "rounds": [...], "left_out": {group: reason}, "timeline": [...], "folder"};
+      "rounds": [{..., "phases": [...]}], "left_out": {group: reason}, "timeline": [...], "folder"};
       with --list {"faults": {group: [kinds]}, "loads": {name: text}, "defects": {name: text}}
 
     \b
     Example: flo chaos
     Example: flo chaos --duration 10m --faults kill,power --loads keys,queues
+    Example: flo chaos --faults lasting-links,lasting-disks --rounds 4
     Example: flo chaos --plant stale-read
     Example: flo chaos --host a:9000,b:9000,c:9000 --hurt hooks.toml
     """

@@ -4,11 +4,12 @@ import statistics
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
+from bench.chaos.histories import liveness
 from bench.chaos.report import picture, style, words
 from bench.chaos.report.columns import CLOSE_UP_S, end_s, minute_around
 from bench.chaos.report.picture import tone
 from bench.chaos.report.words import markup, tenths
-from bench.chaos.result import Result, Round, Status
+from bench.chaos.result import Phase, Result, Round, Status
 
 ROUNDS_MAX = 1000
 """Rows of the table of all rounds."""
@@ -30,6 +31,11 @@ _GAP = (
     "The gap is the longest time in which some partition acknowledged no write, from the start of "
     "a fault until the next round. Each partition is written every 0.1 s, so 0.1 s means no gap. "
     "Recovery is the time from the healing until every partition has acknowledged a write."
+)
+_PHASES = (
+    "Each running node is sent a write for each partition every 0.25 s. A wait lasts until that "
+    f"write or a later one is acknowledged. The bound is {liveness.RULE}. A wait may exceed it by "
+    "its allowance: the measured time in which the machine did not run the nodes."
 )
 _SIDES = {
     True: (
@@ -62,6 +68,7 @@ def page_of(result: Result) -> str:
         _card("Over time", _pictures(result, range(end_s(result))), _CALLS),
         _close_up(result),
         _gaps(result.rounds),
+        _phases([phase for each in result.rounds for phase in each.phases]),
         _checks(result),
         _card("What was left out", _facts(result.left_out.items())) if result.left_out else "",
         _run(result),
@@ -227,6 +234,32 @@ def _rounds(rounds: list[Round]) -> str:
         for each in shown
     )
     return f"<details><summary>{title}</summary>{_table('rounds', header, rows)}</details>"
+
+
+def _phases(phases: list[Phase]) -> str:
+    if not phases:
+        return ""
+    shown = sorted(phases, key=lambda each: not liveness.is_late(each))[:ROUNDS_MAX]
+    header = ("Began", "Conditions", "Lasted", "Bound", "Worst wait", "Allowance", "Result")
+    rows = (
+        _row(
+            words.clock(each.began_s),
+            markup(liveness.conditions(each)),
+            tenths(each.ended_s - each.began_s),
+            tenths(each.bound_s),
+            tenths(each.worst and each.worst.seconds),
+            tenths(each.worst and each.worst.allowance_s),
+            _judged(each),
+        )
+        for each in shown
+    )
+    return _card("Under lasting conditions", _table("rounds", header, rows), _PHASES)
+
+
+def _judged(phase: Phase) -> str:
+    if liveness.could_fail(phase):
+        return _badge(Status.FAILED if liveness.is_late(phase) else Status.GOOD)
+    return "machine too busy" if phase.has_majority else "no majority"
 
 
 def _run(result: Result) -> str:

@@ -1,0 +1,118 @@
+"""Whether every partition commits in time while a majority is connected.
+
+A *wait* lasts from the start of a write until that write or a later one is acknowledged, by the
+same node for the same partition. A wait that its phase cuts short counts with its length so far.
+"""
+
+import math
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from operator import itemgetter
+
+from bench.chaos.result import Check, Phase, Round, Status, Wait
+
+CLAIM = "While a majority is connected, every partition commits within the bound."
+RULE = "1 s + 6 round trips + 4 syncs"
+_SHOWN_MAX = 20
+
+Span = tuple[float, float]
+
+
+@dataclass
+class Write:
+    """Times are on the clock of its phase."""
+
+    node: int
+    partition: int
+    began_s: float
+    acknowledged_s: float = math.inf
+
+
+def bound_s(round_trip_s: float, sync_s: float) -> float:
+    """The promise of docs/timeouts.md."""
+    return round(1 + 6 * round_trip_s + 4 * sync_s, 3)
+
+
+def covered_s(spans: Sequence[Span], since: float, to: float) -> float:
+    """How much of that time lies within the spans, which are in order and do not overlap."""
+    total = 0.0
+    for first, last in spans[bisect_right(spans, since, key=itemgetter(1)) :]:
+        if first >= to:
+            break
+        total += min(last, to) - max(first, since)
+    return total
+
+
+def measured(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Phase:
+    """The phase with its worst wait. In the `lost` spans the machine did not run the nodes."""
+    waits = _waits(phase, writes, lost)
+    worst = max(waits, key=lambda each: each.seconds - each.allowance_s, default=None)
+    return replace(
+        phase, worst=worst, lost_s=round(covered_s(lost, phase.began_s, phase.ended_s), 3)
+    )
+
+
+def _waits(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Iterator[Wait]:
+    ends: defaultdict[tuple[int, int], float] = defaultdict(lambda: phase.ended_s)
+    within = (each for each in writes if phase.began_s <= each.began_s < phase.ended_s)
+    for each in sorted(within, key=lambda one: -one.began_s):
+        target = each.node, each.partition
+        end = ends[target] = min(ends[target], each.acknowledged_s)
+        times = each.began_s, end - each.began_s, covered_s(lost, each.began_s, end)
+        yield Wait(*target, *(round(one, 3) for one in times), has_ended=end < phase.ended_s)
+
+
+def is_late(phase: Phase) -> bool:
+    """Whether a wait broke the promise."""
+    worst = phase.worst
+    if worst is None or not phase.has_majority:
+        return False
+    return worst.seconds - worst.allowance_s > phase.bound_s
+
+
+def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
+    """One check, or none if no round had a lasting condition."""
+    phases = [phase for each in rounds for phase in each.phases]
+    if not phases:
+        return []
+    judged = [(each, each.worst) for each in phases if each.worst and could_fail(each)]
+    if not judged:
+        why = "The machine was too busy: in no phase did it run a majority for a whole bound."
+        return [Check(subject, CLAIM, "", Status.INCONCLUSIVE, why)]
+    phase, wait = max(judged, key=lambda x: (x[1].seconds - x[1].allowance_s) / x[0].bound_s)
+    evidence = (
+        f"{len(judged)} of {len(phases)} phases judged; worst wait {wait.seconds:.1f} s, with a"
+        f" bound of {phase.bound_s:.1f} s and an allowance of {wait.allowance_s:.1f} s"
+    )
+    late = [_explained(*each) for each in judged if is_late(each[0])]
+    if not late:
+        return [Check(subject, CLAIM, evidence)]
+    rule = f"The bound is {RULE}. The allowance is time that the machine withheld."
+    return [Check(subject, CLAIM, evidence, Status.FAILED, "\n".join([*late[:_SHOWN_MAX], rule]))]
+
+
+def could_fail(phase: Phase) -> bool:
+    """Whether the machine ran a majority for longer than the bound."""
+    has_run_s = phase.ended_s - phase.began_s - phase.lost_s
+    return phase.has_majority and has_run_s > phase.bound_s
+
+
+def conditions(phase: Phase) -> str:
+    """In a few words."""
+    parts = (
+        phase.round_trip_s and f"a round trip of {phase.round_trip_s * 1000:.0f} ms",
+        phase.sync_s and f"syncs of {phase.sync_s * 1000:.0f} ms",
+        phase.cut and f"no link between nodes {' and '.join(map(str, phase.cut))}",
+        phase.killed and f"node {phase.killed} killed",
+    )
+    return ", ".join(each for each in parts if each)
+
+
+def _explained(phase: Phase, wait: Wait) -> str:
+    return (
+        f"With {conditions(phase)}: from {wait.began_s:.1f} s on, node {wait.node} acknowledged no"
+        f" write of partition {wait.partition} for {'' if wait.has_ended else 'at least '}"
+        f"{wait.seconds:.1f} s (bound {phase.bound_s:.1f} s, allowance {wait.allowance_s:.1f} s)."
+    )
