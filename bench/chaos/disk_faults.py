@@ -64,7 +64,8 @@ class FullDisk:
 
 @dataclass
 class SlowSyncs:
-    """Every sync of these nodes takes at least `sync_s`."""
+    """Syncs take at least `sync_s`. The first sync of a file takes a tenth of that, since a small
+    log needs new segments and snapshots far more often than a usual one."""
 
     busy: Sequence[int]
     sync_s: float
@@ -73,7 +74,7 @@ class SlowSyncs:
 
     async def inject(self, cluster: ChaosCluster) -> None:
         for node in self.busy:
-            cluster.disks[node].slow_down(self.sync_s)
+            cluster.disks[node].slow_down(self.sync_s, first_s=self.sync_s / 10)
 
     async def heal(self, cluster: ChaosCluster) -> None:
         disks = [cluster.disks[node] for node in self.busy]

@@ -1,31 +1,28 @@
-"""Conditions that last: distance, slow syncs and a cut link. A node is killed while they hold.
-
-Writes through every running node show meanwhile whether the partitions commit in time.
-"""
+"""Conditions that last: distance, slow syncs and a cut link. A node is killed while they hold."""
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
-from itertools import product
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.disk_faults import SlowSyncs, key_in_each_partition
+from bench.chaos.disk_faults import SlowSyncs
 from bench.chaos.faults import Draw, Fault, Kill, Kinds
-from bench.chaos.histories.liveness import Write, bound_s, covered_s, measured
+from bench.chaos.histories.liveness import bound_s
+from bench.chaos.inspection import status_of
 from bench.chaos.link_faults import Cut, Slow
-from bench.chaos.lost_time import LostTime
+from bench.chaos.probes import probing
 from bench.chaos.proxy import HOST, Slowness
 from bench.chaos.reach import Reach
 from bench.chaos.result import Phase
-from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
 
-_WRITE_EVERY_S = 0.25
 _BEYOND_BOUND_S = 4.0
 """A phase lasts so much longer than its bound, not counting lost time. Nodes need four seconds to
 measure a longer round trip."""
+_PLACING_S = 15.0
+_POLL_S = 0.25
 _TIMEOUT_MS = 30_000
 
 
@@ -63,10 +60,18 @@ class Lasting:
             clients = {
                 n: await stack.enter_async_context(_client(cluster, n)) for n in cluster.nodes
             }
-            phases.append(await self._phase(cluster, clients, lambda: time.monotonic() - origin))
+            async with probing(cluster, clients, origin) as probes:
+                phase = self._phase(probes.began_s, killed=None, may_hand_over=True)
+                await probes.run_for(phase.bound_s + _BEYOND_BOUND_S)
+                # Only slow syncs make a hand-over longer than a failover.
+                is_placed = not self.sync_s or await _preferred_lead(cluster)
+            phases.append(probes.measure(phase))
             await clients.pop(self.victim).close()
             await self._add(cluster, Kill([self.victim]))
-            phases.append(await self._phase(cluster, clients, lambda: time.monotonic() - origin))
+            async with probing(cluster, clients, origin) as probes:
+                phase = self._phase(probes.began_s, killed=self.victim, may_hand_over=not is_placed)
+                await probes.run_for(phase.bound_s + _BEYOND_BOUND_S)
+            phases.append(probes.measure(phase))
 
     async def heal(self, cluster: ChaosCluster) -> None:
         """The conditions first: the start of a node takes many syncs."""
@@ -77,37 +82,23 @@ class Lasting:
         await fault.inject(cluster)
         self._injected.append(fault)
 
-    async def _phase(
-        self, cluster: ChaosCluster, clients: dict[int, FloClient], now: Callable[[], float]
-    ) -> Phase:
-        async def put(write: Write) -> None:
-            with suppress(*EXPECTED):
-                await clients[write.node].kv.put(keys[write.partition], b"")
-                write.acknowledged_s = now()
-
-        keys = key_in_each_partition(cluster.reach.namespace, cluster.partitions, "probe")
-        killed = None if self.victim in clients else self.victim
-        has_majority = killed is None or self.majority
-        bound, lost = bound_s(self.round_trip_s, self.sync_s), LostTime(cluster.directory, now)
-        writes: list[Write] = []
-        began_s = ended_s = now()
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(lost.watch(cluster.processes[n].pid for n in clients))]
-            while ended_s - began_s < PATIENCE_S and (
-                ended_s - began_s - covered_s(lost.spans, began_s, ended_s)
-                < bound + _BEYOND_BOUND_S
-            ):
-                # They do not wait for earlier ones, so no client's time-out adds to a wait.
-                for node, partition in product(clients, keys):
-                    writes.append(Write(node, partition, now()))
-                    tasks.append(group.create_task(put(writes[-1])))
-                await asyncio.sleep(_WRITE_EVERY_S)
-                ended_s = now()
-            for each in tasks:
-                each.cancel()
+    def _phase(self, now_s: float, *, killed: int | None, may_hand_over: bool) -> Phase:
         conditions = self.round_trip_s, self.sync_s, list(self.cut), killed
-        phase = Phase(round(began_s, 3), round(ended_s, 3), *conditions, has_majority, bound)
-        return measured(phase, writes, lost.spans)
+        bound = bound_s(self.round_trip_s, self.sync_s, may_hand_over=may_hand_over)
+        return Phase(now_s, now_s, *conditions, killed is None or self.majority, bound)
+
+
+async def _preferred_lead(cluster: ChaosCluster) -> bool:
+    """Waits until each partition has its preferred leader, so that no hand-over is to come."""
+    deadline = time.monotonic() + _PLACING_S
+    while time.monotonic() < deadline:
+        with suppress(OSError, RuntimeError):
+            statuses = [await status_of(port) for port in cluster.client_ports.values()]
+            rows = [row for each in statuses for row in each["partitions"]]
+            if all(row["leader"] == row["replicas"][0] for row in rows):
+                return True
+        await asyncio.sleep(_POLL_S)
+    return False
 
 
 def _client(cluster: ChaosCluster, node: int) -> FloClient:

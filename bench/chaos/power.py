@@ -159,10 +159,12 @@ class PowerDisk:
         """The disk has space again."""
         self._full.unlink(missing_ok=True)
 
-    def slow_down(self, sync_s: float) -> None:
-        """Until `speed_up`, every sync takes at least so long."""
+    def slow_down(self, sync_s: float, *, first_s: float | None = None) -> None:
+        """Until `speed_up`, every sync takes at least so long. With `first_s`, the first sync of
+        each opened file or directory takes that time instead."""
+        first_s = sync_s if first_s is None else first_s
         new = self._slow.with_suffix(".new")
-        new.write_text(f"{round(sync_s * 1e6)}\n")
+        new.write_text(f"{first_s * 1e6:.0f} {sync_s * 1e6:.0f}\n")
         new.replace(self._slow)
 
     @property

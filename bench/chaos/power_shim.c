@@ -14,8 +14,9 @@
  * begins with "c" the file system copies on write, so a block that was not written since the last sync
  * cannot be overwritten either. Each refusal appends a byte to that file.
  *
- * While there is a file POWER_SLOW, which begins with a number of microseconds and a newline, every sync
- * takes at least so long, and appends a byte to that file. This variable is optional.
+ * While there is a file POWER_SLOW, each sync takes a least time and appends a byte to that file. Its
+ * first line has two numbers of microseconds: for the first sync through a descriptor, and for each
+ * further one. This variable is optional.
  *
  * Not modelled, and aborted on when met below POWER_ROOT: O_SYNC and O_DSYNC, pwritev, shared
  * writable mappings (but LMDB's lock file and SQLite's -shm, which are no data), truncate,
@@ -73,7 +74,7 @@ static int journal = -1;
 static int keeps_every;
 static uint64_t graves;
 static uint64_t inodes[FDS]; /* of the open files below root, by descriptor */
-static char unmodelled[FDS];
+static char unmodelled[FDS], was_synced[FDS];
 static struct file files[FILES];
 
 static void die(const char *what) {
@@ -333,9 +334,9 @@ int ftruncate(int fd, off_t length) {
 int ftruncate64(int fd, off_t length) { return ftruncate(fd, length); }
 
 /* When a sync that begins now may end; long ago unless the disk is slow. */
-static struct timespec sync_due(void) {
+static struct timespec sync_due(int is_first) {
     struct timespec due = {0, 0};
-    char text[24] = {0};
+    char text[48] = {0}, *rest;
     if (!slow_switch) return due;
     int fd = syscall(SYS_openat, AT_FDCWD, slow_switch, O_RDWR | O_APPEND | O_CLOEXEC);
     if (fd < 0) return due;
@@ -343,7 +344,8 @@ static struct timespec sync_due(void) {
     syscall(SYS_write, fd, "x", 1L);
     syscall(SYS_close, fd);
     clock_gettime(CLOCK_MONOTONIC, &due);
-    long long nanoseconds = due.tv_nsec + 1000 * atoll(text);
+    long long first = strtoll(text, &rest, 10), further = atoll(rest);
+    long long nanoseconds = due.tv_nsec + 1000 * (is_first ? first : further);
     due.tv_sec += nanoseconds / 1000000000;
     due.tv_nsec = nanoseconds % 1000000000;
     return due;
@@ -353,7 +355,8 @@ static int synced(int fd, long call) {
     uint64_t inode = inode_of(fd), begun = 0;
     struct timespec due = {0, 0};
     if (inode) {
-        due = sync_due();
+        due = sync_due(!was_synced[fd]);
+        was_synced[fd] = 1;
         pthread_mutex_lock(&lock);
         begun = journal_end();
         forget_blocks(inode);
@@ -395,6 +398,7 @@ static int opened(int directory, const char *path, int flags, mode_t mode) {
     if (tracked) {
         if (fd >= FDS || fstat(fd, &found)) die(full);
         inodes[fd] = found.st_ino;
+        was_synced[fd] = 0;
         unmodelled[fd] = (flags & (O_SYNC | O_DSYNC)) != 0;
         if (!was_there) {
             const char *name = name_of(full);

@@ -60,8 +60,9 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
 
     The groups lasting-links and lasting-disks keep a long round trip, a cut link or slow syncs for
     10 s or more, and kill a node halfway. While a majority is connected, every partition must
-    commit within 1 s + 6 round trips + 4 syncs, plus the measured time in which the machine did not
-    run the nodes. Their turn comes after that of all other groups, so a short run may end before.
+    commit within 1 s + 6 round trips + 4 syncs after the kill (6 syncs before it), plus the
+    measured time in which the machine did not run the nodes. These groups have their turn after all
+    others, so a short run may end before it.
 
     A good run leaves only the report; any other also histories, logs, data and repeat.sh. The first
     Ctrl-C ends the faults, and the run is judged; a second one cancels it.

@@ -13,7 +13,7 @@ from random import Random
 import pytest
 
 from bench.chaos import inspection
-from bench.chaos.catalog import GROUPS, SECONDS, possible
+from bench.chaos.catalog import GROUPS, LASTING, SECONDS, possible
 from bench.chaos.clocks import Clocks
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import DISK_FAULTS
@@ -56,6 +56,13 @@ def test_the_harshest_kinds_come_first_and_then_all_others():
     harsh = {each.names[0] for each in first[: len(GROUPS)] if each.is_harsh}
     assert harsh == {next(iter(kinds)) for kinds in GROUPS.values()}
     assert sorted(each.names[0] for each in first) == sorted(ALL.names)
+
+
+def test_lasting_conditions_come_alone_and_after_every_other_group():
+    for seed in range(20):
+        first = turns(replace(ALL, seed=seed, together=1.0), len(GROUPS))
+        assert [each.names[0] in LASTING for each in first[-3:]] == [False, True, True]
+        assert [len(each.names) for each in first[-2:]] == [1, 1]
 
 
 def test_the_seed_alone_fixes_the_schedule():

@@ -154,3 +154,12 @@ def test_a_replica_moves_under_load():
         return set(first.group.members.voters) == {1, 2, 4}
 
     assert any(has_moved() for _ in range(9))
+
+
+@pytest.mark.parametrize("conditions", [Conditions(0.0, 1.2), WORST], ids=str)
+def test_a_hand_over_takes_at_most_two_syncs_more_than_a_failover(conditions):
+    cluster = settled(conditions)
+    leader = cluster.nodes[1]
+    assert leader.group.transfer_leadership(2)
+    assert cluster.time_to_write() <= conditions.failover_s + 2 * conditions.sync_s
+    assert cluster.nodes[2].group.is_ready

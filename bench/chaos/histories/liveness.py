@@ -14,7 +14,7 @@ from operator import itemgetter
 from bench.chaos.result import Check, Phase, Round, Status, Wait
 
 CLAIM = "While a majority is connected, every partition commits within the bound."
-RULE = "1 s + 6 round trips + 4 syncs"
+RULE = "1 s + 6 round trips + 4 syncs after a kill, and 2 syncs more while leaders may hand over"
 _SHOWN_MAX = 20
 
 Span = tuple[float, float]
@@ -30,9 +30,10 @@ class Write:
     acknowledged_s: float = math.inf
 
 
-def bound_s(round_trip_s: float, sync_s: float) -> float:
-    """The promise of docs/timeouts.md."""
-    return round(1 + 6 * round_trip_s + 4 * sync_s, 3)
+def bound_s(round_trip_s: float, sync_s: float, *, may_hand_over: bool = False) -> float:
+    """The promise of docs/timeouts.md. A leader that hands over commits its waiting writes before
+    the election, which takes up to two syncs."""
+    return round(1 + 6 * round_trip_s + (6 if may_hand_over else 4) * sync_s, 3)
 
 
 def covered_s(spans: Sequence[Span], since: float, to: float) -> float:

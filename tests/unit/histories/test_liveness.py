@@ -31,6 +31,7 @@ def check_of(*phases):
 
 def test_the_bound_grows_with_round_trip_and_sync():
     assert [bound_s(0, 0), bound_s(0.15, 0), bound_s(0.3, 1.2)] == [1, 1.9, 7.6]
+    assert bound_s(0.3, 1.2, may_hand_over=True) == 10
 
 
 def test_steady_commits_pass():
