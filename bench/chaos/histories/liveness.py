@@ -61,8 +61,8 @@ def _waits(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Itera
     for each in sorted(within, key=lambda one: -one.began_s):
         target = each.node, each.partition
         end = ends[target] = min(ends[target], each.acknowledged_s)
-        times = each.began_s, end - each.began_s, covered_s(lost, each.began_s, end)
-        yield Wait(*target, *(round(one, 3) for one in times), has_ended=end < phase.ended_s)
+        seconds, allowance_s = round(end - each.began_s, 3), covered_s(lost, each.began_s, end)
+        yield Wait(*target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s)
 
 
 def is_late(phase: Phase) -> bool:

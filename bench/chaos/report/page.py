@@ -247,8 +247,8 @@ def _phases(phases: list[Phase]) -> str:
             markup(liveness.conditions(each)),
             tenths(each.ended_s - each.began_s),
             tenths(each.bound_s),
-            tenths(each.worst and each.worst.seconds),
-            tenths(each.worst and each.worst.allowance_s),
+            tenths(each.worst.seconds if each.worst else None),
+            tenths(each.worst.allowance_s if each.worst else None),
             _judged(each),
         )
         for each in shown
