@@ -16,10 +16,12 @@ from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._runtime import saga, steps
+from flo.functions._runtime.marking import mark_of_call, mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event
 from flo.functions._store.gateway import name_of_target, result_codec
+from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import annotated, codec_of
 from flo.functions.app import Function, In, Out
 from flo.functions.outbox import Letter, Outbox, letter_of
@@ -135,7 +137,8 @@ class Context:
         mistake = "a step needs a function: ctx.step(f, x), not ctx.step(f(x))"
         name, work = _work_of(code, args, keywords, mistake)
         codec = annotated(work.func, "return")
-        return steps.step(self._replay, self._place(StepKind.STEP, name), work, codec, self._rules)
+        place = self._place(StepKind.STEP, name, self._mark_of(code, work))
+        return steps.step(self._replay, place, work, codec, self._rules)
 
     def compensate(
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
@@ -150,7 +153,8 @@ class Context:
         """
         mistake = "an undo is a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
         name, work = _work_of(undo, args, keywords, mistake)
-        saga.register(self._replay, self._rules.name or name, saga.Undo(work, self._rules))
+        mark = self._mark_of(undo, work)
+        saga.register(self._replay, self._rules.name or name, saga.Undo(work, self._rules), mark)
 
     @overload
     def call(
@@ -193,7 +197,7 @@ class Context:
         start = self._replay.host.gateway.new_start(
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
-        place = self._place(StepKind.CALL, start.function.decode())
+        place = self._place(StepKind.CALL, start.function.decode(), self._mark(value, key))
         return steps.call(self._replay, place, function, start, self._rules.timeout_ms)
 
     @overload
@@ -278,9 +282,8 @@ class Context:
         """
         self._replay.check_open()
         to = id_of(getattr(run, "id", run))
-        self._post(
-            letter_of(f"send {name}", message_of(self._replay.host.gateway, to, name, value))
-        )
+        message = message_of(self._replay.host.gateway, to, name, value)
+        self._post(letter_of(f"send {name}", message).of(to, value))
 
     async def emit(self, name: str, data: object = None) -> str:
         """Emits an event, exactly once, with the next report; returns its id.
@@ -291,7 +294,8 @@ class Context:
         """
         self._replay.check_open()
         event = new_event(name, data, self._replay.host.gateway.now_ms())
-        return await steps.emit(self._replay, self._place(StepKind.POST, f"emit {name}"), event)
+        place = self._place(StepKind.POST, f"emit {name}", self._mark(data))
+        return await steps.emit(self._replay, place, event)
 
     def sleep(self, duration: Duration) -> _Later[None]:
         """Sleeps without holding a worker or a thread.
@@ -405,7 +409,7 @@ class Context:
         """
         codec, listen = codec_of(kind), listen_of(match)
         ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
-        place = steps.place_of(self._replay, StepKind.EVENT, event_name(event))
+        place = steps.place_of(self._replay, StepKind.EVENT, event_name(event), self._mark(match))
         return steps.wait_for(self._replay, place, codec, listen, ms=ms, default=default)
 
     def first(self, *rivals: Awaitable[_T]) -> _Later[_T]:
@@ -440,11 +444,18 @@ class Context:
         """
         self._replay.journal.outcome = name_of("outcome", outcome)
 
-    def _place(self, kind: StepKind, name: str) -> steps.Place:
-        return steps.place_of(self._replay, kind, self._rules.name or name)
+    def _place(self, kind: StepKind, name: str, mark: Mark | None = None) -> steps.Place:
+        return steps.place_of(self._replay, kind, self._rules.name or name, mark)
+
+    def _mark(self, *values: object) -> Mark:
+        return mark_of_values(values, self._replay.secrets)
+
+    def _mark_of(self, code: object, work: "partial[Any]") -> Mark:
+        is_named = self._rules.name is not None or isinstance(code, Function)
+        return mark_of_call(work, self._replay.secrets, is_named=is_named)
 
     def _post(self, letter: Letter) -> str:
-        place = self._place(StepKind.POST, letter.name)
+        place = self._place(StepKind.POST, letter.name, self._mark(*letter.given))
         return steps.remember(self._replay, place, letter.receipt.encode(), letter).decode()
 
 

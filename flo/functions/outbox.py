@@ -46,6 +46,11 @@ class Letter(NamedTuple):
     """What the program is told: the id of a new run."""
     event: Event | None = None
     """What the post appends, until the runs that it starts are known."""
+    given: tuple[object, ...] = ()
+    """The arguments that a replay compares."""
+
+    def of(self, *given: object) -> "Letter":
+        return self._replace(given=given)
 
     def may_listen(self, gateway: Gateway) -> bool:
         return isinstance(self.post, RunStart) and gateway.may_listen(self.target)
@@ -125,7 +130,7 @@ class KVOutbox(_Part):
         post = put_with(*place, payload_of(value, "value"), options)
         if post.if_absent or post.if_present or post.cas is not None:
             raise ValidationError("a put of an outbox has no answer, so it cannot have a condition")
-        self._add(letter_of(f"kv.put {text_of(post.key)}", post))
+        self._add(letter_of(f"kv.put {text_of(post.key)}", post).of(value))
 
     def delete(self, key: str | bytes, *, namespace: str | None = None) -> None:
         """Deletes a key."""
@@ -136,7 +141,7 @@ class KVOutbox(_Part):
         """Adds to a counter. Nothing happens if the key holds something else."""
         options = options_of(options, KVIncrOptions)
         post = KvIncr(*self._place(key, "key", options.namespace), delta_of(options.delta))
-        self._add(letter_of(f"kv.incr {text_of(post.key)}", post))
+        self._add(letter_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
 
 class QueueOutbox(_Part):
@@ -148,7 +153,7 @@ class QueueOutbox(_Part):
         item = QueueItem(payload, options.priority, options.delay_ms, options.dedup_key)
         namespace, name = self._place(queue, "queue", options.namespace)
         post = QueueEnqueue(namespace, name, *_queue_items.item_of(item))
-        self._add(letter_of(f"queue.enqueue {queue}", post))
+        self._add(letter_of(f"queue.enqueue {queue}", post).of(payload))
 
 
 class StreamOutbox(_Part):
@@ -166,7 +171,7 @@ class StreamOutbox(_Part):
             _stream_forms.partition_of(options.partition),
             encode_text(key, "partition_key") if isinstance(key, str) else key,
         )
-        self._add(letter_of(f"stream.append {stream}", post))
+        self._add(letter_of(f"stream.append {stream}", post).of(payload))
 
 
 class Outbox(_Part):
@@ -207,4 +212,4 @@ class Outbox(_Part):
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
         name = f"start {post.function.decode()}"
-        return self._add(letter_of(name, post, function, format_id(post.run)))
+        return self._add(letter_of(name, post, function, format_id(post.run)).of(value, key))

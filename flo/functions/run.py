@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from time import monotonic
@@ -11,8 +12,14 @@ from typing import Generic, TypeVar
 from flo._validation.checks import within, within_if_given
 from flo._validation.names import encode_text
 from flo.argument_types import Duration
-from flo.exceptions import NotFoundError, RequestTimeoutError, RunFailedError, ValidationError
-from flo.functions._history.calls import edit, history_of, number_of
+from flo.exceptions import (
+    ConflictError,
+    NotFoundError,
+    RequestTimeoutError,
+    RunFailedError,
+    ValidationError,
+)
+from flo.functions._history.calls import edit, history_of, number_of, record_of_mismatch
 from flo.functions._history.conversions import details_of, status_of
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
@@ -22,6 +29,7 @@ from flo.functions._runtime.branches import current
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
+from flo.functions._store.step_ids import ACCEPTED
 from flo.functions._store.values import UNKNOWN, Codec, text_of
 from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
@@ -224,6 +232,33 @@ class Run(Generic[Out]):
                         await run.retry()
         """
         await self._patch(step, value, reason)
+
+    async def accept(self, step: int, reason: str = "") -> None:
+        """Accepts the stored step for which the run is blocked; its reason has the number.
+
+        Code that asks for that step with other arguments then gets its result. If the code does
+        not ask for it, the run goes on without it, and without the stored steps after it.
+
+        Raises ValidationError if no worker has found a mismatch at this step.
+
+        Example:
+            for status in await client.runs.list(states=["delayed"]):
+                run = client.runs.get(status.id)
+                if "accept step 0" in [step.name for step in (await run.details()).steps]:
+                    await run.accept(0, reason="only the format of the address has changed")
+        """
+        await self._accept(step, reason)
+
+    async def _accept(self, step: int, reason: str, by: str = "") -> None:
+        within("step", step, 0, STEPS_MAX)
+        head = head_of("patched", text_of(encode_text(reason, "reason")), by)
+        record = record_of_mismatch((await self._history()).steps, step)
+        for pause_s in _ARRIVAL_PAUSES_S:
+            # Workers take a blocked run for a moment, again and again.
+            with suppress(ConflictError):
+                return await edit(self._gateway, self._run, record, head, ACCEPTED)
+            await asyncio.sleep(pause_s)
+        return await edit(self._gateway, self._run, record, head, ACCEPTED)
 
     async def _patch(self, step: int | str, value: object, reason: str, by: str = "") -> None:
         if not isinstance(step, str):

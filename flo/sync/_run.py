@@ -162,3 +162,19 @@ class Run(Generic[Out]):
                         run.retry()
         """
         self._runner.run(self._wrapped.patch(step, value, reason))
+
+    def accept(self, step: int, reason: str = "") -> None:
+        """Accepts the stored step for which the run is blocked; its reason has the number.
+
+        Code that asks for that step with other arguments then gets its result. If the code does
+        not ask for it, the run goes on without it, and without the stored steps after it.
+
+        Raises ValidationError if no worker has found a mismatch at this step.
+
+        Example:
+            for status in client.runs.list(states=["delayed"]):
+                run = client.runs.get(status.id)
+                if "accept step 0" in [step.name for step in (run.details()).steps]:
+                    run.accept(0, reason="only the format of the address has changed")
+        """
+        self._runner.run(self._wrapped.accept(step, reason))

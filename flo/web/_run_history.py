@@ -74,3 +74,16 @@ async def patch_step(request: Request) -> Document:
     output = _json.checked(request.body)
     await handle_of(request)._patch(step, output, request.args["reason"], by or "")
     return {"id": run, "patched": step}
+
+
+@routes.add(
+    "POST /v1/runs/{run}/steps/{step}/accept",
+    "Accepts the stored step for which a run is blocked.",
+    query=(Field("reason", Name(REASON_BYTES_MAX, least=0), "The history keeps it.", ""),),
+    answer=record(id=TEXT, accepted=told(INTEGER, "The number of the step.")),
+)
+async def accept_step(request: Request) -> Document:
+    run, step = request.names
+    by = request.visitor and request.visitor.rights()[0]
+    await handle_of(request)._accept(step, request.args["reason"], by or "")
+    return {"id": run, "accepted": step}

@@ -188,6 +188,34 @@ def patch(
     with_client(settings, work)
 
 
+@run_group.command("accept")
+@run_argument
+@click.argument("step", type=click.IntRange(0, STEPS_MAX))
+@click.option("--reason", default="", help="The run's history keeps it.")
+@global_options
+@pass_settings
+def accept(settings: Settings, run_id: str, step: int, reason: str) -> None:
+    """Accept the stored STEP for which a run is blocked.
+
+    flo run show has the number. Code that asks for the step with other arguments gets its result.
+    If the code does not ask for it, the run goes on without it and the stored steps after it.
+
+    \b
+    JSON: {"id", "accepted"}
+
+    \b
+    Example: flo run accept r0a3g1k7c5m2e8d4q6b9f0h1j2s 0 --reason 'the step was removed'
+    """
+
+    async def work(client: FloClient) -> int:
+        await (await find_run(client, run_id)).accept(step, reason)
+        document = {"id": run_id, "accepted": step}
+        output.print_result(document, f"accepted step {step}", settings.output_format)
+        return EXIT_OK
+
+    with_client(settings, work)
+
+
 @run_group.command("send")
 @run_argument
 @click.argument("name")

@@ -6,6 +6,7 @@ from flo._validation.names import encode_text
 from flo.exceptions import ServerError, ValidationError
 from flo.functions._history.core import History
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.step_ids import ACCEPTED, DIFFERS, UNASKED
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import NotePage, RunNotes
 from flo.wire.messages.run_edits import encode_edit
@@ -74,6 +75,18 @@ def number_of(steps: Sequence[wire.Step], wanted: int | str) -> int:
             f" {found[0]} or {found[-1]}"
         )
     return found[0]
+
+
+def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
+    """The step whose edit accepts a stored one: the latest that is left. Raises ValidationError."""
+    ids = (b"%b%d" % (DIFFERS, stored), b"%b%d" % (UNASKED, stored))
+    found = [at for at, step in enumerate(steps) if step.id in ids and step.status not in _GONE]
+    if not found:
+        raise ValidationError(
+            f"no worker has blocked the run for its step {stored}: `flo run show` has the reason"
+            " of a blocked run, with the number to accept"
+        )
+    return max(found, key=lambda at: (steps[at].output != ACCEPTED, at))
 
 
 async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: bytes) -> None:

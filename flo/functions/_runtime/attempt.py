@@ -183,6 +183,9 @@ class Attempt:
             raise
         if replay.is_sealed:
             return
+        is_early = ending.next is Next.COMPLETE and replay.matcher.is_behind
+        if is_early and not replay.tree.is_closed and replay.block_if_behind(has_ended=True):
+            return
         if self._is_final(ending) and (self._journal.undos or saga.may_register(replay.tree)):
             replay.failure = ending  # Other branches finish what they have begun.
             return

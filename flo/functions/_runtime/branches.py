@@ -111,6 +111,16 @@ class Tree:
         self._resting.discard(branch)
         self._foreign.discard(branch)
 
+    def paths(self) -> dict[bytes, bool]:
+        """Those of the living branches, and whether each waits for something unknown."""
+        return {
+            each.path: each in self._foreign or (each in self.loose and self._is_foreign(each))
+            for each in self.branches.values()
+        }
+
+    def _is_foreign(self, branch: Branch) -> bool:
+        return self._activity_of(branch) is not Activity.JOINED
+
     def activity(self) -> Activity:
         if self._has_stirred:
             self._has_stirred = False

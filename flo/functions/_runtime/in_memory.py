@@ -37,7 +37,7 @@ class Played:
         self.open: list[int] = []
         self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
         self.order = self.shown = self.failures = 0
-        self.output = b""
+        self.output = self.memo = b""
         self.attempt: Attempt | None = None
         self.watched: int | None = None
         """The order after which its task waits for news."""
@@ -201,6 +201,7 @@ class Rehearsal(Gateway):
                 run.failures = 0
             if new.status != StepStatus.OPEN:
                 run.end_step(run.open[-1], new.status, new.output)
+        run.memo = body.memo or run.memo
         called = {each.child for each in body.steps}
         for post in body.posts:
             if isinstance(post, wire.RunStart) and post.run in called:
@@ -304,6 +305,7 @@ class Rehearsal(Gateway):
             version=run.start.version,
             created_ms=run.created_ms,
             failures=run.failures,
+            memo=run.memo,
             order=run.order,
             step_count=len(run.steps),
             steps=tuple(run.steps),

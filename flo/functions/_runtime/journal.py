@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo._rpc.retry_loop import insist
 from flo.exceptions import LeaseLostError, NotFoundError
 from flo.functions._runtime.host import Host
-from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK
+from flo.functions._store.step_ids import COMPENSATE, MISMATCH, ROLLBACK, ROLLED_BACK
+from flo.functions._store.step_marks import PLAIN, Mark, Marks
 from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -25,6 +27,7 @@ _ON_THE_WAY_MS = 3_600_000
 
 _EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
 _OPEN = StepStatus.OPEN.value
+_WAITS = (StepKind.SLEEP.value, StepKind.RECEIVE.value)
 
 
 class Ending(NamedTuple):
@@ -61,11 +64,13 @@ class Journal:
 
     def __init__(self, host: Host, task: wire.Task) -> None:
         self._host = host
-        self._task = task
+        marks, self.memo = split_memo(task.memo)
+        """`memo` is the part that is not marks, as the cluster has it."""
+        self._task = task._replace(memo=self.memo) if marks else task
         self.outcome = b""
         self._reports = 0
         self._turn = task.order
-        self._numbered = task.step_count
+        self._numbered = self._stored_count = task.step_count
         self._unsent: deque[tuple[wire.NewStep, Entry]] = deque()
         self._abandoned: list[int] = []
         self._unsettled: dict[int, Entry] = {}
@@ -80,6 +85,13 @@ class Journal:
         """The names of the steps that have registered undos, in their order."""
         self.rollback: bytes | None = None
         """The error for which a rollback has begun."""
+        self.marks = Marks(marks)
+        self.new_marks: dict[bytes, Mark] = {}
+        """By id, until a report gives the step its number."""
+        self.mismatches: dict[bytes, tuple[int, bytes]] = {}
+        """Number and output of the steps that record them, by id."""
+        self.notes: tuple[wire.Note, ...] = ()
+        """For the next report."""
 
     @property
     def count(self) -> int:
@@ -94,11 +106,18 @@ class Journal:
         """Whether the log may know of ends that this task does not."""
         return bool(self._unsettled)
 
+    @property
+    def unsent_ids(self) -> list[bytes]:
+        return [step.id for step, _ in self._unsent]
+
     def load(self, steps: Iterable[wire.Step]) -> None:
         for number, step in enumerate(steps):
             if step.id[:1] == b"@" and self._load_mark(step):
                 continue
             if step.status >= StepStatus.ABANDONED:
+                continue
+            if step.id.startswith(MISMATCH):
+                self.mismatches[step.id] = number, step.output
                 continue
             entry = self.stored[step.id] = Entry(step)
             entry.number = number
@@ -116,6 +135,7 @@ class Journal:
             # The run was retried. Nobody knows which steps the undos have reversed, so none counts.
             self.stored.clear()
             self._unsettled.clear()
+            self.mismatches.clear()
             self.undos, self.rollback = {}, None
         elif step.id == ROLLBACK:
             self.rollback = step.output
@@ -154,6 +174,7 @@ class Journal:
         """Forgets what is unreported."""
         self._unsent.clear()
         self._abandoned.clear()
+        self.marks.cut(self._stored_count)
 
     async def report(self, ending: Ending) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
@@ -173,6 +194,7 @@ class Journal:
                     await insist(partial(letter.prepare, gateway))
                 except NotFoundError:
                     # The run fails at this start, and keeps what it has done before.
+                    self.marks.cut(self._numbered - len(steps) + at)
                     await self._send(GO_ON, steps[:at], abandoned, posts)
                     raise
                 posts.append(letter.post_after(gateway, end))
@@ -242,6 +264,7 @@ class Journal:
         steps: list[wire.NewStep] = []
         letters: dict[int, Letter] = {}
         room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
+        room -= self.marks.size_for(self._numbered)
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
@@ -263,9 +286,21 @@ class Journal:
                 letters[len(steps) - 1] = letter
             entry.number, entry.letter = self._numbered, None
             self._numbered += 1
+            if mark := self.new_marks.pop(step.id, PLAIN if step.kind in _WAITS else None):
+                self.marks.put(entry.number, mark)
+                room -= len(mark.code)
             if not entry.turn:
                 self._unsettled[entry.number] = entry
         return steps, letters, room
+
+    def _with_marks(self, body: wire.RunReport) -> wire.RunReport:
+        """Joins the two parts of the memo, if one of them has changed."""
+        if body.memo is not None:
+            self.memo = body.memo
+        elif not self.marks.is_changed:
+            return body
+        self.marks.is_changed = False
+        return body._replace(memo=join_memo(self.marks.encode(), self.memo))
 
     async def _send(
         self,
@@ -287,9 +322,12 @@ class Journal:
             amount=ending.amount,
             steps=tuple(steps),
             abandoned=tuple(abandoned),
+            notes=self.notes,
             posts=tuple(posts),
         )
+        body, self.notes = self._with_marks(body), ()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1
+        self._stored_count += len(body.steps)
         if ending is GO_ON and reported.state != RunState.HELD:
             raise LeaseLostError("the run was paused, or has ended")

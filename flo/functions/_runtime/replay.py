@@ -4,6 +4,7 @@ steps, and notices when it can only wait."""
 import asyncio
 import logging
 from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -12,8 +13,10 @@ from flo.functions._editions import Policy
 from flo.functions._runtime.branches import Activity, Branch, Tree, current
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
+from flo.functions._runtime.matching import Matcher, Mismatch
 from flo.functions._store.gateway import BLOCK_MS
 from flo.functions._store.step_ids import UNDO
+from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import describe
 from flo.functions.outbox import Letter
 from flo.functions.secret_types import NO_SECRETS
@@ -33,6 +36,8 @@ _CALM_PASSES = 4
 _PASSES_MAX = 1000
 """A branch that spins on `sleep(0)` holds up the others for no more passes."""
 _LATE_PAUSE_S = 1.0
+CATCH_UP_S = 5.0
+"""How long new work waits for branches that await something unknown before stored steps."""
 
 _logger = logging.getLogger("flo.worker")
 
@@ -40,7 +45,7 @@ _logger = logging.getLogger("flo.worker")
 class _Parked:
     """A branch that waits until `need` of the entries have ended, or one has failed."""
 
-    __slots__ = ("branch", "entries", "future", "is_pooled", "need")
+    __slots__ = ("branch", "entries", "future", "is_pooled", "need", "new_id")
 
     def __init__(
         self, branch: Branch, entries: Sequence[Entry] = (), need: int | None = None
@@ -49,6 +54,7 @@ class _Parked:
         self.entries = entries
         self.need = need or 1
         self.is_pooled = need is not None
+        self.new_id = b""
         self.future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     def resume(self, turn: int) -> None:
@@ -78,6 +84,7 @@ class Replay:
         self.host = host
         self.task = task
         self.journal = journal
+        self.matcher = Matcher(task.run, journal, blocks=policy.blocks_mismatch)
         self.secrets = NO_SECRETS
         self.tree = Tree(self.wake)
         self.running = 0
@@ -102,6 +109,7 @@ class Replay:
         self._watch: asyncio.Task[RunDetails] | None = None
         self._must_sync = False
         self._is_paused = False
+        self._catch_up_by: float | None = None
 
     # --- for branches ---
 
@@ -144,6 +152,11 @@ class Replay:
         if self.tree.is_closed:
             raise asyncio.CancelledError
 
+    def ask(self, step_id: bytes, mark: Mark) -> None:
+        """Gives a new step its mark, or compares that of the stored one. May end the task."""
+        if not self.tree.is_closed and (mismatch := self.matcher.compare(step_id, mark)):
+            self._block_for(mismatch)
+
     def add(self, step: NewStep, letter: Letter | None = None) -> Entry:
         self.check_open()
         if self.is_sealed:
@@ -166,7 +179,7 @@ class Replay:
     def may_begin(self) -> bool:
         """Whether `begin` would return at once."""
         tree = self.tree
-        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0):
+        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0) or self.matcher.is_behind:
             return False
         return self._seat.is_taken and not (self.host.stopping or self._is_paused or self.failure)
 
@@ -174,7 +187,7 @@ class Replay:
         """Whether `until` would return at once."""
         return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
 
-    async def begin(self) -> None:
+    async def begin(self, new_id: bytes) -> None:
         """Returns when the branch may do something new: after all stored ends were shown, one of
         which may cancel it."""
         if self.tree.is_closed and (pause_s := self.late_pause_s()):
@@ -182,6 +195,7 @@ class Replay:
         self.check_open()
         if not self.may_begin():
             parked = _Parked(self.branch())
+            parked.new_id = new_id
             self._beginning.append(parked)
             await self._park(parked)
 
@@ -224,9 +238,27 @@ class Replay:
     def end(self, ending: Ending) -> None:
         """Ends the task. Nothing that the code does from now on has an effect."""
         if self._ending is None:
+            if self.matcher.is_behind:
+                self.journal.discard()
             self._ending = ending
             self.tree.is_closed = True
             self.wake()
+
+    def block_if_behind(self, *, has_ended: bool = False) -> bool:
+        """For code that has come to rest, or to its end. Returns whether it has blocked the run."""
+        new_ids = [each.new_id for each in self._beginning if not each.future.done()]
+        paths = self.tree.paths() | ({b"": False} if has_ended else {})
+        mismatch = self.matcher.unasked(new_ids + self.journal.unsent_ids, paths)
+        if mismatch is None:
+            self.matcher.go_ahead()
+        else:
+            self._block_for(mismatch)
+        return mismatch is not None
+
+    def _block_for(self, mismatch: Mismatch) -> None:
+        with suppress(asyncio.CancelledError):
+            self.block(self.matcher.reason(mismatch))
+        self.matcher.record(mismatch)
 
     def wake(self, _cause: object = None) -> None:
         if self._news is not None and not self._news.done():
@@ -279,7 +311,9 @@ class Replay:
         """Does the most urgent thing, or waits for news."""
         is_idle = not self.running and activity is not Activity.THREAD
         may_begin = self._beginning and not self._is_leaving and not self.failure
-        if (self._ready or may_begin) and activity is not Activity.THREAD:
+        if self.matcher.is_behind:
+            await self._catch_up(activity)
+        elif (self._ready or may_begin) and activity is not Activity.THREAD:
             await self._resume()
         elif self._must_sync:
             await self._sync()
@@ -295,6 +329,21 @@ class Replay:
             # The run cannot sleep, but the children that it waits for may need its seat.
             self._seat.leave()
             await self._listen()
+
+    async def _catch_up(self, activity: Activity) -> None:
+        """Shows the stored ends, and does nothing else."""
+        if self._ready and activity is not Activity.THREAD:
+            await self._resume()
+            return
+        is_held_up = self._waiting or self._beginning or self.journal.has_news
+        if activity is Activity.FOREIGN and is_held_up:
+            self._catch_up_by = self._catch_up_by or self._loop.time() + CATCH_UP_S
+        is_overdue = self._catch_up_by is not None and self._loop.time() >= self._catch_up_by
+        if activity is Activity.JOINED or (is_overdue and activity is Activity.FOREIGN):
+            self.block_if_behind()
+            return
+        self._news = self._loop.create_future()
+        await asyncio.wait([self._news], timeout=CHECKPOINT_S)
 
     async def _wind_down(self, failure: Ending, activity: Activity) -> None:
         """Ends the code of a failed saga, unless a branch may still register an undo."""

@@ -13,6 +13,7 @@ from flo.functions._runtime.branches import Tree
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
+from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, describe
 from flo.wire.messages.run import NewStep
 from flo.wire.messages.run_ids import format_id
@@ -41,9 +42,10 @@ class _NoResult(Codec[None]):
 _NO_RESULT = _NoResult(None)
 
 
-def register(replay: Replay, name: str, undo: Undo) -> None:
+def register(replay: Replay, name: str, undo: Undo, mark: Mark) -> None:
     """Stores that there is an undo, so that a replay which does not come here knows of its lack."""
     place = steps.place_of(replay, StepKind.VALUE, f"compensate {name}")
+    replay.ask(COMPENSATE + place.id, mark)
     if replay.tree.is_closed:
         return
     key = place.id

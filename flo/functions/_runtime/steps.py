@@ -12,9 +12,11 @@ from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.journal import Entry
+from flo.functions._runtime.marking import mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.event_records import Event, data_of
 from flo.functions._store.gateway import Target, result_codec
+from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import Letter, letter_of
 from flo.wire.messages.engine_terms import Listen, encode_listen
@@ -55,9 +57,12 @@ class Place(NamedTuple):
         return Place(b"%b.%d" % (self.id, number), self.name, self.kind)
 
 
-def place_of(replay: Replay, kind: StepKind, name: str) -> Place:
+def place_of(replay: Replay, kind: StepKind, name: str, mark: Mark | None = None) -> Place:
     prefixed, encoded, number = _spelled(kind, name)
-    return Place(replay.named_branch().next_id(prefixed), encoded, number)
+    place = Place(replay.named_branch().next_id(prefixed), encoded, number)
+    if mark is not None:
+        replay.ask(place.id, mark)
+    return place
 
 
 @lru_cache(maxsize=1024)
@@ -102,7 +107,7 @@ async def step(
         entry = stored.pop(place.part(tries).id, None) if stored else None
         if entry is None:
             if not replay.may_begin():
-                await replay.begin()
+                await replay.begin(place.id)
             entry = await _try(replay, place, work, codec, rules, tries=tries)
     if not replay.may_see(entry):
         await replay.until((entry,))
@@ -161,7 +166,7 @@ async def _try(
 async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> Step | NewStep:
     entry = replay.journal.stored.pop(new.id, None)
     if entry is None:
-        await replay.begin()
+        await replay.begin(new.id)
         entry = replay.add(new, letter)
     await replay.until((entry,))
     return entry.step
@@ -207,7 +212,7 @@ async def emit(replay: Replay, place: Place, event: Event) -> str:
     """Returns the id that the event had the first time."""
     if place.id not in replay.journal.stored:
         # A stopping worker must not store the emit without a wait that follows it.
-        await replay.begin()
+        await replay.begin(place.id)
     event = event._replace(source=format_id(replay.task.run))
     letter = Letter(f"emit {event.name}", (), 0, None, event.id, event)
     return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()
@@ -256,8 +261,14 @@ async def call_each(
         while begun < len(values) or window:
             numbers = range(begun, min(len(values), begun + limit - len(window)))
             begun = numbers.stop
-            if any(place.part(at).id not in stored for at in numbers):
-                await replay.begin()
+            for at in numbers:
+                replay.ask(place.part(at).id, mark_of_values((values[at], None), replay.secrets))
+            # Stored calls may follow one that was abandoned or dropped. While the replay is
+            # behind, what it adds is not reported.
+            is_new = any(place.part(at).id not in stored for at in numbers)
+            if is_new and (replay.failure or not replay.matcher.is_behind):
+                await replay.begin(place.id)
+            replay.check_open()
             for at in numbers:
                 entry = stored.pop(place.part(at).id, None)
                 if entry is None:

@@ -36,8 +36,8 @@ def program_of(rng: Random, depth: int, label: str = "p") -> tuple:
 class Programs:
     """Steps give another result each time, and all have the same name."""
 
-    def __init__(self, seed: int) -> None:
-        self.app = App()
+    def __init__(self, seed: int, edition: int) -> None:
+        self.app = App(edition=edition)
         self.flow = self.app.function(attempts=1, lease="10m")(self.play)
         self.job = self.app.function(lease="10m")(self.child)
         self.rng = Random(seed)
@@ -131,9 +131,10 @@ def _no_tracebacks(caplog):
     caplog.set_level("ERROR", "flo.worker")
 
 
+@pytest.mark.parametrize("edition", [1, pytest.param(2, marks=pytest.mark.long)])
 @pytest.mark.parametrize("turn", ROUNDS)
-async def test_on_a_node(node, client, turn):
-    programs, seeds = Programs(turn), range(40 * turn, 40 * turn + 40)
+async def test_on_a_node(node, client, turn, edition):
+    programs, seeds = Programs(turn, edition), range(40 * turn, 40 * turn + 40)
     runs = [await client.start(programs.flow, seed) for seed in seeds]
     await asyncio.gather(*(run.send("message", at) for run in runs for at in range(2)))
     for _ in range(15):
@@ -148,9 +149,10 @@ async def test_on_a_node(node, client, turn):
         programs.check(seed, trace, await client.kv.counter(f"posts {seed}") or 0)
 
 
+@pytest.mark.parametrize("edition", [1, 2])
 @pytest.mark.parametrize("turn", ROUNDS)
-async def test_without_a_server(turn):
-    programs = Programs(turn)
+async def test_without_a_server(turn, edition):
+    programs = Programs(turn, edition)
 
     async def play(seed):
         posts, messages = [], [("message", 0), ("message", 1)]

@@ -1,0 +1,148 @@
+"""Compares what a replay asks for with what its run has stored."""
+
+import logging
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from flo.functions._runtime.journal import Entry, Journal
+from flo.functions._runtime.marking import is_same_code
+from flo.functions._store.step_ids import ACCEPTED, COMPENSATE, DIFFERS, UNASKED
+from flo.functions._store.step_marks import Mark
+from flo.functions._store.values import cut, text_of
+from flo.wire.messages.run import NewStep, Note
+from flo.wire.messages.run_ids import format_id
+from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, StepKind, StepStatus
+
+_DONE = StepStatus.DONE.value
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Mismatch(NamedTuple):
+    family: bytes
+    """`DIFFERS` or `UNASKED`."""
+    number: int
+    """That of the stored step."""
+    text: str
+
+
+class Matcher:
+    """Where mismatches block, a replay *is behind* until it has asked for every marked step. So
+    long it begins and reports nothing, since any of these steps may turn out to be another one."""
+
+    __slots__ = ("_blocks", "_is_behind", "_journal", "_run", "found")
+
+    def __init__(self, run: bytes, journal: Journal, *, blocks: bool) -> None:
+        self._run = run
+        self._journal = journal
+        self._blocks = blocks
+        self._is_behind = blocks and bool(journal.stored) and journal.rollback is None
+        self.found: Mismatch | None = None
+        """The first one of this task."""
+
+    @property
+    def is_behind(self) -> bool:
+        if self._is_behind:
+            self._is_behind = any(map(self._is_awaited, reversed(self._journal.stored.values())))
+        return self._is_behind
+
+    def go_ahead(self) -> None:
+        """The remaining steps are compared when the code asks for them."""
+        self._is_behind = False
+
+    def compare(self, step_id: bytes, mark: Mark) -> Mismatch | None:
+        """Keeps the mark for a new step. Returns a mismatch that blocks the run."""
+        journal = self._journal
+        entry = journal.stored.get(step_id)
+        if entry is None or entry.number is None:
+            journal.new_marks[step_id] = mark
+            return None
+        stored = journal.marks.get(entry.number)
+        if stored is None or stored == mark or self._is_accepted(DIFFERS, entry.number):
+            return None
+        if not is_same_code(stored.code, mark.code):
+            asked = f"for {_code(mark)} in its place"
+        elif stored.digest != mark.digest:
+            asked = f"for {_code(mark) or text_of(entry.step.name)} with other arguments"
+        else:
+            return None
+        text = f"the run has stored {self._describe(entry)}, and the code asks {asked}"
+        mismatch = Mismatch(DIFFERS, entry.number, text)
+        if self._blocks:
+            return mismatch
+        self._warn(mismatch)
+        return None
+
+    def unasked(self, new_ids: Iterable[bytes], branches: Mapping[bytes, bool]) -> Mismatch | None:
+        """The mismatch of a replay that has come to rest, unless its branches may still ask for all
+        that is left. `branches` has their paths, and whether each waits for something unknown."""
+
+        def owner(step_id: bytes) -> bytes:
+            step_id = step_id.removeprefix(COMPENSATE)
+            return max(filter(step_id.startswith, branches), key=len, default=b"")
+
+        instead = {owner(each): each for each in reversed(list(new_ids))}
+        left = [each for each in self._journal.stored.values() if self._is_awaited(each)]
+        for entry in left:
+            path = owner(entry.step.id)
+            # A long id is a hash, which does not tell its branch.
+            may_come = branches.get(path) if b"#" in entry.step.id else any(branches.values())
+            if may_come and path not in instead:
+                continue
+            new_id = instead.get(path) or next(iter(instead.values()), None)
+            asked = f"asks for the new step {text_of(new_id)} first" if new_id else "leaves it out"
+            more = f" ({len(left)} stored steps are not asked for)" if len(left) > 1 else ""
+            text = f"the run has stored {self._describe(entry)}, and the code {asked}{more}"
+            return Mismatch(UNASKED, min(each.number or 0 for each in left), text)
+        return None
+
+    def record(self, mismatch: Mismatch) -> None:
+        """Stores, once, the step whose edit accepts a mismatch."""
+        journal, step_id = self._journal, b"%b%d" % mismatch[:2]
+        self.found = mismatch
+        if step_id not in journal.mismatches and journal.count < STEPS_MAX:
+            name = b"accept step %d" % mismatch.number
+            journal.add(NewStep(step_id, name, StepKind.VALUE.value, _DONE, b"false"))
+
+    def reason(self, mismatch: Mismatch) -> str:
+        effect = (
+            "gives the code its result" if mismatch.family == DIFFERS else "lets the code go on"
+        )
+        return (
+            f"{mismatch.text}. Deploy code that fits, keep the old steps for old runs with"
+            f" ctx.version, or accept the stored step, which {effect}:"
+            f" flo run accept {format_id(self._run)} {mismatch.number}"
+        )
+
+    def _warn(self, mismatch: Mismatch) -> None:
+        """Once for a task. The step loses its mark, so that later tasks do not repeat it."""
+        self._journal.marks.put(mismatch.number, None)
+        if self.found is None:
+            self.found = mismatch
+            text = f"{mismatch.text}. It gets the stored result; edition 2 would block the run"
+            _logger.warning("run %s: %s", format_id(self._run), text)
+            self._journal.notes += (Note(b"mismatch", cut(text, TEXT_BYTES_MAX)),)
+
+    def _is_accepted(self, family: bytes, number: int) -> bool:
+        record = self._journal.mismatches.get(b"%b%d" % (family, number))
+        return record is not None and record[1] == ACCEPTED
+
+    def _is_awaited(self, entry: Entry) -> bool:
+        number = entry.number
+        if number is None or self._journal.marks.get(number) is None:
+            return False
+        # To accept an unasked step is to go on without those from there to the record.
+        return not any(
+            output == ACCEPTED and int(step_id.removeprefix(UNASKED)) <= number < end
+            for step_id, (end, output) in self._journal.mismatches.items()
+            if step_id.startswith(UNASKED)
+        )
+
+    def _describe(self, entry: Entry) -> str:
+        mark = self._journal.marks.get(entry.number or 0)
+        code = f" of {_code(mark)}" if mark and mark.code else ""
+        return f"step {entry.number} ({text_of(entry.step.id)}{code})"
+
+
+def _code(mark: Mark) -> str:
+    return text_of(mark.code).replace(":", ".", 1).lstrip(".")

@@ -1,0 +1,75 @@
+"""The marks of a run's steps: which code, and which arguments, each was stored for.
+
+They are a part of the run's memo, which every release keeps and none shows. The form never changes:
+
+    the names of code with a newline after each, NUL, four bytes for each step by its number
+
+The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
+The other three are the digest.
+"""
+
+from typing import NamedTuple
+
+from flo.wire.messages.run_memos import MARKS_BYTES_MAX
+from flo.wire.run_terms import STEPS_MAX
+
+DIGEST_BYTES = 3
+_SIZE = 1 + DIGEST_BYTES
+_NAMES_MAX = 254
+
+
+class Mark(NamedTuple):
+    code: bytes = b""
+    """`module:qualified name`; empty if only the step's name counts."""
+    digest: bytes = bytes(DIGEST_BYTES)
+
+
+PLAIN = Mark()
+"""Of a step that has neither code nor arguments, such as a sleep."""
+
+
+class Marks:
+    __slots__ = ("_names", "_rows", "is_changed")
+
+    def __init__(self, data: bytes) -> None:
+        names, _, rows = data.partition(b"\0")
+        self._names = names.split(b"\n")[:-1]
+        self._rows = bytearray(rows)
+        self.is_changed = False
+
+    def size_for(self, count: int) -> int:
+        """Their bytes with so many steps."""
+        return 1 + sum(map(len, self._names)) + len(self._names) + count * _SIZE
+
+    def get(self, number: int) -> Mark | None:
+        row = self._rows[number * _SIZE : (number + 1) * _SIZE]
+        if len(row) < _SIZE or not 0 < row[0] < len(self._names) + 2:
+            return None
+        return Mark(self._names[row[0] - 2] if row[0] > 1 else b"", bytes(row[1:]))
+
+    def put(self, number: int, mark: Mark | None) -> None:
+        rows, at = self._rows, number * _SIZE
+        if len(rows) < at:
+            rows += bytes(at - len(rows))
+        row = bytes(_SIZE) if mark is None else b"%c%b" % (self._index(mark.code), mark.digest)
+        rows[at : at + _SIZE] = row
+        self.is_changed = True
+
+    def cut(self, count: int) -> None:
+        """Forgets those of steps that were not stored after all."""
+        del self._rows[count * _SIZE :]
+
+    def _index(self, code: bytes) -> int:
+        names = self._names
+        if code in names:
+            return names.index(code) + 2
+        is_full = (
+            len(names) >= _NAMES_MAX or self.size_for(STEPS_MAX) + len(code) >= MARKS_BYTES_MAX
+        )
+        if not code or is_full or b"\n" in code or 0 in code:
+            return 1
+        names.append(code)
+        return len(names) + 1
+
+    def encode(self) -> bytes:
+        return b"%b\0%b" % (b"\n".join([*self._names, b""]), self._rows) if self._rows else b""
