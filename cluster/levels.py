@@ -75,7 +75,12 @@ LEVELS: tuple[Level, ...] = (
         "Configuration entries and replica ids; members and plan in the control partition; logs"
         " of deleted replicas are dropped; replicas.json and members.json.",
     ),
-    Level(15, "0.13.0", "Runs outlast deploys."),
+    Level(
+        15,
+        "0.13.0",
+        "Runs continue as new, and roll back before they end as cancelled or timed out; functions"
+        " keep failed runs longer, and limit lost leases.",
+    ),
 )
 """All levels that this program knows, in order."""
 

@@ -17,6 +17,8 @@ class Policy(NamedTuple):
     """An input that a worker cannot read is left to others while attempts remain."""
     is_strict: bool = False
     """Values that would not come back equal, and calls that a replay would break, are refused."""
+    lost_leases_max: int = 0
+    """With the default `attempts`, a run ends when it has lost so many leases in a row."""
 
     # Options of `App.function`:
     keep_failed_ms: int = 0
@@ -37,7 +39,13 @@ class Edition(NamedTuple):
 _EDITIONS = {
     1: Edition(Policy(), {}),
     2: Edition(
-        Policy(blocks_mismatch=True, owns_name=True, leaves_input=True, is_strict=True),
+        Policy(
+            blocks_mismatch=True,
+            owns_name=True,
+            leaves_input=True,
+            is_strict=True,
+            lost_leases_max=3,
+        ),
         {
             # The backoffs add up to about an hour.
             "attempts": 20,

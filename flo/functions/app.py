@@ -80,6 +80,7 @@ class Function(Generic[In, Out]):
         self._policy = policy
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
+        about |= _read_by_cluster(policy)
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
         self._has_context, self._parameter = _parameters_of(code, name)
         # Below a decorator, the code that uses the context decides which kind it gets.
@@ -135,6 +136,11 @@ class Function(Generic[In, Out]):
             return ()  # An event or a step passes its data unasked.
         value = self._input.decode(data, f"the input of {self.name}")
         return () if self._parameter is None else (value,)
+
+
+def _read_by_cluster(policy: Policy) -> dict[str, object]:
+    options = {"keep_failed_ms": policy.keep_failed_ms, "lost_leases_max": policy.lost_leases_max}
+    return {name: value for name, value in options.items() if value}
 
 
 def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspect.Parameter | None]:
@@ -379,6 +385,9 @@ class App:
                 keep_failed_ms=0
                 if keep_failed is None
                 else span_ms("keep_failed", keep_failed, 1000),
+                lost_leases_max=self._edition.policy.lost_leases_max
+                if attempts == self._edition.options.get("attempts")
+                else 0,
                 compensate_on_cancel=bool(compensate_on_cancel),
                 early_events=bool(early_events),
                 overlap=bool(overlap),

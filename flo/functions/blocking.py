@@ -12,16 +12,16 @@ from inspect import iscoroutine
 from random import Random
 from threading import Lock
 from time import sleep
-from typing import Any, ParamSpec, TypeVar, cast, overload
+from typing import Any, NoReturn, ParamSpec, TypeVar, cast, overload
 
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._runtime import steps
+from flo.functions._runtime import saga, steps
 from flo.functions._runtime.replay import Replay
+from flo.functions._store.gateway import UNSET_PRIORITY
 from flo.functions.app import Function, In, Out
 from flo.functions.context import Context as AsyncContext
 from flo.functions.outbox import Outbox
-from flo.wire.run_terms import DEFAULT_PRIORITY
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -107,7 +107,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> str:
         """Starts a run that lives on its own, exactly once; returns its id.
@@ -144,6 +144,7 @@ class Context:
     def _ask(self, request: Callable[[], _T]) -> _T:
         replay = self._wrapped._replay
         replay.branch()
+        saga.foresee(replay)
         if replay.tree.is_closed and (pause_s := replay.late_pause_s()):
             sleep(pause_s)
         return cast(_T, _bridge.get().ask(request))
@@ -222,7 +223,8 @@ class Context:
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
         """Registers an undo. If the function fails for good, its undos run as steps, the last one
-        first, and then the run fails. A cancel or a missed deadline runs none.
+        first, and then the run fails. A cancel or a missed deadline runs them only with
+        `compensate_on_cancel`.
 
         Example:
             def book(ctx: Context) -> None:
@@ -239,7 +241,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Out: ...
     @overload
@@ -250,7 +252,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Any: ...
     def call(
@@ -260,7 +262,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Any:
         """Starts a run as `client.start` does, and sleeps until its result. Raises StepError.
@@ -413,6 +415,17 @@ class Context:
                 ctx.checkpoint()
         """
         self._wait(self._wrapped.checkpoint)
+
+    def continue_as_new(self, value: object = None) -> NoReturn:
+        """Begins the run again with this input, and without its steps and undos. It keeps its id,
+        key, callers, deadline and unread messages. The call does not return.
+
+        Example:
+            def count(ctx: Context, total: int) -> None:
+                total += ctx.receive("add", int)
+                ctx.continue_as_new(total)
+        """
+        return self._ask(lambda: self._wrapped.continue_as_new(value))
 
     def set_outcome(self, outcome: str) -> None:
         """Names how the run completes, in place of `success`. A workflow branches on it.

@@ -10,7 +10,7 @@ from inspect import isawaitable, iscoroutine
 from itertools import islice
 from math import ceil
 from random import Random
-from typing import Any, ParamSpec, TypeAlias, TypeVar, overload
+from typing import Any, NoReturn, ParamSpec, TypeAlias, TypeVar, overload
 
 from flo._validation.checks import within
 from flo.argument_types import Duration
@@ -20,7 +20,7 @@ from flo.functions._runtime.marking import mark_of_call, mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event
-from flo.functions._store.gateway import name_of_target, result_codec
+from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_codec
 from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import annotated, codec_of
 from flo.functions.app import Function, In, Out
@@ -28,7 +28,7 @@ from flo.functions.outbox import Letter, Outbox, letter_of
 from flo.functions.run import Run, message_of
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import DEFAULT_PRIORITY, STEPS_MAX, WAITS_MAX, StepKind
+from flo.wire.run_terms import STEPS_MAX, WAITS_MAX, StepKind
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -137,6 +137,7 @@ class Context:
         mistake = "a step needs a function: ctx.step(f, x), not ctx.step(f(x))"
         name, work = _work_of(code, args, keywords, mistake)
         codec = annotated(work.func, "return")
+        saga.foresee(self._replay)
         place = self._place(StepKind.STEP, name, self._mark_of(code, work))
         return steps.step(self._replay, place, work, codec, self._rules)
 
@@ -144,7 +145,8 @@ class Context:
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
         """Registers an undo. If the function fails for good, its undos run as steps, the last one
-        first, and then the run fails. A cancel or a missed deadline runs none.
+        first, and then the run fails. A cancel or a missed deadline runs them only with
+        `compensate_on_cancel`.
 
         Example:
             async def book(ctx: Context) -> None:
@@ -164,7 +166,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> _Later[Out]: ...
     @overload
@@ -175,7 +177,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> _Later[Any]: ...
     def call(
@@ -185,7 +187,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> _Later[Any]:
         """Starts a run as `client.start` does, and sleeps until its result. Raises StepError.
@@ -198,7 +200,9 @@ class Context:
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
         place = self._place(StepKind.CALL, start.function.decode(), self._mark(value, key))
-        return steps.call(self._replay, place, function, start, self._rules.timeout_ms)
+        saga.foresee(self._replay)
+        ms, inherits = self._rules.timeout_ms, priority is UNSET_PRIORITY
+        return steps.call(self._replay, place, function, start, ms, inherits=inherits)
 
     @overload
     def map(
@@ -226,6 +230,7 @@ class Context:
             raise ValidationError(f"a map of more than {STEPS_MAX} values: map batches of them")
         place = self._place(StepKind.CALL, name_of_target(function).decode())
         ms = self._rules.timeout_ms
+        saga.foresee(self._replay)
         return steps.call_each(self._replay, place, function, found, limit=limit, ms=ms)
 
     @overload
@@ -236,7 +241,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Run[Out]: ...
     @overload
@@ -247,7 +252,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Run[Any]: ...
     async def start(
@@ -257,7 +262,7 @@ class Context:
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> Run[Any]:
         """Starts a run that lives on its own, exactly once, with the next report.
@@ -434,6 +439,18 @@ class Context:
                 await ctx.checkpoint()
         """
         return steps.checkpoint(self._replay, self._place(StepKind.VALUE, "checkpoint"))
+
+    def continue_as_new(self, value: object = None) -> NoReturn:
+        """Begins the run again with this input, and without its steps and undos. It keeps its id,
+        key, callers, deadline and unread messages. The call does not return.
+
+        Example:
+            async def count(ctx: Context, total: int) -> None:
+                total += await ctx.receive("add", int)
+                ctx.continue_as_new(total)
+        """
+        self._replay.branch()
+        self._replay.continue_as_new(value)
 
     def set_outcome(self, outcome: str) -> None:
         """Names how the run completes, in place of `success`. A workflow branches on it.

@@ -12,7 +12,7 @@ from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._store.event_records import Event
-from flo.functions._store.gateway import Gateway, Target, listening
+from flo.functions._store.gateway import UNSET_PRIORITY, Gateway, Target, listening
 from flo.functions._store.values import text_of
 from flo.functions.app import Function, In
 from flo.queue_types import EnqueueOptions, QueueItem
@@ -24,7 +24,7 @@ from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import Post, RunStart
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import StreamAppend
-from flo.wire.run_terms import DATA_BYTES_MAX, DEFAULT_PRIORITY, ITEMS_MAX, REPORT_BYTES_MAX
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, REPORT_BYTES_MAX
 from flo.wire.runs.run_ops import encode_post
 
 ROOM_BYTES = REPORT_BYTES_MAX - (16 << 10)
@@ -48,6 +48,8 @@ class Letter(NamedTuple):
     """What the post appends, until the runs that it starts are known."""
     given: tuple[object, ...] = ()
     """The arguments that a replay compares."""
+    inherits_priority: bool = False
+    """It starts a run for which the program has given no priority."""
 
     def of(self, *given: object) -> "Letter":
         return self._replace(given=given)
@@ -65,7 +67,14 @@ class Letter(NamedTuple):
             await gateway.ensure(self.target, cast(RunStart, self.post))
 
 
-def letter_of(name: str, post: Post, target: Target | None = None, receipt: str = "") -> Letter:
+def letter_of(
+    name: str,
+    post: Post,
+    target: Target | None = None,
+    receipt: str = "",
+    *,
+    inherits: bool = False,
+) -> Letter:
     try:
         size = len(encode_post(post)[1]) + _FRAMING_BYTES
         size += _MARK_BYTES if isinstance(post, RunStart) else 0
@@ -75,7 +84,7 @@ def letter_of(name: str, post: Post, target: Target | None = None, receipt: str 
         raise ValueTooLargeError(
             f"{name} of {size} bytes: an outbox takes values of at most {DATA_BYTES_MAX}. Split it"
         )
-    return Letter(name, post, size, target, receipt)
+    return Letter(name, post, size, target, receipt, inherits_priority=inherits)
 
 
 class Letters:
@@ -196,7 +205,7 @@ class Outbox(_Part):
         *,
         key: str | None = None,
         delay: Duration = 0,
-        priority: int = DEFAULT_PRIORITY,
+        priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
     ) -> str:
         """Starts a run, with the options of `client.start`; returns its id.
@@ -212,4 +221,6 @@ class Outbox(_Part):
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
         name = f"start {post.function.decode()}"
-        return self._add(letter_of(name, post, function, format_id(post.run)).of(value, key))
+        inherits = priority is UNSET_PRIORITY
+        letter = letter_of(name, post, function, format_id(post.run), inherits=inherits)
+        return self._add(letter.of(value, key))

@@ -112,6 +112,8 @@ class Next(IntEnum):
     CANCEL = 6
     TIME_OUT = 7
     """These two end the run in that state, with the output as its error."""
+    CONTINUE = 8
+    """The run begins anew with the output as its input, and keeps its messages. Level 15."""
 
 
 class Order(IntEnum):

@@ -13,6 +13,7 @@ from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
 from flo.wire.messages.engine_terms import ANNOUNCE
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.run_terms import Next, RunState, StepKind
 
@@ -43,7 +44,9 @@ class Requests(Random):
     def define(self):
         times = [self.ms() for _ in range(6)]
         settings = wire.Settings(self.pick(1, 2, 3, U32_MAX), *times, self.flag())
-        return wire.FunctionDefine(*self.home(), self.name(), self.pick(0, 0, 0, 1, 2), settings)
+        about = self.pick(b"", b'{"keep_failed_ms": 900, "lost_leases_max": 1}', b"keep_failed_ms")
+        mode = self.pick(0, 0, 0, 1, 2)
+        return wire.FunctionDefine(*self.home(), self.name(), mode, settings, about)
 
     def rule(self):
         lane = {"concurrency": self.pick(0, 1, 2), "throttle_ms": self.rarely(50, 0)}
@@ -80,7 +83,7 @@ class Requests(Random):
             *(run.namespace, run.id, run.task, number, *end),
             steps=self.some(lambda: self.step(children), terms.ITEMS_MAX),
             abandoned=self.some(lambda: self.randrange(run.steps)) if run.steps else (),
-            memo=self.pick(None, b"", b"memo"),
+            memo=self.pick(None, b"", b"memo", COMPENSATES, COMPENSATES, b"@cancelling "),
             notes=self.some(lambda: wire.Note(self.name(), b"\xff", U64_MAX), terms.NOTES_MAX),
             posts=posts,
         )

@@ -137,6 +137,8 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert run.nbytes == data + sum(map(steps.bytes_of_step, stored.values()))
     notes = [row for row in found(rows.NOTE).values() if row[0] != EDITED]
     assert len(notes) <= (HISTORY_MAX if run.by_engine else TIMELINE_MAX)
+    memo = (rows.get(txn, run, rows.MEMO) or (b"",))[0]
+    assert run.memo_bytes == len(memo)
     assert run.at_ms == run.next_ms()
     assert not (run.has_ended and waits)
     assert not (run.state == WAITING and steps.has_news(run)), "a run sleeps on"

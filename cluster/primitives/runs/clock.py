@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import lanes, rows
+from cluster.primitives.runs import lanes, options, rows, stopping
 from cluster.primitives.runs.announcing import announce_removal
-from cluster.primitives.runs.ending import abort, answer_callers, count_failure, finish
+from cluster.primitives.runs.ending import answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
 from cluster.primitives.runs.layouts import FORGET
 from cluster.primitives.runs.moves import CHANGED, enlist, fence, function_of, move, save, withdraw
@@ -28,7 +28,7 @@ from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import NAME_MARK, marked
-from flo.wire.run_terms import TASK_OVER
+from flo.wire.run_terms import NOTES_MAX, TASK_OVER
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -52,7 +52,7 @@ def run_due(context: Context, key: bytes) -> None:
     elif run.waits and context.posts.room <= 0:
         pass  # The timer stays due, for an entry with room.
     elif run.state != HELD and 0 < run.run_end_ms <= now_ms:
-        abort(context, run, TIMED_OUT, _RUN_OVER)
+        stopping.stop(context, run, TIMED_OUT, _RUN_OVER)
         return
     else:
         while 0 < run.wake_ms <= now_ms and context.posts.room > 0:
@@ -82,6 +82,8 @@ def _look_at_task(context: Context, run: Run) -> None:
     """Takes a run from its worker in two steps. The second counts from the entry that made the
     first, so an outage or a jump of the clock leaves a living worker time to show itself."""
     now_ms = context.stamp_ms
+    if 0 < run.run_end_ms <= now_ms:
+        stopping.ask(context, run, TIMED_OUT, _RUN_OVER)
     is_due = 0 < run.due_ms <= now_ms
     is_overtime = 0 < run.task_end_ms <= now_ms or 0 < run.run_end_ms <= now_ms
     if run.late:
@@ -101,12 +103,31 @@ def _take_back(context: Context, run: Run) -> None:
     silent = b"worker %b did not renew its lease of %d ms: it has died, hangs or is cut off"
     error = TASK_OVER if run.late == LATE_WORK else silent % (shown(run.holder), run.lease_ms)
     left = count_failure(context, run, b"lost", error)
-    if left:
-        run.suspect = run.late == LATE_LEASE and (run.by_engine or left == 1 or run.failures > 1)
+    if _has_lost_too_many(context, run):
+        left = 0
+    stop = stopping.stop_of(context, run)
+    if stop is None and not left:
+        stop = stopping.ask(context, run, TIMED_OUT, error)
+    run.suspect = run.late == LATE_LEASE and (run.by_engine or left == 1 or run.failures > 1)
+    if stop is not None and not stop.has_begun:
+        stopping.begin(context, run, stop)
+    elif left:
         move(context, run, READY)
-        lanes.step_aside(context, run)
     else:
-        finish(context, run, TIMED_OUT, error)
+        finish(context, run, TIMED_OUT if stop is None else stop.state, error)
+    lanes.step_aside(context, run)
+
+
+def _has_lost_too_many(context: Context, run: Run) -> bool:
+    """Each lost lease may be a crash that this run has caused, and that has interrupted others."""
+    most = options.option(context, function_of(context, run), options.LOST_LEASES_MAX)
+    if not 0 < most <= min(run.failures, run.notes, NOTES_MAX):
+        return False
+    for number in range(run.notes - most, run.notes):
+        row = rows.get(context.txn, run, rows.note_place(number))
+        if row is None or row[0] != b"lost":
+            return False
+    return True
 
 
 def remove(context: Context, run: Run) -> None:

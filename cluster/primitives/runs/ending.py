@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import lanes, listens, rows
+from cluster.primitives.runs import lanes, listens, options, rows
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
-from cluster.primitives.runs.record import COMPLETED, Run
+from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
 from cluster.primitives.runs.refusals import state_name
 from cluster.primitives.runs.steps import DONE, end_first_wait
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepStatus
@@ -32,6 +32,8 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
     if run.listens:
         listens.remove_cancellers(context.txn, run)
     keep_ms = function.settings.keep_ms
+    if keep_ms and state in (FAILED, TIMED_OUT):
+        keep_ms = max(keep_ms, options.option(context, function, options.KEEP_FAILED_MS))
     run.ended_ms, run.due_ms = context.stamp_ms, context.stamp_ms + keep_ms if keep_ms else 0
     run.paused = run.suspect = False
     if state == COMPLETED:

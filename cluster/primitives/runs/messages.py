@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import listens, refusals, rows, steps
+from cluster.primitives.runs import listens, refusals, rows, steps, stopping
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import note, save
@@ -58,7 +58,7 @@ def hear(context: Context, command: Fields) -> Result:
         if not any(listens.counts(key, position) for key in keys):
             return 0, False, run.state
         note(context, run, b"cancelled", data)
-        abort(context, run, CANCELLED, data)
+        stopping.stop(context, run, CANCELLED, data)
         return 0, True, run.state
     step = steps.read_step(txn, run, number) if number < run.steps else None
     if step is None or step.status != steps.OPEN or step.kind != steps.EVENT:
@@ -125,7 +125,8 @@ def leave(context: Context, command: Fields) -> None:
     if run is None or not rows.delete(context.txn, run, rows.caller_place(caller, step)):
         return
     run.callers -= 1
-    if run.only_called and not run.callers and not run.has_ended:
-        abort(context, run, CANCELLED, b"no caller waits for it any more")
+    is_left = run.only_called and not run.callers and not run.has_ended
+    if is_left and stopping.stop_of(context, run) is None:
+        stopping.stop(context, run, CANCELLED, b"no caller waits for it any more")
     else:
         save(context, run, is_news=False)

@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import ENGINE, RUNS
+from cluster.levels import DEPLOYS, ENGINE, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     clock,
@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from flo.wire.status import Refusal
 
 _FAIL: Final = int(Next.FAIL)
+_CONTINUE: Final = int(Next.CONTINUE)
 
 
 def run_due(context: Context, run_id: bytes) -> None:
@@ -75,6 +76,10 @@ def _report(context: Context, command: Fields) -> Result:
 
 def _order(context: Context, command: Fields) -> Result:
     return _with_posts(context, orders.order(context, command))
+
+
+def _touch(context: Context, command: Fields) -> Result:
+    return _with_posts(context, taking.touch(context, command))
 
 
 def _hear(context: Context, command: Fields) -> Result:
@@ -167,6 +172,8 @@ def _report_arguments(body: wire.RunReport) -> Arguments:
 
 
 def _level_of_report(command: Fields) -> int:
+    if command[9] == _CONTINUE:
+        return DEPLOYS
     if command[9] > _FAIL or any(step[2] == EVENT for step in command[13]):
         return _level_of_engine_posts(command)
     return delivery.level_of_posts(command)
@@ -213,7 +220,7 @@ RUN_OPERATIONS = (
         rows_at=13,
         lists_at=(17,),
     ),
-    _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, taking.touch)._replace(rows_at=6),
+    _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, _touch)._replace(rows_at=6),
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
     _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(
         cost_bytes=_ORDER_COST, needs=delivery.level_of_order

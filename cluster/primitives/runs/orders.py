@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import clock, lanes, listens, refusals, rows, steps
-from cluster.primitives.runs.ending import abort
+from cluster.primitives.runs import clock, lanes, listens, refusals, rows, steps, stopping
 from cluster.primitives.runs.moves import (
     enlist,
     fence,
@@ -58,7 +57,7 @@ def order(context: Context, command: Fields) -> Result:
         return 0, False, run.state
     if what == Order.CANCEL:
         note(context, run, b"cancelled", data)
-        abort(context, run, CANCELLED, data or b"the run was cancelled")
+        stopping.stop(context, run, CANCELLED, data or b"the run was cancelled")
     else:
         function = function_of(context, run)
         withdraw(context, function, run)
@@ -103,6 +102,7 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     if not demand:
         return refusals.TOO_MANY_DEMANDS
     run.demand = demand
+    stopping.forget(context, run)
     _drop_steps(context, run, run.steps if first is None else first)
     output, _, error = rows.need(txn, run, rows.END)
     note(context, run, b"retried", error or output)

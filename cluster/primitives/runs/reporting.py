@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.pauses import pause_ms
-from cluster.primitives.runs import lanes, listens, refusals, rows, steps
+from cluster.primitives.runs import lanes, listens, refusals, rows, steps, stopping
+from cluster.primitives.runs.continuing import continue_as_new
 from cluster.primitives.runs.ending import abort, count_failure, finish
 from cluster.primitives.runs.layouts import JOIN, START_CHILD
 from cluster.primitives.runs.moves import function_of, lease, move, note, save
@@ -25,6 +26,7 @@ from cluster.primitives.runs.record import (
 from cluster.primitives.runs.taking import is_of_task, release
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.run_sagas import encode_stop
 from flo.wire.run_terms import Next
 from flo.wire.runs.run_ops import START
 
@@ -39,6 +41,7 @@ _RELEASE: Final = int(Next.RELEASE)
 _COMPLETE: Final = int(Next.COMPLETE)
 _FAIL: Final = int(Next.FAIL)
 _CANCEL: Final = int(Next.CANCEL)
+_CONTINUE: Final = int(Next.CONTINUE)
 _CHECKSUM: Final = 1 << 32
 """Marks a checksum in the place of a report's number."""
 
@@ -66,11 +69,21 @@ def report(context: Context, command: Fields) -> Result:
         abort(context, run, FAILED, error)
         return refusals.out_of_range(error)
     run.report = number
+    stop = stopping.stop_of(context, run) if run.memo_bytes else None
     _keep(context, run, command)
-    _go_on(context, run, command)
+    if stop is not None and command[15] is not None:
+        stopping.set_memo(context, run, encode_stop(stop))
+    if stop is None:
+        _go_on(context, run, command, FAILED)
+    elif stop.has_begun or (what == _GO_ON and not run.paused):
+        _go_on(context, run, command, stop.state)
+    else:
+        stopping.begin(context, run, stop)
     if run.paused:
         lanes.step_aside(context, run)
     save(context, run)
+    if stop is not None and not stop.has_begun and run.state == HELD:
+        return 0, stop.state
     return 0, run.state
 
 
@@ -115,7 +128,8 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
             context.posts.add(context, (JOIN, run.namespace, child, run.id, number))
 
 
-def _go_on(context: Context, run: Run, command: Fields) -> None:
+def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
+    """`failed` is the state in which a failure ends the run."""
     what: int = command[9]
     output, outcome, amount = command[10:13]
     if what == _COMPLETE:
@@ -132,10 +146,12 @@ def _go_on(context: Context, run: Run, command: Fields) -> None:
         release(context, run)
         if amount:
             move(context, run, DELAYED, context.stamp_ms + amount)
+    elif what == _CONTINUE:
+        continue_as_new(context, run, output)
     elif what >= _CANCEL:
         finish(context, run, CANCELLED if what == _CANCEL else TIMED_OUT, output)
     elif not count_failure(context, run, b"failed", output) or what == _FAIL:
-        finish(context, run, FAILED, output)
+        finish(context, run, failed, output)
     else:
         run.suspect = False
         delay_ms = _backoff_ms(context, run) if amount is None else amount

@@ -7,7 +7,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import lanes, rows
+from cluster.primitives.runs import lanes, rows, stopping
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -189,6 +189,7 @@ def touch(context: Context, command: Fields) -> Result:
         if releases:
             fence(context, run)
             release(context, run)
+            stopping.begin_if_asked(context, run)
             lanes.step_aside(context, run)
         elif run.late != LATE_WORK:
             lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)

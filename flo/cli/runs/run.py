@@ -256,7 +256,8 @@ def send(
 def cancel(settings: Settings, run_id: str, reason: str) -> None:
     """Cancel a run; exit code 1 when it has already ended.
 
-    Child runs that no other run waits for are cancelled too.
+    Child runs that no other run waits for are cancelled too. A run with compensate_on_cancel ends
+    after its compensations; a second cancel ends it at once.
 
     \b
     JSON: {"id", "changed"}

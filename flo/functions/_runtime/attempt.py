@@ -12,7 +12,7 @@ from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerEr
 from flo.functions import blocking
 from flo.functions._runtime import saga
 from flo.functions._runtime.host import Host, Seat
-from flo.functions._runtime.journal import Ending, Journal
+from flo.functions._runtime.journal import GO_ON, Ending, Journal
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
 from flo.functions._store.values import describe, text_of
@@ -29,6 +29,9 @@ _CLEANUP_S = 5.0
 """How long a task waits for the `finally` blocks of a function that it has closed."""
 _SEALED_MS = 30_000
 """How long the code of a saga gets to register its undos again, once its rollback has begun."""
+_NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
+_CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
+_UPGRADE_LOOK_MS = 5000
 
 _logger = logging.getLogger("flo.worker")
 
@@ -39,7 +42,7 @@ class Attempt:
     def __init__(self, host: Host, function: Function[Any, Any], task: Task) -> None:
         self._host = host
         self._function = function
-        self._journal = Journal(host, task)
+        self._journal = Journal(host, task, function._policy)
         self._replay: Replay | None = None
         self.task = task
         self.seat = Seat(host)
@@ -53,7 +56,7 @@ class Attempt:
         """Needs the seat, and leaves it before the last report."""
         try:
             ending = await (self._drive() if self._function._has_context else self._call())
-            await self._report(ending)
+            await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
         except FloError as error:
             await self._give_up(error)
         finally:
@@ -68,6 +71,19 @@ class Attempt:
         self.seat.leave()
         self.is_reporting = True
         return self._journal.report(ending)
+
+    async def _continue(self, ending: Ending) -> None:
+        """A cluster that is not upgraded yet refuses this. So the steps are stored first, and the
+        run waits."""
+        if self._journal.has_news:
+            await self._journal.report(GO_ON)
+        try:
+            await self._report(ending)
+        except FloError as error:
+            if error.code not in _NOT_UPGRADED:
+                raise
+            _logger.warning("%s waits: %s", self, _CANNOT_CONTINUE)
+            await self._report(Ending(Next.RELEASE, amount=_UPGRADE_LOOK_MS))
 
     async def _give_up(self, error: FloError) -> None:
         _logger.warning("%s: %s", self, error)
@@ -125,9 +141,15 @@ class Attempt:
         replay = self._replay = Replay(
             self._host, task, self._journal, self.seat, self._function._policy
         )
+        replay.encode_input = self._function._encode_input
+        if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
+            saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
+            return Ending(Next.RELEASE)
         if journal.rollback is not None:
             replay.failure, replay.is_sealed = Ending(Next.FAIL, journal.rollback), True
         ending = await self._replay_code(replay)
+        if journal.is_stopped:
+            return Ending(Next.RELEASE)  # The cluster begins the rollback.
         if replay.failure and ending.next not in (Next.WAIT, Next.RELEASE):
             ending = replay.failure
         elif not journal.undos or not self._is_final(ending):

@@ -19,9 +19,12 @@ from flo.functions.app import App, Function
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import decode_listen, value_at
+from flo.wire.messages.run_memos import join_memo, split_memo
+from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, Stop, encode_stop
 from flo.wire.run_terms import WAITS_MAX, Next, RunState, StepKind, StepStatus
 
 _LOOK_S = 0.001
+_CONTINUATIONS_MAX = 1000
 
 
 class Played:
@@ -38,6 +41,7 @@ class Played:
         self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
         self.order = self.shown = self.failures = 0
         self.output = self.memo = b""
+        self.continuations = 0
         self.attempt: Attempt | None = None
         self.watched: int | None = None
         """The order after which its task waits for news."""
@@ -47,6 +51,27 @@ class Played:
         if self.attempt is None or self.state is not RunState.HELD:
             return False
         return self.attempt.seat.is_taken or self.watched != self.order
+
+    def continue_as_new(self, data: bytes, now_ms: int) -> None:
+        self.continuations += 1
+        self.start = self.start._replace(input=data, version=self.function.version)
+        self.steps, self.open, self.memo = [], [], b""
+        self.order = self.shown = self.failures = 0
+        self.created_ms = max(now_ms, self.created_ms + 1)
+        self.state, self.due_ms = RunState.DELAYED, now_ms
+
+    def cancel(self, now_ms: int) -> None:
+        """Begins the rollback of a run that its caller has left."""
+        for number in list(self.open):
+            self.end_step(number, StepStatus.CUT)
+        stop = Stop(RunState.CANCELLED, True, b"no caller waits for it any more")
+        first = wire.Step(
+            ROLLBACK, b"rollback", StepKind.VALUE, 0, b"", b"", b"", 0, now_ms, now_ms
+        )
+        self.steps.append(first)
+        self.end_step(len(self.steps) - 1, StepStatus.DONE, stop.error)
+        self.memo, self.failures = join_memo(split_memo(self.memo)[0], encode_stop(stop)), 0
+        self.state, self.due_ms = RunState.DELAYED, now_ms
 
     def end_step(self, number: int, status: int, output: bytes = b"") -> None:
         self.order += 1
@@ -144,11 +169,16 @@ class Rehearsal(Gateway):
         return self._runs.setdefault(start.run, Played(function, start, self._now_ms))
 
     async def play(self, main: Played) -> None:
-        """Returns when this run has ended, and the stand-ins that it has started."""
+        """Returns when this run has ended, and the stand-ins that it has started. Then the
+        runs that their callers have left are rolled back."""
         try:
             await self._play(main)
             for run in self._started:
                 await self._play(run)
+            for run in list(self._runs.values()):
+                if run.state < RunState.COMPLETED and split_memo(run.memo)[1] == COMPENSATES:
+                    run.cancel(self._now_ms)
+                    await self._play(run)
         finally:
             self._host.close()
 
@@ -179,7 +209,7 @@ class Rehearsal(Gateway):
         while body.seen == run.order:  # noqa: ASYNC110
             await asyncio.sleep(_LOOK_S)
         blank = wire.RunSummary._make([0] * len(wire.RunSummary._fields))
-        summary = blank._replace(change=run.order, order=run.order)
+        summary = blank._replace(change=run.order, order=run.order, priority=run.start.priority)
         return wire.RunDetails(summary, tuple(run.steps[body.first_step :]))
 
     async def write(self, body: Body, slot: int) -> wire.Reported:
@@ -201,7 +231,6 @@ class Rehearsal(Gateway):
                 run.failures = 0
             if new.status != StepStatus.OPEN:
                 run.end_step(run.open[-1], new.status, new.output)
-        run.memo = body.memo or run.memo
         called = {each.child for each in body.steps}
         for post in body.posts:
             if isinstance(post, wire.RunStart) and post.run in called:
@@ -218,7 +247,11 @@ class Rehearsal(Gateway):
     def _go_on(self, run: Played, report: wire.RunReport) -> None:
         settings = run.function._settings
         run.output = report.output
-        if report.next == Next.WAIT:
+        if report.memo is not None:
+            run.memo = report.memo
+        if report.next == Next.CONTINUE:
+            run.continue_as_new(report.output, self._now_ms)
+        elif report.next == Next.WAIT:
             run.state = RunState.WAITING
         elif report.next == Next.COMPLETE:
             run.state = RunState.COMPLETED
@@ -296,6 +329,11 @@ class Rehearsal(Gateway):
         self._now_ms = min(times)
 
     def _take(self, run: Played) -> asyncio.Task[None]:
+        if run.continuations > _CONTINUATIONS_MAX:
+            raise ValidationError(
+                f"the run has continued as new more than {_CONTINUATIONS_MAX} times: give it an"
+                " input or a message with which it ends"
+            )
         run.state, run.shown, run.watched = RunState.HELD, run.order, None
         task = wire.Task._make([0] * len(wire.Task._fields))._replace(
             parent=b"",

@@ -3,18 +3,20 @@
 from collections import deque
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from flo._rpc.retry_loop import insist
 from flo.exceptions import LeaseLostError, NotFoundError
+from flo.functions._editions import Policy
 from flo.functions._runtime.host import Host
-from flo.functions._store.step_ids import COMPENSATE, MISMATCH, ROLLBACK, ROLLED_BACK
+from flo.functions._store.step_ids import COMPENSATE, MISMATCH, ROLLBACK, ROLLED_BACK, UNDO
 from flo.functions._store.step_marks import PLAIN, Mark, Marks
 from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
+from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
 from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -28,6 +30,7 @@ _ON_THE_WAY_MS = 3_600_000
 _EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
 _OPEN = StepStatus.OPEN.value
 _WAITS = (StepKind.SLEEP.value, StepKind.RECEIVE.value)
+_FIRST_POLICY = Policy()
 
 
 class Ending(NamedTuple):
@@ -62,7 +65,7 @@ def _is_emit(step: wire.Step | wire.NewStep) -> bool:
 class Journal:
     """Only one report or read may be under way at a time."""
 
-    def __init__(self, host: Host, task: wire.Task) -> None:
+    def __init__(self, host: Host, task: wire.Task, policy: Policy = _FIRST_POLICY) -> None:
         self._host = host
         marks, self.memo = split_memo(task.memo)
         """`memo` is the part that is not marks, as the cluster has it."""
@@ -92,6 +95,16 @@ class Journal:
         """Number and output of the steps that record them, by id."""
         self.notes: tuple[wire.Note, ...] = ()
         """For the next report."""
+        self.expects_undo = False
+        """Code that has `ctx.compensate` has asked for a step or a call."""
+        self.is_guarded = self.memo == COMPENSATES
+        """The cluster knows that a cancel or a timeout must wait for a rollback."""
+        self.stop = decode_stop(self.memo) if self.memo else None
+        """The cancel or timeout that came before this task."""
+        self.is_stopped = False
+        """One has come during this task."""
+        self._policy = policy
+        self._priority: int | None = None
 
     @property
     def count(self) -> int:
@@ -109,6 +122,13 @@ class Journal:
     @property
     def unsent_ids(self) -> list[bytes]:
         return [step.id for step, _ in self._unsent]
+
+    @property
+    def needs_guard(self) -> bool:
+        """Whether a report must come before new work, whose undo a cancel would lose."""
+        if self.is_guarded or not self._policy.compensate_on_cancel or self.stop is not None:
+            return False
+        return self.expects_undo or bool(self.undos)
 
     def load(self, steps: Iterable[wire.Step]) -> None:
         for number, step in enumerate(steps):
@@ -131,7 +151,9 @@ class Journal:
     def _load_mark(self, step: wire.Step) -> bool:
         """Notes a step of a saga. Returns true if no replay will ask for it."""
         is_dropped = step.status == StepStatus.DROPPED
-        if step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped):
+        if step.id == ROLLED_BACK and not is_dropped and not self.undos:
+            self.rollback = None  # The run was stopped before its first undo, and then retried.
+        elif step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped):
             # The run was retried. Nobody knows which steps the undos have reversed, so none counts.
             self.stored.clear()
             self._unsettled.clear()
@@ -170,6 +192,13 @@ class Journal:
             if entry.step.status == _OPEN and not entry.step.id.startswith(but):
                 self.abandon(entry)
 
+    def abandon_unread(self) -> None:
+        """Closes all open waits, and gives back the messages that the code has not asked for."""
+        for entry in self.stored.values():
+            if entry.step.kind == StepKind.RECEIVE and entry.step.status != _OPEN:
+                self.abandon(entry)
+        self.abandon_waits(but=UNDO)
+
     def discard(self) -> None:
         """Forgets what is unreported."""
         self._unsent.clear()
@@ -197,7 +226,10 @@ class Journal:
                     self.marks.cut(self._numbered - len(steps) + at)
                     await self._send(GO_ON, steps[:at], abandoned, posts)
                     raise
-                posts.append(letter.post_after(gateway, end))
+                post = letter.post_after(gateway, end)
+                if letter.inherits_priority and self._policy.inherit_priority:
+                    post = cast(wire.RunStart, post)._replace(priority=await self._own_priority())
+                posts.append(post)
             await self._send(ending if is_last else GO_ON, steps, abandoned, posts)
             if is_last:
                 return
@@ -231,6 +263,26 @@ class Journal:
         body = wire.RunGet(gateway.namespace, run, first_step, False, seen, wait_ms)
         found: wire.RunDetails = await insist(partial(gateway.ask, body, slot_of_id(run), wait_ms))
         return found
+
+    async def _own_priority(self) -> int:
+        if self._priority is None:
+            summary = (await self.read()).summary
+            assert summary is not None, "the read does not wait"
+            self._priority = summary.priority
+        return self._priority
+
+    def _memo_for(self, ending: Ending) -> bytes | None:
+        """None if the cluster has the right one."""
+        wanted = False
+        if self._policy.compensate_on_cancel:
+            # A stored result, or that of a call, may be one whose undo is not registered yet.
+            waits = (each.step.kind for each in self._unsettled.values())
+            is_asleep = ending.next is Next.WAIT and StepKind.CALL not in waits
+            wanted = bool(self.undos) or (self.expects_undo and not is_asleep)
+        if wanted == self.is_guarded or self.stop is not None:
+            return None
+        # A task that has ended early knows too little to take the guard away.
+        return COMPENSATES if wanted else b"" if ending.next is Next.WAIT else None
 
     async def _place_among_events(
         self, steps: list[wire.NewStep], letters: Iterable[Letter]
@@ -310,6 +362,8 @@ class Journal:
         posts: Iterable[wire.Post],
     ) -> None:
         gateway, task = self._host.gateway, self._task
+        may_guard = self.is_guarded or self.expects_undo or self.undos
+        memo = self._memo_for(ending) if may_guard else None
         body = wire.RunReport(
             gateway.namespace,
             task.run,
@@ -323,11 +377,16 @@ class Journal:
             steps=tuple(steps),
             abandoned=tuple(abandoned),
             notes=self.notes,
+            memo=memo,
             posts=tuple(posts),
         )
         body, self.notes = self._with_marks(body), ()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1
         self._stored_count += len(body.steps)
+        if memo is not None:
+            self.is_guarded = bool(memo)
         if ending is GO_ON and reported.state != RunState.HELD:
-            raise LeaseLostError("the run was paused, or has ended")
+            if reported.state not in (RunState.CANCELLED, RunState.TIMED_OUT):
+                raise LeaseLostError("the run was paused, or has ended")
+            self.is_stopped = True

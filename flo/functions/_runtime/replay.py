@@ -3,7 +3,7 @@ steps, and notices when it can only wait."""
 
 import asyncio
 import logging
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -38,6 +38,11 @@ _PASSES_MAX = 1000
 _LATE_PAUSE_S = 1.0
 CATCH_UP_S = 5.0
 """How long new work waits for branches that await something unknown before stored steps."""
+_ASK_S = 1.0
+"""Between the checkpoints by which a saga learns that it was cancelled or has timed out."""
+_WIND_DOWN_S = 300.0
+"""How long its running steps may take after that."""
+_STOPPED = Ending(Next.RELEASE)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -86,12 +91,15 @@ class Replay:
         self.journal = journal
         self.matcher = Matcher(task.run, journal, blocks=policy.blocks_mismatch)
         self.secrets = NO_SECRETS
+        self.encode_input: Callable[[object], bytes] | None = None
         self.tree = Tree(self.wake)
         self.running = 0
         """Steps whose code runs."""
         self.cancelled: list[asyncio.Future[Any]] = []
         """The branches that were alive at the end."""
         self.undos: dict[bytes, Undo] = {}
+        self.has_searched = False
+        """The code of all branches was searched for `ctx.compensate`."""
         self.failure: Ending | None = None
         """A saga has failed for good, so its branches begin nothing new."""
         self.is_sealed = False
@@ -107,6 +115,8 @@ class Replay:
         """They want to do something new."""
         self._timer: asyncio.TimerHandle | None = None
         self._watch: asyncio.Task[RunDetails] | None = None
+        self._alarm: asyncio.TimerHandle | None = None
+        self._must_ask = False
         self._must_sync = False
         self._is_paused = False
         self._catch_up_by: float | None = None
@@ -169,6 +179,8 @@ class Replay:
     def finish(self, step: NewStep, *, stored_first: bool = False) -> Entry:
         """Adds a step that has ended."""
         entry = self.add(step)
+        if self.journal.is_guarded and (step.ms or 0) > 1000 * CHECKPOINT_S:
+            stored_first = True  # A cancel during a long step shall prevent the next one.
         if self._waiting or self.journal.has_waits or stored_first:
             # A wait may have ended meanwhile. Only the log knows what later replays will see first.
             self._must_sync = True
@@ -180,6 +192,8 @@ class Replay:
         """Whether `begin` would return at once."""
         tree = self.tree
         if tree.is_closed or (tree.size > 1 and self.task.step_count > 0) or self.matcher.is_behind:
+            return False
+        if self.journal.needs_guard:
             return False
         return self._seat.is_taken and not (self.host.stopping or self._is_paused or self.failure)
 
@@ -235,6 +249,17 @@ class Replay:
         self.end(Ending(Next.RELEASE, amount=2000))
         raise asyncio.CancelledError
 
+    def continue_as_new(self, value: object) -> NoReturn:
+        self.check_open()
+        assert self.encode_input is not None, "only the function's own code has a context"
+        data = self.encode_input(value)
+        if not self.failure:
+            for _, _, parked in self._ready:
+                self.abandon(parked.entries)
+            self.journal.abandon_unread()
+        self.end(Ending(Next.CONTINUE, data))
+        raise asyncio.CancelledError
+
     def end(self, ending: Ending) -> None:
         """Ends the task. Nothing that the code does from now on has an effect."""
         if self._ending is None:
@@ -279,6 +304,8 @@ class Replay:
     async def drive(self, root: Coroutine[Any, Any, None]) -> Ending:
         """Runs `root`, which calls `end`, until the task is over. Raises what checkpoints raise."""
         self.tree.plant(root)
+        if self.journal.is_guarded:
+            self._heed_stop()
         try:
             await asyncio.sleep(0)
             while self._ending is None:
@@ -290,6 +317,8 @@ class Replay:
             self.cancelled = self.tree.close()
             if self._timer is not None:
                 self._timer.cancel()
+            if self._alarm is not None:
+                self._alarm.cancel()
             self._end_watch()
 
     @property
@@ -313,6 +342,9 @@ class Replay:
         may_begin = self._beginning and not self._is_leaving and not self.failure
         if self.matcher.is_behind:
             await self._catch_up(activity)
+        elif may_begin and not self._ready and self.journal.needs_guard:
+            self._must_ask = True
+            await self._sync()
         elif (self._ready or may_begin) and activity is not Activity.THREAD:
             await self._resume()
         elif self._must_sync:
@@ -398,7 +430,7 @@ class Replay:
 
     async def _sync(self) -> None:
         """Makes a checkpoint, and learns which waits have ended."""
-        if self._is_paused or (self.running and self.journal.has_news):
+        if self._is_paused or (self.running and (self.journal.has_news or self._must_ask)):
             # A report would end the task of a paused run in the middle of a step.
             summary = (await self.journal.read()).summary
             self._is_paused = summary is not None and bool(summary.paused)
@@ -409,8 +441,11 @@ class Replay:
         if self._is_paused or self.tree.is_closed:
             self._timer = self._loop.call_later(_LOOK_S, self._sync_now)
             return
-        if self.journal.has_news:
+        if self.journal.has_news or self._must_ask:
+            self._must_ask = False
             await self.journal.report(GO_ON)
+            if self.journal.is_guarded:
+                self._heed_stop()
         if not self._waiting:
             return
         change = await self.journal.refresh()
@@ -421,6 +456,22 @@ class Replay:
         if self._waiting and not self._ready:
             self._watch = self._loop.create_task(self.journal.read(None, change, BLOCK_MS))
             self._watch.add_done_callback(self._watched)
+
+    def _heed_stop(self) -> None:
+        """Winds a saga down that was cancelled or has timed out, or asks again later."""
+        if self.is_sealed or self.failure is _STOPPED:
+            return
+        if self._alarm is not None:
+            self._alarm.cancel()
+        if self.journal.is_stopped:
+            self.failure = _STOPPED
+            self._alarm = self._loop.call_later(_WIND_DOWN_S, self.end, _STOPPED)
+        else:
+            self._alarm = self._loop.call_later(_ASK_S, self._ask_now)
+
+    def _ask_now(self) -> None:
+        self._must_ask = True
+        self._sync_now()
 
     def _watched(self, watch: asyncio.Task[RunDetails]) -> None:
         if not watch.cancelled():
@@ -435,6 +486,6 @@ class Replay:
 
 def too_many_steps(count: int) -> ValidationError:
     return ValidationError(
-        f"a run of {count} steps: at most {STEPS_MAX}. Do more in each step, or go on in a new run"
-        " with ctx.start"
+        f"a run of {count} steps: at most {STEPS_MAX}. Do more in each step, or go on with"
+        " ctx.continue_as_new"
     )

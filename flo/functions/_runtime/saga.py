@@ -2,7 +2,9 @@
 
 import dis
 import logging
+import sys
 from collections.abc import Callable
+from inspect import CO_COROUTINE
 from itertools import pairwise
 from types import FrameType
 from typing import NamedTuple
@@ -51,9 +53,37 @@ def register(replay: Replay, name: str, undo: Undo, mark: Mark) -> None:
     key = place.id
     is_new = COMPENSATE + key not in replay.journal.stored and not replay.is_sealed
     steps.remember(replay, place._replace(id=COMPENSATE + key), b"")
+    if replay.is_sealed and replay.journal.stop is not None and key not in replay.journal.undos:
+        # The run was stopped between the end of a step or a call and this registration.
+        late = NewStep(COMPENSATE + key, place.name, _VALUE, _DONE)
+        replay.journal.give_turn(replay.journal.add(late))
+        is_new = True
     if is_new:
         replay.journal.undos[key] = place.name
     replay.undos[key] = undo
+
+
+def foresee(replay: Replay) -> None:
+    """Notes whether the code that asks for a step or a call has `ctx.compensate`. Until an undo is
+    registered, only this tells a saga from a function that a cancel shall interrupt."""
+    journal = replay.journal
+    if not replay.policy.compensate_on_cancel or journal.expects_undo or journal.undos:
+        return
+    frame: FrameType | None = sys._getframe(2)
+    is_in_task = False
+    while frame is not None:
+        code = frame.f_code
+        if code.co_flags & CO_COROUTINE:
+            is_in_task = True
+        elif is_in_task:
+            break
+        if "compensate" in code.co_names:
+            journal.expects_undo = True
+            return
+        frame = frame.f_back
+    if is_in_task and replay.tree.size > 1 and not replay.has_searched:
+        replay.has_searched = True
+        journal.expects_undo = may_register(replay.tree)
 
 
 def may_register(tree: Tree) -> bool:
@@ -90,6 +120,9 @@ class Rollback(Replay):
 
     def finish(self, step: NewStep, *, stored_first: bool = True) -> Entry:
         return super().finish(step, stored_first=True)
+
+    def _heed_stop(self) -> None:
+        """A rollback goes on through a cancel."""
 
     async def run(self, undos: dict[bytes, Undo], rules: steps.Rules) -> Ending:
         """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""

@@ -230,16 +230,16 @@ def _outcome(ended: Step | NewStep, codec: Codec[_T], what: str) -> _T:
         raise StepError(name, str(error)) from None
 
 
-def _call_letter(target: Target, start: RunStart) -> Letter:
+def _call_letter(target: Target, start: RunStart, *, inherits: bool = True) -> Letter:
     # A name needs no check: the wait gets the refusal.
-    return letter_of("call", start, None if isinstance(target, str) else target)
+    return letter_of("call", start, None if isinstance(target, str) else target, inherits=inherits)
 
 
 async def call(
-    replay: Replay, place: Place, target: Target, start: RunStart, ms: int | None
+    replay: Replay, place: Place, target: Target, start: RunStart, ms: int | None, *, inherits: bool
 ) -> object:
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
-    ended = await _wait(replay, new, _call_letter(target, start))
+    ended = await _wait(replay, new, _call_letter(target, start, inherits=inherits))
     return _outcome(ended, result_codec(target), "result")
 
 

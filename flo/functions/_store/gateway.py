@@ -32,6 +32,13 @@ BLOCK_MS = 30_000
 Out = TypeVar("Out")
 
 
+class _Unset(int):
+    """A default that can be told from the same number as an argument."""
+
+
+UNSET_PRIORITY: int = _Unset(DEFAULT_PRIORITY)
+
+
 class Definition(Protocol):
     """What the requests need of a `flo.Function`."""
 
@@ -122,7 +129,7 @@ class Gateway:
             name,
             data,
             0 if delay == 0 else span_ms("delay", delay),
-            within("priority", priority, 0, U8_MAX),
+            int(within("priority", priority, 0, U8_MAX)),
             labels_of(labels, LABELS_MAX - _has_cancel_on(target)),
             version,
         )

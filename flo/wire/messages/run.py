@@ -28,7 +28,7 @@ class FunctionDefine(NamedTuple):
     mode: int = 0
     settings: Settings = Settings()
     about: bytes = b""
-    """A JSON object that the state machine does not read."""
+    """A JSON object. The state machine reads only `keep_failed_ms` and `lost_leases_max`."""
 
 
 class FunctionList(NamedTuple):
@@ -168,7 +168,7 @@ class NewStep(NamedTuple):
 
 class Note(NamedTuple):
     """A line of a run's history. The server writes the kinds `failed`, `lost`, `cancelled`,
-    `paused`, `resumed`, `retried`, `patched` and `edited`."""
+    `paused`, `resumed`, `retried`, `continued`, `patched` and `edited`."""
 
     kind: bytes
     detail: bytes
@@ -205,7 +205,11 @@ class RunReport(NamedTuple):
 
 
 class Reported(NamedTuple):
-    """The run's state after a report. Unless it is `HELD` the task is over, as after a pause."""
+    """The run's state after a report. Unless it is `HELD` the task is over, as after a pause.
+
+    A checkpoint of a run that was stopped during the task (`run_sagas`) gets the state in which the
+    run will end. That task goes on, and should begin nothing new.
+    """
 
     state: int
 

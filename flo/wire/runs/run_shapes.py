@@ -84,7 +84,7 @@ REPORT: Final = Record(
     _U64,
     _U64,
     ANY_NAME,
-    Int(0, terms.Next.TIME_OUT.value),
+    Int(0, max(terms.Next).value),
     DATA,
     ANY_NAME,
     Maybe(_MS),

@@ -33,6 +33,8 @@ from flo.functions.run import Run
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 from flo.wire.messages.run_ids import format_id, parse_id, slot_of_id
+from flo.wire.messages.run_memos import split_memo
+from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.run_terms import Order, RunState
 
 ENDS = {
@@ -212,6 +214,8 @@ async def resume(call: Call, request: Message) -> Message:
     elif run.paused:
         if details.parent:
             raise not_now("another run has started this one: resume it without from_step")
+        if split_memo(details.memo)[1] == COMPENSATES:
+            raise not_now("the run would be rolled back: resume it without from_step")
         # Only an ended run can forget steps.
         reason = b"it is resumed from an earlier step"
         cancelled = wire.RunOrder(gateway.namespace, run.run, Order.CANCEL.value, None, reason)

@@ -1,0 +1,52 @@
+"""A run that continues as new: it keeps its id, its callers, its deadline and its messages."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cluster.primitives.runs import lanes, listens, rows, steps
+from cluster.primitives.runs.moves import function_of, move, note
+from cluster.primitives.runs.record import PACED, READY, Run
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+
+
+def continue_as_new(context: Context, run: Run, data: bytes) -> None:
+    """Makes a held run ready with this input, and without steps, notes and memo."""
+    txn, function = context.txn, function_of(context, run)
+    while run.waits:
+        steps.end_first_wait(context, run, steps.ABANDONED)
+    _forget(context, run)
+    birth = rows.need(txn, run, rows.BIRTH)
+    rows.put(txn, run, rows.BIRTH, (data, *birth[1:]))
+    run.nbytes = len(data)
+    if run.messages:
+        run.nbytes += sum([len(row[1]) for _, row in rows.scan(txn, run, rows.MESSAGE)])
+    # Workers seed their random numbers with this time, so it must differ from the former one.
+    run.created_ms = max(context.stamp_ms, run.created_ms + 1)
+    run.attempt = run.failures = run.taken_ms = run.unseen = run.least = 0
+    run.suspect = False
+    note(context, run, b"continued")
+    if run.listens:
+        listens.remove_cancellers(txn, run)
+    listens.add_cancellers(txn, run, function.rules, data, birth[1])
+    lane = lanes.key_of(function, data) if run.gate else run.lane
+    if lane == run.lane:
+        move(context, run, READY)
+    else:
+        lanes.leave(context, function, run)
+        run.lane, run.gate = lane, PACED
+        lanes.advance(context, run)
+
+
+def _forget(context: Context, run: Run) -> None:
+    places = [rows.step_place(number) for number in range(run.steps)]
+    if run.notes == 1:  # Saves most runs a scan.
+        places.append(rows.note_place(0))
+    elif run.notes:
+        places += [place for place, _ in rows.scan(context.txn, run, rows.NOTE)]
+    for place in (*places, rows.MEMO, rows.END):
+        rows.delete(context.txn, run, place)
+    context.posts.room -= steps.STEP_COST * len(places)
+    run.steps = run.order = run.notes = run.memo_bytes = 0

@@ -1,0 +1,112 @@
+"""Cancels and timeouts. A run whose memo asks for it is rolled back by a worker before it ends."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.levels import DEPLOYS
+from cluster.primitives.runs import lanes, listens, refusals, rows, steps
+from cluster.primitives.runs.ending import abort, finish
+from cluster.primitives.runs.moves import enlist, function_of, move, save, withdraw
+from cluster.primitives.runs.record import HELD, INSIDE, OUTSIDE, READY, Run
+from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo
+from flo.wire.messages.run_sagas import (
+    COMPENSATES,
+    ROLLBACK,
+    ROLLED_BACK,
+    Stop,
+    decode_stop,
+    encode_stop,
+)
+from flo.wire.run_terms import TEXT_BYTES_MAX, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+
+_VALUE: Final = int(StepKind.VALUE)
+_CUT: Final = int(StepStatus.CUT)
+
+
+def _memo(context: Context, run: Run) -> bytes:
+    if not run.memo_bytes or run.by_engine or context.level < DEPLOYS:
+        return b""
+    return split_memo(rows.need(context.txn, run, rows.MEMO)[0])[1]
+
+
+def set_memo(context: Context, run: Run, rest: bytes) -> None:
+    """Replaces the part of the memo that is not marks."""
+    marks = split_memo(rows.need(context.txn, run, rows.MEMO)[0])[0]
+    memo = join_memo(marks[:MARKS_BYTES_MAX], rest)
+    rows.put(context.txn, run, rows.MEMO, (memo,))
+    run.memo_bytes = len(memo)
+
+
+def stop_of(context: Context, run: Run) -> Stop | None:
+    """None unless the run was stopped, and ends after its rollback."""
+    memo = _memo(context, run)
+    return decode_stop(memo) if memo else None
+
+
+def ask(context: Context, run: Run, state: int, error: bytes) -> Stop | None:
+    """Marks a run as stopped, if it has compensations and was not stopped before."""
+    if _memo(context, run) != COMPENSATES:
+        return None
+    asked = Stop(state, False, error[:TEXT_BYTES_MAX])
+    set_memo(context, run, encode_stop(asked))
+    run.run_end_ms = 0
+    if run.listens:
+        listens.remove_cancellers(context.txn, run)
+    if run.paused:
+        function = function_of(context, run)
+        withdraw(context, function, run)
+        run.paused = False
+        enlist(context, function, run)
+    return asked
+
+
+def stop(context: Context, run: Run, state: int, error: bytes) -> None:
+    """Ends a run in this state, after its rollback if it has one, and saves it. A run that was
+    stopped before ends at once."""
+    asked = ask(context, run, state, error)
+    if asked is None:
+        abort(context, run, state, error)
+        return
+    if run.state != HELD:
+        begin(context, run, asked)
+    save(context, run)
+
+
+def begin(context: Context, run: Run, asked: Stop) -> None:
+    """Makes a stopped run ready for its rollback. It has no task, or its task is over."""
+    first = (ROLLBACK, b"rollback", _VALUE, steps.DONE, asked.error, None, b"", False)
+    has_no_room = bool(refusals.excess(run, steps.bytes_of_step(first), steps=1))
+    if has_no_room or _is_rolled_back(context, run):
+        finish(context, run, asked.state, asked.error)
+        return
+    while run.waits:
+        steps.end_first_wait(context, run, _CUT)
+    steps.add_step(context, run, first)
+    set_memo(context, run, encode_stop(Stop(asked.state, True, asked.error)))
+    run.failures = 0
+    if run.gate == OUTSIDE:
+        lanes.advance(context, run)
+    elif run.gate in (0, INSIDE):
+        move(context, run, READY)
+
+
+def begin_if_asked(context: Context, run: Run) -> None:
+    """For a run whose task is over, and may have been stopped during it."""
+    asked = stop_of(context, run)
+    if asked is not None and not asked.has_begun:
+        begin(context, run, asked)
+
+
+def forget(context: Context, run: Run) -> None:
+    """For a retry, after which the run can be stopped again."""
+    memo = _memo(context, run)
+    if memo == COMPENSATES or decode_stop(memo) is not None:
+        set_memo(context, run, b"" if _is_rolled_back(context, run) else COMPENSATES)
+
+
+def _is_rolled_back(context: Context, run: Run) -> bool:
+    return run.steps > 0 and steps.read_step(context.txn, run, run.steps - 1).id == ROLLED_BACK

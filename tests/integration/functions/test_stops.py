@@ -1,0 +1,270 @@
+"""With edition 2: undos after a cancel or a timeout, priorities of children, continuing as new."""
+
+import asyncio
+import threading
+
+import pytest
+
+import flo.testing
+from flo import App, Context, NonRetryableError, RunFailedError, ValidationError
+from flo.functions import blocking
+from tests.integration.functions.kit import PATIENCE_S, in_state, seen
+from tests.support.waiting import until
+
+
+@pytest.fixture
+def app():
+    return App(edition=2)
+
+
+async def end_of(run):
+    with pytest.raises(RunFailedError) as raised:
+        await run.result(PATIENCE_S)
+    return (await run.status()).state, raised.value.error
+
+
+class Hotel:
+    def __init__(self):
+        self.log = []
+        self.may_answer = threading.Event()
+
+    def book(self, room: str) -> str:
+        self.log.append(f"+{room}")
+        self.may_answer.wait(PATIENCE_S)
+        return room
+
+    async def unbook(self, room: str) -> None:
+        self.log.append(f"-{room}")
+
+    async def trip(self, ctx: Context, room: str) -> None:
+        if room == "sold out":
+            await ctx.receive("fail", timeout=60, default=None)
+            raise NonRetryableError(room)
+        ctx.compensate(self.unbook, room)
+        await ctx.receive("paid")
+
+
+@pytest.fixture
+def hotel():
+    hotel = Hotel()
+    yield hotel
+    hotel.may_answer.set()
+
+
+async def test_each_kind_of_stop_runs_the_undos(node, client, app, hotel):
+    plain = app.function(name="plain")(hotel.trip)
+    late = app.function(name="late", deadline="30m")(hotel.trip)
+    opted_out = app.function(name="opted_out", compensate_on_cancel=False)(hotel.trip)
+
+    @app.function
+    async def group(ctx: Context) -> None:
+        await ctx.map(plain, ["sibling", "sold out"])
+
+    node.serve(app)
+    starts = ((plain, "cancel"), (late, "deadline"), (opted_out, "kept"), (group, None))
+    runs = [await client.start(*each) for each in starts]
+    await node.clock.advance(0)
+    await runs[0].cancel("no need")
+    await runs[2].cancel()
+    await node.clock.advance("1h")
+    assert await end_of(runs[0]) == ("cancelled", "no need")
+    assert [(await end_of(run))[0] for run in runs[1:]] == ["timed_out", "cancelled", "failed"]
+    assert sorted(hotel.log) == ["-cancel", "-deadline", "-sibling"]
+
+
+@pytest.mark.parametrize("form", ["helper", "def", "gather"])
+async def test_a_step_that_runs_at_the_cancel_is_undone(node, client, app, hotel, form):
+    async def book(ctx, room):
+        ctx.compensate(hotel.unbook, await ctx.step(hotel.book, room))
+
+    async def only_book(ctx, room):
+        return await ctx.step(hotel.book, room)
+
+    async def with_helper(ctx: Context) -> None:
+        await book(ctx, "a")
+
+    async def with_gather(ctx: Context) -> None:
+        ctx.compensate(hotel.unbook, *await asyncio.gather(only_book(ctx, "a")))
+
+    def with_def(ctx: blocking.Context) -> None:
+        ctx.compensate(hotel.unbook, ctx.step(hotel.book, "a"))
+
+    trip = app.function({"helper": with_helper, "def": with_def, "gather": with_gather}[form])
+    node.serve(app)
+    run = await client.start(trip)
+    await until(lambda: hotel.log)
+    assert await run.cancel()
+    hotel.may_answer.set()
+    assert (await end_of(run))[0] == "cancelled"
+    assert hotel.log == ["+a", "-a"]
+
+
+async def test_no_step_begins_after_a_long_one_that_ran_at_the_cancel(node, client, app, hotel):
+    @app.function
+    async def trip(ctx: Context) -> None:
+        for room in "ab":
+            ctx.compensate(hotel.unbook, await ctx.step(hotel.book, room))
+
+    node.serve(app)
+    run = await client.start(trip)
+    await until(lambda: hotel.log)
+    await run.cancel()
+    asyncio.get_running_loop().call_later(0.1, hotel.may_answer.set)
+    await end_of(run)
+    assert hotel.log == ["+a", "-a"]
+
+
+async def test_a_result_that_no_replay_has_seen_is_undone(node, client, app, hotel):
+    book = app.function(hotel.book)
+
+    @app.function
+    async def trip(ctx: Context) -> None:
+        ctx.compensate(hotel.unbook, await ctx.call(book, "a"))
+
+    node.serve(app)
+    run = await client.start(trip)
+    await in_state(run, "waiting")
+    await run.pause()
+    hotel.may_answer.set()
+    await seen(run, lambda details: details.steps[0].status == "done")
+    await run.cancel()
+    assert (await end_of(run))[0] == "cancelled"
+    assert hotel.log == ["+a", "-a"]
+
+
+async def test_a_run_without_undos_ends_at_once(node, client, app, hotel):
+    @app.function
+    async def busy(ctx: Context) -> None:
+        await ctx.step(hotel.book, "a")
+
+    @app.function
+    async def not_yet(ctx: Context) -> None:
+        await ctx.step(hotel.unbook, "b")
+        await ctx.receive("go")
+        ctx.compensate(hotel.unbook, "b")
+
+    node.serve(app)
+    runs = [await client.start(busy), await client.start(not_yet)]
+    await until(lambda: "+a" in hotel.log)
+    await in_state(runs[1], "waiting")
+    for run in runs:
+        await run.cancel()
+        assert (await run.status()).state == "cancelled"
+
+
+async def test_a_second_cancel_ends_a_rollback_that_is_stuck(node, client, app, hotel):
+    @app.function
+    async def trip(ctx: Context) -> None:
+        ctx.compensate(hotel.book, "a")
+        await ctx.receive("paid")
+
+    node.serve(app)
+    run = await client.start(trip)
+    await in_state(run, "waiting")
+    await run.cancel()
+    await until(lambda: hotel.log)
+    assert not (await run.status()).ended
+    await run.cancel("give up")
+    assert await end_of(run) == ("cancelled", "give up")
+
+
+def test_a_test_without_a_node_undoes_the_siblings_of_a_failed_call(app, hotel):
+    trip = app.function(hotel.trip)
+
+    @app.function
+    async def group(ctx: Context) -> None:
+        await ctx.map(trip, ["a", "sold out"])
+
+    assert flo.testing.record(group).status == "failed"
+    assert hotel.log == ["-a"]
+
+
+@pytest.mark.parametrize(("inherits", "usual"), [(True, 200), (False, 10)])
+async def test_children_inherit_the_priority_unless_one_is_given(
+    node, client, app, inherits, usual
+):
+    @app.function
+    async def child(how: str) -> None: ...
+
+    @app.function(inherit_priority=inherits)
+    async def parent(ctx: Context) -> None:
+        await ctx.start(child, "start")
+        ctx.outbox.start(child, "outbox")
+        await ctx.start(child, "given start", priority=10)
+        await ctx.call(child, "call")
+        await ctx.call(child, "given call", priority=3)
+        await ctx.map(child, ["map"])
+
+    node.serve(app)
+    await (await client.start(parent, priority=200)).result(PATIENCE_S)
+    found = [await client.runs.get(each.id).details() for each in await client.runs.list(child)]
+    assert {each.input.decode().strip('"'): each.status.priority for each in found} == {
+        **dict.fromkeys(("start", "outbox", "call", "map"), usual),
+        "given start": 10,
+        "given call": 3,
+    }
+
+
+async def count(ctx: Context, numbers: list[int]) -> list[int]:
+    if len(numbers) == 2:
+        ctx.continue_as_new([*numbers, 0])
+    number = await ctx.receive("add", int)
+    if not number:
+        return numbers
+    ctx.continue_as_new([*numbers, number])
+
+
+def blocking_count(ctx: blocking.Context, numbers: list[int]) -> list[int]:
+    if len(numbers) == 2:
+        ctx.continue_as_new([*numbers, 0])
+    number = ctx.receive("add", int)
+    return ctx.continue_as_new([*numbers, number]) if number else numbers
+
+
+@pytest.mark.parametrize("code", [count, blocking_count])
+async def test_a_run_that_continues_keeps_id_key_and_unread_messages(node, client, code):
+    app = App()
+    function = app.function(code)
+    messages = [("add", number) for number in (1, 2, 3, 4, 0)]
+    run = await client.start(function, [], key="k")
+    for message in messages:
+        await run.send(*message)
+    node.serve(app)
+    assert await run.result(PATIENCE_S) == [1, 2, 0, 3, 4]
+    assert len((await run.details()).steps) == 1
+    assert (await client.start(function, [], key="k")).existed
+    assert await flo.testing.run(function, [], messages=messages) == [1, 2, 0, 3, 4]
+
+
+async def test_a_message_that_another_branch_has_not_read_is_kept(node, client, app):
+    @app.function
+    async def both(ctx: Context, is_again: bool) -> str:
+        if is_again:
+            return await ctx.receive("b", str)
+        other = asyncio.create_task(ctx.receive("b", str))
+        await ctx.receive("a")
+        assert not other.done()
+        ctx.continue_as_new(True)
+
+    node.serve(app)
+    run = await client.start(both, False)
+    await in_state(run, "waiting")
+    await run.pause()
+    await run.send("a")
+    await run.send("b", "kept")
+    await run.resume()
+    assert await run.result(PATIENCE_S) == "kept"
+
+
+def test_a_test_of_an_endless_run_ends_with_an_error(app, monkeypatch):
+    monkeypatch.setattr("flo.functions._runtime.in_memory._CONTINUATIONS_MAX", 5)
+    numbers = set()
+
+    @app.function
+    async def endless(ctx: Context) -> None:
+        numbers.add(ctx.random.random())
+        ctx.continue_as_new()
+
+    with pytest.raises(ValidationError, match="continued as new more than 5 times"):
+        flo.testing.run(endless)
+    assert len(numbers) == 6
