@@ -79,7 +79,8 @@ LEVELS: tuple[Level, ...] = (
         15,
         "0.13.0",
         "Runs continue as new, and roll back before they end as cancelled or timed out; functions"
-        " keep failed runs longer, and limit lost leases.",
+        " keep failed runs longer, and limit lost leases; a release may block its run, and an"
+        " order unblocks it.",
     ),
 )
 """All levels that this program knows, in order."""

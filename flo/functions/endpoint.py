@@ -58,6 +58,7 @@ class FunctionEndpoint:
             idle.function(name="nothing")(lambda: None)
             await client.new_endpoint(idle, url="http://localhost:8000", unsigned=True).announce()
         """
+        from flo.functions._runtime.blocked import unblock_all
         from flo.functions._runtime.registration import announce_all
 
         await self._open()
@@ -66,6 +67,7 @@ class FunctionEndpoint:
         for each in functions:
             endpoint = Endpoint(self._url, FLO, each._settings.task_ms, each.version, each._spread)
             await set_endpoint(gateway, each._encoded_name, endpoint)
+        await unblock_all(gateway, list(functions))
 
     @asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:

@@ -209,7 +209,7 @@ class Run(Generic[Out]):
         return await self._order(Order.PAUSE)
 
     async def resume(self) -> bool:
-        """Ends a pause; returns False if there was none.
+        """Ends a pause, or has a blocked run tried again now; returns False if it was neither.
 
         Example:
             run = await client.start(greet, "Ada", delay="1h")

@@ -36,6 +36,8 @@ class RunInfo:
     """Open waits."""
     messages: int
     """Messages that no wait has taken."""
+    blocked: str | None = None
+    """Why no worker could replay it so far. It is delayed, and goes on with code that can."""
 
     @property
     def ended(self) -> bool:

@@ -61,6 +61,7 @@ _RUN = {
     "created_ms": INTEGER,
     **dict.fromkeys(("taken_ms", "ended_ms", "due_ms"), _TIME),
     **dict.fromkeys(("step_count", "waits", "messages"), INTEGER),
+    "blocked": told(nullable(TEXT), "Why no worker could replay the delayed run so far."),
 }
 _STEP = record(
     value("output"),

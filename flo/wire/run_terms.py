@@ -43,7 +43,15 @@ CANCEL_ON_MAX: Final = 8
 """Events that cancel the runs of one function."""
 PATHS_MAX: Final = 64
 """Different paths by which the open waits of a partition match one event."""
+REASON_BYTES_MAX: Final = 2048
+"""For the reason why a run is blocked. A longer one is cut."""
+BLOCKED_MS_MAX: Final = 3_600_000
+"""The longest time until a blocked run is tried again."""
 
+BLOCKED: Final = b"blocked"
+"""The outcome of a release that blocks its run, and the kind of the note with the reason."""
+OF_BLOCKED: Final = 0
+"""In place of the states of a listing: it has the blocked runs, in the order of their blocks."""
 TASK_OVER: Final = b"the task did not end within the longest time that its function allows"
 """The error of a task that has lost its run for this reason."""
 
@@ -106,7 +114,8 @@ class Next(IntEnum):
     AGAIN = 2
     """The task failed. After a pause there is another one, if attempts are left."""
     RELEASE = 3
-    """The run is ready again, and no attempt is counted."""
+    """The run is ready again, and no attempt is counted. From level 15 on, the outcome `BLOCKED`
+    blocks it: the output is the reason, and the amount the shortest pause."""
     COMPLETE = 4
     FAIL = 5
     CANCEL = 6
@@ -131,6 +140,8 @@ class Order(IntEnum):
     """A patch that keeps the former output in a note; `run_edits` has the forms. Level 11."""
     DELETE = 6
     """Removes an ended run at once. Level 11."""
+    UNBLOCK = 7
+    """Makes a blocked run ready, at first only for the worker that `data` names. Level 15."""
 
 
 class Suspects(IntEnum):

@@ -38,6 +38,7 @@ class Requests(Random):
             wire.RunGet(*self.target(), self.step_number(), self.flag(), self.pick(None, 1)),
             wire.RunAwait(*self.target()),
             wire.RunList(*self.home(), self.name(), self.randrange(256), self.pick(0, U64_MAX), 2),
+            wire.RunList(*self.home(), self.name(), terms.OF_BLOCKED, self.pick(0, U64_MAX), 2),
             wire.FunctionList(*self.home(), self.pick(b"", b"f"), self.pick(b"", *_NAMES), 1),
         )
 
@@ -74,6 +75,8 @@ class Requests(Random):
             return self.start()
         then = int(self.pick(*Next, Next.GO_ON, Next.GO_ON, Next.WAIT, Next.WAIT))
         end = (run.holder, then, self.data(), self.pick(b"", *_NAMES), self.pick(None, self.ms()))
+        if self.rarely(True, False):
+            end = (run.holder, int(Next.RELEASE), end[2], terms.BLOCKED, end[4])
         if self.rarely(True, False):
             return wire.RunReport(run.namespace, run.id, 0, 0, *end)
         number = self.rarely(self.pick(0, 1, U64_MAX), run.report + 1)

@@ -71,7 +71,11 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
             ready = []
         assert own or not function.deleted
         assert function.counts == [sum(run.state == state for run in own) for state in range(8)]
-        assert function.lines == dict(Counter(map(function.line_of, ready)))
+        blocked = [run for run in own if run.blocked]
+        assert all(run.state == DELAYED and run.due_ms for run in blocked)
+        standing = [*map(function.line_of, ready), *[function.blocked_line()] * len(blocked)]
+        assert function.lines == dict(Counter(standing))
+        lines += [function.blocked_key(run.position) for run in blocked]
         demands = {demand: count for demand, (_, count) in function.demands.items()}
         assert demands == dict(Counter(run.demand for run in own if not run.has_ended))
         lines += [line_key(function.line_of(run), run) for run in ready]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
-from cluster.levels import ENGINE, HISTORY, RUNS
+from cluster.levels import DEPLOYS, ENGINE, HISTORY, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
@@ -134,17 +134,21 @@ def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
     level = RUNS
     for post in command[-1]:
-        if post[0] == run_ops.ORDER and post[3] > Order.PATCH:
-            return HISTORY
-        if post[0] == run_ops.RULE and level_of_rule(post) == HISTORY:
-            return HISTORY
-        if post[0] in _OF_ENGINE or (post[0] in _STARTS and _has_marks(post[7])):
-            level = ENGINE
+        if post[0] == run_ops.ORDER:
+            level = max(level, _level_of(post[3]))
+        elif post[0] == run_ops.RULE:
+            level = max(level, ENGINE, level_of_rule(post))
+        elif post[0] in _OF_ENGINE or (post[0] in _STARTS and _has_marks(post[7])):
+            level = max(level, ENGINE)
     return level
 
 
 def level_of_order(command: Fields) -> int:
-    return HISTORY if command[6] > Order.PATCH else RUNS
+    return _level_of(command[6])
+
+
+def _level_of(order: int) -> int:
+    return DEPLOYS if order > Order.DELETE else HISTORY if order > Order.PATCH else RUNS
 
 
 def level_of_start(command: Fields) -> int:

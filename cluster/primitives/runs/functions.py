@@ -28,6 +28,7 @@ LINE_BYTES: Final = 21
 _INVERTED: Final = bytes(range(255, -1, -1))
 _ACTION: Final = b"a"
 """The kind of a function that any worker may serve."""
+_BLOCKED: Final = b"\xff" * 8 + bytes(5)
 _TOO: Final = int(Suspects.TOO)
 _ONLY: Final = int(Suspects.ONLY)
 _STATES: Final = len(RunState)
@@ -96,6 +97,13 @@ class Function:
             ):
                 found.append(line)
         return found
+
+    def blocked_line(self) -> bytes:
+        """No demand has its digest, so no take finds it."""
+        return self.number + _BLOCKED
+
+    def blocked_key(self, position: int) -> bytes:
+        return self.blocked_line() + position.to_bytes(8, "big")
 
     def listed_key(self, number: bytes) -> bytes:
         return self.number + number.translate(_INVERTED)

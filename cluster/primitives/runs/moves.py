@@ -39,7 +39,7 @@ ENDED: Final = b"e"
 """These two begin topics, which go on with the id of a run."""
 
 _LINES: Final = Table.LINES
-_FAVOURED_LINES_MAX: Final = 256
+FAVOURED_LINES_MAX: Final = 256
 """Each worker for which runs wait adds a line to the record of their function."""
 
 
@@ -58,9 +58,10 @@ def move(context: Context, run: Run, state: int, due_ms: int = 0) -> Function:
     function = function_of(context, run)
     withdraw(context, function, run)
     run.state, run.due_ms = state, due_ms
-    run.late = run.task_end_ms = 0
+    run.late = run.task_end_ms = run.position = 0
+    run.blocked = b""
     sticky_ms = function.rules.sticky_ms if run.favourite and state == READY else 0
-    if sticky_ms and len(function.lines) < _FAVOURED_LINES_MAX:
+    if sticky_ms and len(function.lines) < FAVOURED_LINES_MAX:
         run.due_ms = context.stamp_ms + sticky_ms
     enlist(context, function, run)
     return function
@@ -81,6 +82,10 @@ def enlist(context: Context, function: Function, run: Run) -> None:
         key = line_key(line, run)
         context.txn.insert(_LINES, key, seal(key, run.key))
         context.touch(topic, 1)
+    elif run.blocked:
+        line, key = function.blocked_line(), function.blocked_key(run.position)
+        function.lines[line] = function.lines.get(line, 0) + 1
+        context.txn.insert(_LINES, key, seal(key, run.key))
 
 
 def withdraw(context: Context, function: Function, run: Run) -> None:
@@ -91,9 +96,17 @@ def withdraw(context: Context, function: Function, run: Run) -> None:
         if not context.txn.delete(_LINES, line_key(line, run)):
             raise corrupt(Table.RUNS, run.id, "a ready run is not in its line")
         if not run.by_engine:
-            function.lines[line] -= 1
-            if not function.lines[line]:
-                del function.lines[line]
+            _shorten(function, line)
+    elif run.blocked:
+        if not context.txn.delete(_LINES, function.blocked_key(run.position)):
+            raise corrupt(Table.RUNS, run.id, "a blocked run is not in its line")
+        _shorten(function, function.blocked_line())
+
+
+def _shorten(function: Function, line: bytes) -> None:
+    function.lines[line] -= 1
+    if not function.lines[line]:
+        del function.lines[line]
 
 
 def fence(context: Context, run: Run) -> None:

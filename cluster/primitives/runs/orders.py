@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import clock, lanes, listens, refusals, rows, steps, stopping
+from cluster.primitives.runs import blocking, clock, lanes, listens, refusals, rows, steps, stopping
 from cluster.primitives.runs.moves import (
     enlist,
     fence,
@@ -32,7 +32,7 @@ from flo.wire.messages.run_edits import (
     bytes_of_edited,
     encode_edited,
 )
-from flo.wire.run_terms import Order, StepKind, StepStatus
+from flo.wire.run_terms import NAME_BYTES_MAX, Order, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -53,6 +53,8 @@ def order(context: Context, command: Fields) -> Result:
         return _edit(context, run, number, data)
     if what == Order.DELETE:
         return _delete(context, run)
+    if what == Order.UNBLOCK or (what == Order.RESUME and run.blocked and not run.paused):
+        return _unblock(context, run, data[:NAME_BYTES_MAX] if what == Order.UNBLOCK else b"")
     if run.has_ended or (what != Order.CANCEL and run.paused == (what == Order.PAUSE)):
         return 0, False, run.state
     if what == Order.CANCEL:
@@ -67,8 +69,18 @@ def order(context: Context, command: Fields) -> Result:
             lanes.step_aside(context, run)
         elif run.gate == OUTSIDE:
             lanes.come_back(context, function, run)
+        if run.blocked and not run.paused:
+            blocking.unblock(context, run)
         note(context, run, b"paused" if run.paused else b"resumed")
         save(context, run)
+    return 0, True, run.state
+
+
+def _unblock(context: Context, run: Run, worker: bytes) -> Result:
+    if not run.blocked or run.paused:
+        return 0, False, run.state
+    blocking.unblock(context, run, worker)
+    save(context, run)
     return 0, True, run.state
 
 
@@ -186,5 +198,7 @@ def _patch(
         step.write(context.txn, run)
     run.unseen += steps.URGENT
     steps.wake(context, run)
+    if run.blocked:
+        blocking.unblock(context, run)
     save(context, run)
     return 0, True, run.state

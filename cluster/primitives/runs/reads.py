@@ -19,7 +19,7 @@ from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
 from flo.wire.messages.run_rules import row_of_rules
-from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
+from flo.wire.run_terms import NOTES_MAX, OF_BLOCKED, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -73,7 +73,7 @@ def summary_of(run: Run) -> rows.Row:
     what = (run.id, run.function, run.state, run.paused, run.change, run.version, run.priority)
     times = (run.created_ms, run.taken_ms, run.ended_ms, run.due_ms if run.state == DELAYED else 0)
     counts = (run.steps, run.waits, run.messages, run.order)
-    return *what, run.attempt, run.failures, run.holder, *times, *counts
+    return *what, run.attempt, run.failures, run.holder, *times, *counts, run.blocked
 
 
 def _find(view: View, namespace: bytes, run_id: bytes) -> Run | None:
@@ -140,17 +140,35 @@ def list_runs(view: View, args: Sequence[Any]) -> Result:
     function = read_object(view.txn, function_key(namespace, name), decode_function)
     if function is None:
         return refusals.no_function(name)
+    if states == OF_BLOCKED:
+        return _list_blocked(view.txn, function, cursor, limit)
     wanted = sum(count for state, count in enumerate(function.counts) if states >> state & 1)
     start = function.listed_key(cursor.to_bytes(8, "big")) if cursor else function.number
     found: list[rows.Row] = []
+    room = PAGE_BYTES
     for looked_at, (key, row) in enumerate(view.txn.scan(Table.LISTED, start)):
         if len(found) == wanted or not key.startswith(function.number):
             break
         run = read_run(view.txn, unseal(Table.LISTED, key, row))
         if run is None:
             raise corrupt(Table.LISTED, key, "a listed run is missing")
-        if len(found) == limit or looked_at == _LOOKED_AT_MAX:
+        if len(found) == limit or looked_at == _LOOKED_AT_MAX or room < 0:
             return 0, found, int.from_bytes(run.number, "big")
         if states >> run.state & 1:
             found.append(summary_of(run))
+            room -= len(run.blocked)
     return 0, found, 0
+
+
+def _list_blocked(txn: ReadTransaction, function: Function, first: int, limit: int) -> Result:
+    line, cursor, room = function.blocked_line(), 0, PAGE_BYTES
+    found: list[rows.Row] = []
+    for key, row in txn.scan(Table.LINES, function.blocked_key(first)):
+        if len(found) == limit or room < 0 or not key.startswith(line):
+            break
+        run = read_run(txn, unseal(Table.LINES, key, row))
+        if run is None:
+            raise corrupt(Table.LINES, key, "a blocked run is missing")
+        found.append(summary_of(run))
+        cursor, room = run.position + 1, room - len(run.blocked)
+    return 0, found, cursor

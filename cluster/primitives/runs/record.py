@@ -107,7 +107,11 @@ class Run:
         self.listens: int = ruled[3]
         """How many events would cancel it."""
         self.favourite: bytes = row[40] if len(row) > 40 else b""
-        """In a sticky lane: the only worker that gets the ready run before `due_ms`."""
+        """After a block, or in a sticky lane: the only worker that gets it before `due_ms`."""
+        self.blocked: bytes = row[41] if len(row) > 41 else b""
+        """Why no worker could replay the delayed run."""
+        self.position: int = row[42] if len(row) > 41 else 0
+        """Its place among the blocked runs of its function."""
 
     def row(self) -> tuple[object, ...]:
         row: tuple[object, ...] = (
@@ -148,8 +152,10 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
-        if self.by_engine or self.lane or self.listens:
+        if self.by_engine or self.lane or self.listens or self.favourite or self.blocked:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
+            if self.blocked:
+                return (*row, *ruled, self.favourite, self.blocked, self.position)
             return (*row, *ruled, self.favourite) if self.favourite else row + ruled
         return row
 

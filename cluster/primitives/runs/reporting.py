@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import DEPLOYS
 from cluster.primitives.pauses import pause_ms
-from cluster.primitives.runs import lanes, listens, refusals, rows, steps, stopping
+from cluster.primitives.runs import blocking, lanes, listens, refusals, rows, steps, stopping
 from cluster.primitives.runs.continuing import continue_as_new
 from cluster.primitives.runs.ending import abort, count_failure, finish
 from cluster.primitives.runs.layouts import JOIN, START_CHILD
@@ -27,7 +28,7 @@ from cluster.primitives.runs.taking import is_of_task, release
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import Retries
 from flo.wire.messages.run_sagas import encode_stop
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import BLOCKED, Next
 from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
@@ -117,7 +118,8 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         rows.put(context.txn, run, rows.MEMO, (memo,))
         run.memo_bytes = len(memo)
     for kind, detail, _ in notes:
-        note(context, run, kind, detail)
+        if kind != BLOCKED or not _blocks(context, command):
+            note(context, run, kind, detail)
     for post in posts:
         if post[0] == START and post[1] == run.namespace:
             waits = calls.get(post[2])
@@ -126,6 +128,11 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
     for child, numbers in calls.items():
         for number in numbers:
             context.posts.add(context, (JOIN, run.namespace, child, run.id, number))
+
+
+def _blocks(context: Context, command: Fields) -> bool:
+    """Below its level such a report is a release with a pause, and brings its own note."""
+    return bool(command[9] == _RELEASE and command[11] == BLOCKED and context.level >= DEPLOYS)
 
 
 def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
@@ -144,7 +151,9 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
             lease(context, run, run.lease_ms)
     elif what == _RELEASE:
         release(context, run)
-        if amount:
+        if _blocks(context, command) and not run.by_engine:
+            blocking.block(context, run, output, amount or 0)
+        elif amount:
             move(context, run, DELAYED, context.stamp_ms + amount)
     elif what == _CONTINUE:
         continue_as_new(context, run, output)

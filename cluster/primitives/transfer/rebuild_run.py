@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import HISTORY
-from cluster.primitives.runs import lanes, listens, rows, steps
+from cluster.levels import DEPLOYS, HISTORY
+from cluster.primitives.runs import blocking, lanes, listens, rows, steps
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
@@ -58,6 +58,8 @@ def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
     _write_steps(context, run, whole)
     _write_messages(context, run, whole)
     steps.wake(context, run)
+    if context.level >= DEPLOYS and not run.by_engine:
+        blocking.adopt(context, run, whole.notes)
     run.stored = run.row()  # An import is not announced.
     save(context, run)
     return True

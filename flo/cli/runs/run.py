@@ -92,7 +92,7 @@ def ls(settings: Settings, function: str | None, states: tuple[str, ...], limit:
     \b
     JSON: {"runs": [{"id", "function", "state", "paused", "version", "priority", "attempt",
       "failures", "worker", "created_ms", "taken_ms", "ended_ms", "due_ms", "step_count", "waits",
-      "messages"}], "more"}
+      "messages", "blocked"}], "more"}
 
     \b
     Example: flo run ls checkout --state failed
@@ -310,7 +310,7 @@ def pause(settings: Settings, run_id: str) -> None:
 @global_options
 @pass_settings
 def resume(settings: Settings, run_id: str) -> None:
-    """Resume a paused run.
+    """Resume a paused run, or try a blocked run again now.
 
     \b
     JSON: {"id", "changed"}

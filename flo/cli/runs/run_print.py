@@ -14,6 +14,7 @@ COLOURS = {
     **dict.fromkeys(("completed", "done"), "green"),
     **dict.fromkeys(("failed", "timed_out"), "red"),
     **dict.fromkeys(("ready", "waiting", "delayed", "open"), "yellow"),
+    "delayed,blocked": "red",
     "running": "cyan",
 }
 _VALUE_CHARACTERS = 200
@@ -23,7 +24,8 @@ _STEP_HEADER = ("STEP", "KIND", "NAME", "STATUS", "BEGAN", "TOOK", "RESULT")
 
 
 def state_of(run: RunInfo) -> str:
-    return f"{run.state},paused" if run.paused and not run.ended else run.state
+    state = f"{run.state},blocked" if run.blocked else run.state
+    return f"{state},paused" if run.paused and not run.ended else state
 
 
 def fields(run: RunDetails, why: Sequence[str]) -> dict[str, object]:

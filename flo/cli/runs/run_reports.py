@@ -22,6 +22,7 @@ from flo.functions.runs import LIST_MAX
 
 _QUIET_S = 2
 """After this time `--wait` tells a terminal what it waits for."""
+_REASON_CHARACTERS = 120
 
 run_argument = click.argument("run_id", metavar="RUN")
 follow_option = click.option("--follow", "-f", is_flag=True, help="Print changes until it ends.")
@@ -45,8 +46,10 @@ async def list_runs(
     if settings.output_format == "json":
         output.print_json({"runs": [asdict(each) for each in runs], "more": more})
     else:
-        header = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS")
-        output.print_rows(header, map(_row, runs), run_print.COLOURS)
+        header = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS", "BLOCKED")
+        width = len(header) - (not any(each.blocked for each in runs))
+        rows = (_row(each)[:width] for each in runs)
+        output.print_rows(header[:width], rows, run_print.COLOURS)
         output.print_more(limit, "runs", more=more)
     return EXIT_OK
 
@@ -54,7 +57,8 @@ async def list_runs(
 def _row(run: RunInfo) -> tuple[object, ...]:
     took = span(run.ended_ms - run.created_ms) if run.ended_ms else "-"
     state = run_print.state_of(run)
-    return run.id, run.function, state, relative(run.created_ms), took, run.step_count
+    reason = run_print.brief(run.blocked or "-", _REASON_CHARACTERS)
+    return run.id, run.function, state, relative(run.created_ms), took, run.step_count, reason
 
 
 async def find_run(client: FloClient, run_id: str) -> Run[object]:

@@ -27,6 +27,7 @@ def status_of(run: wire.RunSummary) -> RunInfo:
         step_count=run.step_count,
         waits=run.waits,
         messages=run.messages,
+        blocked=text_of(run.blocked) if run.blocked else None,
     )
 
 

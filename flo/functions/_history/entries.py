@@ -25,6 +25,7 @@ _NOTE_TYPES = {
     b"paused": "run.paused",
     b"resumed": "run.resumed",
     b"retried": "run.retried",
+    b"blocked": "run.blocked",
     b"failed": "attempt.failed",
     b"lost": "attempt.lost",
 }
@@ -39,6 +40,7 @@ _SENTENCES = {
     "run.paused": "The run was paused",
     "run.resumed": "The run was resumed",
     "run.retried": "The run was retried",
+    "run.blocked": "The run was blocked",
     "run.completed": "The run completed",
     "run.failed": "The run failed",
     "run.cancelled": "The run was cancelled",
@@ -162,7 +164,7 @@ def entry_of(history: History, mark: Mark) -> RunEntry:
         kind, detail, _ = history.notes[source]
         said = _with(_quoted(kind).replace("_", " ").capitalize(), detail)
         return RunEntry(at_ms, what, said, False, output=detail)
-    if what.startswith("attempt."):
+    if what.startswith("attempt.") or what == "run.blocked":
         error = history.notes[source].detail
         return RunEntry(at_ms, what, _with(_SENTENCES[what], error), True, output=error)
     if what.removeprefix("run.") in STATES:

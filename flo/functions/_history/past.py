@@ -127,5 +127,6 @@ def _summary_at(
         step_count=len(steps),
         waits=len(kinds) - kinds.count(_STEP),
         messages=0,
+        blocked=b"",
     )
     return summary, error

@@ -55,7 +55,13 @@ def reasons(run: RunDetails) -> list[str]:
     found = [f"It is paused: flo run resume {status.id}"] if status.paused else []
     if status.state == "running":
         found.append(f"Worker {status.worker} took it {relative(status.taken_ms or 0)}.")
-    if status.state == "delayed" and status.due_ms:
+    if blocked := _blocked(run):
+        found.append(f"It is blocked: {blocked}")
+        found.append(
+            "It keeps its attempts, and goes on when a worker has code that can replay it. To give"
+            f" it up: flo run cancel {status.id}"
+        )
+    elif status.state == "delayed" and status.due_ms:
         what = "An attempt has failed; the next" if status.failures else "It is delayed, and"
         found.append(f"{what} is due {relative(status.due_ms)}.")
     elif status.state == "delayed":
@@ -67,6 +73,12 @@ def reasons(run: RunDetails) -> list[str]:
     if status.messages and any(step.kind == "receive" for step in waits):
         found.append(f"It keeps messages with other names ({status.messages:,}).")
     return found
+
+
+def _blocked(run: RunDetails) -> str | None:
+    """Below level 15 only a note tells it."""
+    is_noted = run.status.state == "delayed" and run.notes and run.notes[-1].kind == "blocked"
+    return run.status.blocked or (run.notes[-1].detail if is_noted else None)
 
 
 def _wait(run: RunInfo, step: RunStep) -> str:

@@ -8,11 +8,11 @@ from typing import Any, cast
 
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
-from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError
+from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError, ValidationError
 from flo.functions import blocking
 from flo.functions._runtime import saga
 from flo.functions._runtime.host import Host, Seat
-from flo.functions._runtime.journal import GO_ON, Ending, Journal
+from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
 from flo.functions._store.values import describe, text_of
@@ -20,8 +20,8 @@ from flo.functions.app import Function
 from flo.functions.context import Context
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import Task
-from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.run import RunGet, Task
+from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next, StepKind
 from flo.wire.status import Reason
 
@@ -44,6 +44,8 @@ class Attempt:
         self._function = function
         self._journal = Journal(host, task, function._policy)
         self._replay: Replay | None = None
+        self._ahead: list[Entry] | None = None
+        """What the run had stored beyond the point at which the code has failed."""
         self.task = task
         self.seat = Seat(host)
         self.is_reporting = False
@@ -103,11 +105,11 @@ class Attempt:
 
     async def _call(self) -> Ending:
         function = self._function
+        arguments = None
         try:
             of_workflow = self.task.parent_function.startswith(WORKFLOW)
-            result = await self._begin(
-                function._arguments(self.task.input, of_workflow=of_workflow)
-            )
+            arguments = function._arguments(self.task.input, of_workflow=of_workflow)
+            result = await self._begin(arguments)
             what = f"the result of {function.name}"
             return Ending(Next.COMPLETE, function._result.encode(result, what))
         except FAILURES as error:
@@ -116,9 +118,48 @@ class Attempt:
             elif is_interruption(error):
                 raise
             self.error = error
-            if self._journal.rollback is None:
+            if arguments is None and isinstance(error, ValidationError):
+                return await self._refuse_input(error)
+            self._ahead = [] if self._replay is None else self._replay.ahead()
+            if self._journal.rollback is None and not self._is_known_as_blocked():
                 _logger.error("%s failed", self, exc_info=error)
             return Ending(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
+
+    def _is_known_as_blocked(self) -> bool:
+        return self._host.blocks.has(self.task.run, self._journal.count)
+
+    async def _refuse_input(self, error: ValidationError) -> Ending:
+        journal = self._journal
+        if journal.stored or (self.task.attempt > 1 and await self._has_failed_in_code()):
+            return blocked(f"the code cannot read an input that earlier code could: {error}")
+        _logger.error("%s failed", self, exc_info=error)
+        is_left = self._function._policy.leaves_input
+        return Ending(Next.AGAIN if is_left else Next.FAIL, describe(error))
+
+    async def _has_failed_in_code(self) -> bool:
+        """Whether an earlier attempt has come further than to the input."""
+        gateway, run = self._host.gateway, self.task.run
+        read = partial(gateway.ask, RunGet(gateway.namespace, run, whole=True), slot_of_id(run))
+        before = (b"ValidationError: the input of ", b"the endpoint ")
+        notes = (await insist(read)).notes
+        return any(each.kind == b"failed" and not each.detail.startswith(before) for each in notes)
+
+    def _misfit(self, replay: Replay, ending: Ending) -> str | None:
+        """Why the run must not end like this: the code has not come as far as the run had."""
+        progress = self._journal.progress
+        if progress is None or ending.next in (Next.WAIT, Next.RELEASE):
+            return None
+        if reason := replay.doubted():
+            return reason
+        if ending.next in (Next.COMPLETE, Next.CONTINUE):
+            return None
+        left = progress.first_unasked(replay.ahead() if self._ahead is None else self._ahead)
+        if left is None:
+            return None
+        return (
+            f"the code fails before it asks for the stored step {left.number}"
+            f" ({text_of(left.step.id)}): {text_of(ending.output)}"
+        )
 
     def _begin(self, arguments: tuple[object, ...]) -> Awaitable[object]:
         function, replay = self._function, self._replay
@@ -150,9 +191,13 @@ class Attempt:
         ending = await self._replay_code(replay)
         if journal.is_stopped:
             return Ending(Next.RELEASE)  # The cluster begins the rollback.
-        if replay.failure and ending.next not in (Next.WAIT, Next.RELEASE):
+        has_failed = replay.failure is not None and ending.next not in (Next.WAIT, Next.RELEASE)
+        if replay.failure and has_failed:
             ending = replay.failure
-        elif not journal.undos or not self._is_final(ending):
+        if not replay.is_sealed and (reason := self._misfit(replay, ending)):
+            journal.keep_only_work()
+            return blocked(reason)
+        if not has_failed and (not journal.undos or not self._is_final(ending)):
             return ending
         is_saga = journal.undos or replay.is_sealed
         return await self._roll_back(replay, ending) if is_saga else ending
@@ -185,6 +230,7 @@ class Attempt:
                 values = await insist(partial(self._host.read_secrets, names))
             except ServerError as error:
                 _logger.error("%s cannot read its secrets: %s", self, error)
+                self._ahead = []
                 return Ending(Next.AGAIN, describe(error))
             replay.secrets = Secrets(names, values)
         if not limit_ms:

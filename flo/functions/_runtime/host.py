@@ -10,6 +10,7 @@ from types import FunctionType
 from typing import TypeGuard
 
 from flo._util.concurrency_limit import Slots
+from flo.functions._runtime.blocked import Blocks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
 
@@ -29,6 +30,7 @@ class Host:
         self.slots = Slots(concurrency)
         self.claimed = 0
         """Tasks that have a seat or wait for one."""
+        self.blocks = Blocks()
         self.freed = asyncio.Event()
         self._threads = ThreadPoolExecutor(
             _THREADS_PER_SEAT * concurrency + _THREADS_SPARE, "flo function"

@@ -21,10 +21,12 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import decode_listen, value_at
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, Stop, encode_stop
-from flo.wire.run_terms import WAITS_MAX, Next, RunState, StepKind, StepStatus
+from flo.wire.run_terms import BLOCKED, WAITS_MAX, Next, RunState, StepKind, StepStatus
 
 _LOOK_S = 0.001
 _CONTINUATIONS_MAX = 1000
+_BLOCKS_MAX = 10
+"""Code outside of steps may fail a few times, and then work again."""
 
 
 class Played:
@@ -39,7 +41,7 @@ class Played:
         self.steps: list[wire.Step] = []
         self.open: list[int] = []
         self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
-        self.order = self.shown = self.failures = 0
+        self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
         self.continuations = 0
         self.attempt: Attempt | None = None
@@ -228,7 +230,7 @@ class Rehearsal(Gateway):
             run.open.append(len(run.steps))
             run.steps.append(wire.Step(*new[:5], new.child, b"", 0, self._now_ms, until_ms))
             if new.status != StepStatus.OPEN or body.next == Next.WAIT:
-                run.failures = 0
+                run.failures = run.blocks = 0
             if new.status != StepStatus.OPEN:
                 run.end_step(run.open[-1], new.status, new.output)
         called = {each.child for each in body.steps}
@@ -256,6 +258,7 @@ class Rehearsal(Gateway):
         elif report.next == Next.COMPLETE:
             run.state = RunState.COMPLETED
         elif report.next == Next.RELEASE:
+            run.blocks += report.outcome == BLOCKED
             run.state, run.due_ms = RunState.DELAYED, self._now_ms
         elif report.next == Next.AGAIN and run.failures + 1 < settings.attempts:
             pause_ms = min(settings.backoff_first_ms << run.failures, settings.backoff_max_ms)
@@ -334,6 +337,9 @@ class Rehearsal(Gateway):
                 f"the run has continued as new more than {_CONTINUATIONS_MAX} times: give it an"
                 " input or a message with which it ends"
             )
+        if run.blocks >= _BLOCKS_MAX:
+            error = None if run.attempt is None else run.attempt.error
+            raise ValidationError(f"the run would be blocked: {text_of(run.output)}") from error
         run.state, run.shown, run.watched = RunState.HELD, run.order, None
         task = wire.Task._make([0] * len(wire.Task._fields))._replace(
             parent=b"",

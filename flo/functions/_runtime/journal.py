@@ -9,15 +9,33 @@ from flo._rpc.retry_loop import insist
 from flo.exceptions import LeaseLostError, NotFoundError
 from flo.functions._editions import Policy
 from flo.functions._runtime.host import Host
-from flo.functions._store.step_ids import COMPENSATE, MISMATCH, ROLLBACK, ROLLED_BACK, UNDO
+from flo.functions._runtime.progress import Progress
+from flo.functions._store.step_ids import (
+    ACCEPTED,
+    COMPENSATE,
+    MISMATCH,
+    ROLLBACK,
+    ROLLED_BACK,
+    UNASKED,
+    UNDO,
+)
 from flo.functions._store.step_marks import PLAIN, Mark, Marks
+from flo.functions._store.values import cut
 from flo.functions.outbox import ROOM_BYTES, Letter, letter_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
-from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind, StepStatus
+from flo.wire.run_terms import (
+    BLOCKED,
+    ITEMS_MAX,
+    REASON_BYTES_MAX,
+    Next,
+    RunState,
+    StepKind,
+    StepStatus,
+)
 
 if TYPE_CHECKING:
     from flo.functions._store.events import Triggers
@@ -40,8 +58,17 @@ class Ending(NamedTuple):
     output: bytes = b""
     amount: int | None = None
 
+    @property
+    def blocks(self) -> bool:
+        return self.next is Next.RELEASE and bool(self.output)
+
 
 GO_ON = Ending(Next.GO_ON)
+
+
+def blocked(reason: str) -> Ending:
+    """The run waits for code that can replay it, and keeps its attempts."""
+    return Ending(Next.RELEASE, cut(reason, REASON_BYTES_MAX))
 
 
 class Entry:
@@ -105,6 +132,8 @@ class Journal:
         """One has come during this task."""
         self._policy = policy
         self._priority: int | None = None
+        self.progress: Progress | None = None
+        """None if the run had no steps."""
 
     @property
     def count(self) -> int:
@@ -147,6 +176,12 @@ class Journal:
                 entry.turn = step.order
             else:
                 self._unsettled[number] = entry
+        given_up = [
+            range(int(step_id.removeprefix(UNASKED)), end)
+            for step_id, (end, output) in self.mismatches.items()
+            if step_id.startswith(UNASKED) and output == ACCEPTED
+        ]
+        self.progress = Progress(self.stored, self._task.step_count, self.marks, given_up)
 
     def _load_mark(self, step: wire.Step) -> bool:
         """Notes a step of a saga. Returns true if no replay will ask for it."""
@@ -168,6 +203,8 @@ class Journal:
     def add(self, step: wire.NewStep, letter: Letter | None = None) -> Entry:
         entry = Entry(step, letter)
         self.has_advanced |= step.status != _OPEN
+        if self.progress is not None and (step.id[:1] != b"@" or step.id.startswith(COMPENSATE)):
+            self.progress.note_step()
         self._unsent.append((step, entry))
         return entry
 
@@ -204,6 +241,15 @@ class Journal:
         self._unsent.clear()
         self._abandoned.clear()
         self.marks.cut(self._stored_count)
+
+    def keep_only_work(self) -> None:
+        """Forgets what unfitting code has asked for since the last step that it has completed."""
+        self._abandoned.clear()
+        while self._unsent:
+            last = self._unsent[-1][0]
+            if last.kind == StepKind.STEP and last.status == StepStatus.DONE:
+                return
+            self._unsent.pop()
 
     async def report(self, ending: Ending) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
@@ -354,6 +400,13 @@ class Journal:
         self.marks.is_changed = False
         return body._replace(memo=join_memo(self.marks.encode(), self.memo))
 
+    def _blocking(self, body: wire.RunReport) -> wire.RunReport:
+        """Below level 15 this is a release with a pause, and only its note tells why."""
+        blocks = self._host.blocks
+        if blocks.add(body.run, self.count, body.output):
+            body = body._replace(notes=(*body.notes, wire.Note(BLOCKED, body.output)))
+        return body._replace(outcome=BLOCKED, amount=blocks.pause_ms)
+
     async def _send(
         self,
         ending: Ending,
@@ -380,6 +433,8 @@ class Journal:
             memo=memo,
             posts=tuple(posts),
         )
+        if ending.blocks:
+            body = self._blocking(body)
         body, self.notes = self._with_marks(body), ()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1

@@ -12,6 +12,7 @@ from flo._rpc.retry_loop import insist
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
 from flo.functions._runtime.attempt import Attempt
+from flo.functions._runtime.blocked import BlockedLines
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.presence import Presence
 from flo.functions._runtime.projection_runner import Runner
@@ -102,6 +103,10 @@ class Crew:
         for partition, found in served.items():
             self._leases[partition] = LeaseKeeper(gateway, partition, self._host.worker, _logger)
             self._spawn(self._keepers, self._leases[partition].run())
+            lines = BlockedLines(gateway, partition, {it.function: it.version or 0 for it in found})
+            self._spawn(
+                self._takers, lines.follow(self._host.worker, self._host.blocks, self._room)
+            )
             for at in range(0, len(found), TAKE_MAX):
                 some = tuple(found[at : at + TAKE_MAX])
                 takes.append(

@@ -3,6 +3,7 @@ steps, and notices when it can only wait."""
 
 import asyncio
 import logging
+import re
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush
@@ -12,10 +13,10 @@ from flo.exceptions import ValidationError
 from flo.functions._editions import Policy
 from flo.functions._runtime.branches import Activity, Branch, Tree, current
 from flo.functions._runtime.host import Host, Seat
-from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
+from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.matching import Matcher, Mismatch
 from flo.functions._store.gateway import BLOCK_MS
-from flo.functions._store.step_ids import UNDO
+from flo.functions._store.step_ids import COMPENSATE, UNDO
 from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import describe
 from flo.functions.outbox import Letter
@@ -43,6 +44,8 @@ _ASK_S = 1.0
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
 _STOPPED = Ending(Next.RELEASE)
+_BRANCH = re.compile(rb"^(?:.*\(\)#\d+/)?")
+"""The path with which the id of a step begins."""
 
 _logger = logging.getLogger("flo.worker")
 
@@ -120,6 +123,7 @@ class Replay:
         self._must_sync = False
         self._is_paused = False
         self._catch_up_by: float | None = None
+        self._doubts: list[tuple[Entry, str]] = []
 
     # --- for branches ---
 
@@ -171,6 +175,8 @@ class Replay:
         self.check_open()
         if self.is_sealed:
             raise asyncio.CancelledError
+        if self._doubts and (reason := self.doubted()):
+            self.block(reason)
         if self.journal.count >= STEPS_MAX:
             self.refuse(too_many_steps(self.journal.count + 1))
         self._sync_soon()
@@ -191,7 +197,9 @@ class Replay:
     def may_begin(self) -> bool:
         """Whether `begin` would return at once."""
         tree = self.tree
-        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0) or self.matcher.is_behind:
+        if self._doubts or self.matcher.is_behind:
+            return False
+        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0):
             return False
         if self.journal.needs_guard:
             return False
@@ -212,6 +220,8 @@ class Replay:
             parked.new_id = new_id
             self._beginning.append(parked)
             await self._park(parked)
+            if self._doubts and (reason := self.doubted()):
+                self.block(reason)
 
     async def until(self, entries: Sequence[Entry], need: int | None = None) -> int:
         """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
@@ -245,8 +255,7 @@ class Replay:
 
     def block(self, reason: str) -> NoReturn:
         """Ends the task without failing the run, which waits for code that can replay it."""
-        _logger.warning("run %s is blocked: %s", format_id(self.task.run), reason)
-        self.end(Ending(Next.RELEASE, amount=2000))
+        self.end(blocked(reason))
         raise asyncio.CancelledError
 
     def continue_as_new(self, value: object) -> NoReturn:
@@ -259,6 +268,28 @@ class Replay:
             self.journal.abandon_unread()
         self.end(Ending(Next.CONTINUE, data))
         raise asyncio.CancelledError
+
+    def doubt(self, entry: Entry, reason: str) -> None:
+        """Notes a message or event that the code cannot read. If the run has gone on after it, the
+        code must take the same way now: else an earlier task could read it."""
+        progress, path = self.journal.progress, self.branch().path
+        for later in () if progress is None else progress.after(entry):
+            if path.startswith(_BRANCH.findall(later.step.id.removeprefix(COMPENSATE))[0]):
+                self._doubts.append((later, reason))
+                return
+
+    def doubted(self) -> str | None:
+        """Why the code has left the way that the run took after such a message."""
+        stored = self.journal.stored
+        self._doubts = [each for each in self._doubts if each[0].step.id in stored]
+        return self._doubts[0][1] if self._doubts else None
+
+    def ahead(self) -> list[Entry]:
+        """What the run has stored beyond the point at which the code is now."""
+        progress = self.journal.progress
+        if progress is None:
+            return []
+        return progress.ahead({each for *_, parked in self._ready for each in parked.entries})
 
     def end(self, ending: Ending) -> None:
         """Ends the task. Nothing that the code does from now on has an effect."""

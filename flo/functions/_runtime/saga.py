@@ -12,11 +12,11 @@ from typing import NamedTuple
 from flo.exceptions import StepError
 from flo.functions._runtime import steps
 from flo.functions._runtime.branches import Tree
-from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal
+from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
 from flo.functions._store.step_marks import Mark
-from flo.functions._store.values import Codec, describe
+from flo.functions._store.values import Codec, describe, text_of
 from flo.wire.messages.run import NewStep
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import Next, StepKind, StepStatus
@@ -155,11 +155,15 @@ class Rollback(Replay):
             if limit_ms is not None and self.journal.has_advanced:
                 # The function's timeout counts for a task, so each undo gets one.
                 return Ending(Next.RELEASE)
-            work, own = undos.get(key) or Undo(_missing, rules)
-            if limit_ms is not None:
-                own = own._replace(timeout_ms=min(own.timeout_ms or limit_ms, limit_ms))
             name = registered.removeprefix(b"compensate ")
             is_new = UNDO + key not in self.journal.stored
+            if key not in undos:
+                if is_new:
+                    return blocked(_lack_of(name, self.journal.rollback or b""))
+                continue
+            work, own = undos[key]
+            if limit_ms is not None:
+                own = own._replace(timeout_ms=min(own.timeout_ms or limit_ms, limit_ms))
             try:
                 await steps.step(self, steps.Place(UNDO + key, name, _STEP), work, _NO_RESULT, own)
             except StepError as failure:
@@ -168,8 +172,8 @@ class Rollback(Replay):
         return Ending(Next.COMPLETE)
 
 
-async def _missing() -> None:
-    raise RuntimeError(
-        "the replay has not come to the ctx.compensate of this undo: code outside of steps has"
-        " failed before it, or was changed"
+def _lack_of(undo: bytes, error: bytes) -> str:
+    return (
+        f"its rollback needs the undo {text_of(undo)!r}, and the code does not come to that"
+        f" ctx.compensate. The run has failed with {text_of(error)}"
     )

@@ -20,7 +20,7 @@ from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import Letter, letter_of
 from flo.wire.messages.engine_terms import Listen, encode_listen
-from flo.wire.messages.run import NewStep, RunStart, Step
+from flo.wire.messages.run import NewStep, RunStart
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
 
@@ -99,7 +99,7 @@ async def step(
     name = place.name.decode()
     stored = replay.journal.stored
     entry = stored.pop(place.id, None)
-    tries = 0
+    tries, is_new = 0, False
     while entry is None or entry.step.kind == _TRY:
         if entry is not None:
             await replay.until((entry,))
@@ -109,6 +109,7 @@ async def step(
             if not replay.may_begin():
                 await replay.begin(place.id)
             entry = await _try(replay, place, work, codec, rules, tries=tries)
+            is_new = entry.step.kind != _TRY
     if not replay.may_see(entry):
         await replay.until((entry,))
     if entry.step.status != _DONE:
@@ -116,7 +117,13 @@ async def step(
     try:
         return codec.decode(entry.step.output, f"the stored result of step {name}")
     except ValidationError as error:
-        replay.refuse(error)
+        if is_new:
+            replay.refuse(error)
+        replay.block(_unreadable(entry, error))
+
+
+def _unreadable(entry: Entry, error: ValidationError) -> str:
+    return f"the code cannot read step {entry.number} ({text_of(entry.step.id)}): {error}"
 
 
 async def _try(
@@ -163,13 +170,13 @@ async def _try(
     return replay.add(NewStep(*place, _OPEN, describe(failure), pause_ms))
 
 
-async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> Step | NewStep:
+async def _wait(replay: Replay, new: NewStep, letter: Letter | None = None) -> Entry:
     entry = replay.journal.stored.pop(new.id, None)
     if entry is None:
         await replay.begin(new.id)
         entry = replay.add(new, letter)
     await replay.until((entry,))
-    return entry.step
+    return entry
 
 
 async def sleep(replay: Replay, place: Place, ms: int) -> None:
@@ -181,7 +188,7 @@ async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
     part, now_ms = 0, replay.host.gateway.now_ms
     while not part or place.part(part).id in replay.journal.stored or now_ms() < at_ms:
         new = NewStep(*place.part(part), _OPEN, b"%d" % at_ms, max(0, at_ms - now_ms()))
-        ended = await _wait(replay, new)
+        ended = (await _wait(replay, new)).step
         # The first time counts: code that reads the real clock asks for a later one in each replay.
         at_ms = int(ended.output or at_ms) if ended.status == StepStatus.ELAPSED else 0
         part += 1
@@ -190,22 +197,20 @@ async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
 async def receive(
     replay: Replay, place: Place, codec: Codec[_T], ms: int | None, default: _T
 ) -> _T:
-    ended = await _wait(replay, NewStep(*place, _OPEN, ms=ms))
-    if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
+    entry = await _wait(replay, NewStep(*place, _OPEN, ms=ms))
+    if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
         return default
-    return _outcome(ended, codec, "message")
+    return _outcome(replay, entry, codec, "message")
 
 
 async def wait_for(
     replay: Replay, place: Place, codec: Codec[_T], listen: Listen, *, ms: int | None, default: _T
 ) -> _T:
     """The report adds the position from which on events count."""
-    ended = await _wait(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
-    if ended.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
+    entry = await _wait(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
+    if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
         return default
-    if ended.status == _DONE:
-        ended = ended._replace(output=data_of(ended.output))
-    return _outcome(ended, codec, "event")
+    return _outcome(replay, entry, codec, "event")
 
 
 async def emit(replay: Replay, place: Place, event: Event) -> str:
@@ -218,15 +223,21 @@ async def emit(replay: Replay, place: Place, event: Event) -> str:
     return remember(replay, place, event.id.encode(), letter).partition(b" ")[0].decode()
 
 
-def _outcome(ended: Step | NewStep, codec: Codec[_T], what: str) -> _T:
+def _outcome(replay: Replay, entry: Entry, codec: Codec[_T], what: str) -> _T:
+    ended = entry.step
     name = text_of(ended.name)
     if ended.status == StepStatus.ELAPSED:
         raise WaitTimeoutError(name, f"no {what} came within the timeout")
     if ended.status != _DONE:
         raise StepError(name, text_of(ended.output or getattr(ended, "detail", b"")))
+    data = data_of(ended.output) if ended.kind == StepKind.EVENT else ended.output
     try:
-        return codec.decode(ended.output, f"the {what}")
+        return codec.decode(data, f"the {what}")
     except ValidationError as error:
+        if ended.kind == StepKind.CALL:
+            # The child's result has fitted its type, so the child had other code.
+            replay.block(_unreadable(entry, error))
+        replay.doubt(entry, _unreadable(entry, error))
         raise StepError(name, str(error)) from None
 
 
@@ -239,8 +250,8 @@ async def call(
     replay: Replay, place: Place, target: Target, start: RunStart, ms: int | None, *, inherits: bool
 ) -> object:
     new = NewStep(*place, _OPEN, ms=ms, child=start.run)
-    ended = await _wait(replay, new, _call_letter(target, start, inherits=inherits))
-    return _outcome(ended, result_codec(target), "result")
+    entry = await _wait(replay, new, _call_letter(target, start, inherits=inherits))
+    return _outcome(replay, entry, result_codec(target), "result")
 
 
 async def call_each(
@@ -279,7 +290,7 @@ async def call_each(
             need = len(window) if begun == len(values) else max(1, len(window) // 2)
             turn = await replay.until(list(window.values()), need)
             for at in [at for at, entry in window.items() if 0 < entry.turn <= turn]:
-                results[at] = _outcome(window.pop(at).step, codec, "result")
+                results[at] = _outcome(replay, window.pop(at), codec, "result")
     finally:
         replay.abandon(list(window.values()))
     return results

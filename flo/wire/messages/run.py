@@ -168,7 +168,7 @@ class NewStep(NamedTuple):
 
 class Note(NamedTuple):
     """A line of a run's history. The server writes the kinds `failed`, `lost`, `cancelled`,
-    `paused`, `resumed`, `retried`, `continued`, `patched` and `edited`."""
+    `paused`, `resumed`, `retried`, `continued`, `patched`, `edited` and `blocked`."""
 
     kind: bytes
     detail: bytes
@@ -286,6 +286,8 @@ class RunSummary(NamedTuple):
     waits: int
     messages: int
     order: int
+    blocked: bytes = b""
+    """Why a delayed run is blocked, if it is."""
 
 
 class RunGet(NamedTuple):
@@ -340,7 +342,8 @@ class RunList(NamedTuple):
     slot: int
     function: bytes
     states: int = 0xFF
-    """A bit for each `RunState`."""
+    """A bit for each `RunState`, or `OF_BLOCKED`. Then each page with runs has a cursor, from
+    which a later listing gets the runs that were blocked since."""
     cursor: int = 0
     limit: int = 100
 

@@ -16,7 +16,7 @@ from flo.wire.kv import v1 as kv_v1
 from flo.wire.limits import check_length, check_namespace
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.messages.queue import QueueEnqueue
-from flo.wire.messages.run import Functions
+from flo.wire.messages.run import Functions, RunDetails, RunPage, RunSummary
 from flo.wire.messages.run_rules import Rules, row_of_rules
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.queue import sdk as queue
@@ -90,7 +90,16 @@ class _InNamespace(Packed):
             return pack(
                 ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
             )
+        if isinstance(result, RunPage):
+            return pack(([_row_of(each) for each in result.runs], result.cursor))
+        if isinstance(result, RunDetails) and result.summary is not None:
+            return pack((_row_of(result.summary), *result[1:]))
         return pack(result)
+
+
+def _row_of(summary: RunSummary) -> tuple[object, ...]:
+    """The last field is sent only if it is set."""
+    return summary if summary.blocked else summary[:-1]
 
 
 def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:

@@ -98,7 +98,7 @@ _LEASES = Many(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
 TOUCH: Final = Record(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
 SEND: Final = Record(run.RunSend, _NAMESPACE, RUN, _NAME, DATA)
 ORDER: Final = Record(
-    run.RunOrder, _NAMESPACE, RUN, Int(0, terms.Order.DELETE.value), Maybe(STEP_NUMBER), DATA
+    run.RunOrder, _NAMESPACE, RUN, Int(0, max(terms.Order).value), Maybe(STEP_NUMBER), DATA
 )
 GET: Final = Record(run.RunGet, _NAMESPACE, RUN, Maybe(STEP_NUMBER), FLAG, Maybe(_U64), _WAIT)
 AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)
@@ -147,7 +147,7 @@ def _all(shape: Shape) -> Many:
 
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
-_SUMMARY = Answer(run.RunSummary)
+_SUMMARY = Answer(run.RunSummary, 1)
 _RULES = Answer(Rules, 2, cancel_on=_all(Answer(CancelOn)))
 _FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
 _TASK = Answer(run.Task, steps=_STEPS)

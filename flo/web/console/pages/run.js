@@ -42,9 +42,10 @@ const EDITABLE = ["step", "call", "receive", "event"];
 
 export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
 
-export const State = ({ run: { state, paused } }) =>
+export const State = ({ run: { state, paused, blocked } }) =>
   html`<span class="badges">
     <${Badge} tone=${STATES[state]}>${state.replace("_", " ")}<//>
+    ${blocked && html`<span title=${blocked}><${Badge} tone="critical">blocked<//></span>`}
     ${paused && html`<${Badge} tone="warning">paused<//>`}
   </span>`;
 

@@ -1,0 +1,128 @@
+"""The runs that a worker could not replay, and its tries of those that other workers could not."""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from time import monotonic
+
+from flo.exceptions import FloError, NotFoundError
+from flo.functions._store.gateway import Definition, Gateway
+from flo.functions._store.values import text_of
+from flo.wire.messages.run import RunList, RunOrder, RunPage, RunSummary
+from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.run_terms import ITEMS_MAX, OF_BLOCKED, Order, RunState
+
+LOOK_EVERY_S = 2.0
+_PAUSE_MS = 1000
+_PAUSE_MS_PER_RUN = 20
+"""So the runs that a worker has blocked come back no faster than 50 a second."""
+_REMEMBERED_S = 7200.0
+"""A run that is still blocked comes back within half of this."""
+_ASKS_MAX = 3
+"""A worker that asks for a run so often in vain lacks its labels."""
+_BATCH = 64
+
+_logger = logging.getLogger("flo.worker")
+
+
+class Blocks:
+    """The runs that this worker has blocked lately, each with the number of its steps then."""
+
+    def __init__(self) -> None:
+        self._new: dict[bytes, int] = {}
+        self._old: dict[bytes, int] = {}
+        self._turned_at = monotonic()
+
+    @property
+    def pause_ms(self) -> int:
+        """The shortest time until the next try of a blocked run."""
+        return max(_PAUSE_MS, _PAUSE_MS_PER_RUN * (len(self._new) + len(self._old)))
+
+    def has(self, run: bytes, step_count: int) -> bool:
+        return self._new.get(run, self._old.get(run)) == step_count
+
+    def add(self, run: bytes, step_count: int, reason: bytes) -> bool:
+        """Returns whether that is news."""
+        is_news = not self.has(run, step_count)
+        if monotonic() > self._turned_at + _REMEMBERED_S:
+            self._new, self._old, self._turned_at = {}, self._new, monotonic()
+        self._old.pop(run, None)
+        self._new[run] = step_count
+        if is_news:
+            _logger.warning("run %s is blocked: %s", format_id(run), text_of(reason))
+        return is_news
+
+
+class BlockedLines:
+    """Follows the blocked runs of one partition, and asks for those that this code has not tried.
+    `versions` has the functions. Below level 15 the lines are empty."""
+
+    def __init__(self, gateway: Gateway, partition: int, versions: Mapping[bytes, int]) -> None:
+        self._gateway = gateway
+        self._partition = partition
+        self._versions = versions
+        self._cursors: dict[bytes, int] = {}
+        self._asked: Counter[tuple[bytes, int]] = Counter()
+
+    async def follow(
+        self, worker: bytes, blocks: Blocks, room: Callable[[], Awaitable[int]]
+    ) -> None:
+        """Runs until it is cancelled. Each run gets ready for this worker alone."""
+        while True:
+            with suppress(FloError):  # The worker's takes tell of it.
+                await self.look(worker, blocks, room)
+            await asyncio.sleep(LOOK_EVERY_S)
+
+    async def look(self, worker: bytes, blocks: Blocks, room: Callable[[], Awaitable[int]]) -> None:
+        """Goes to the end of each line. Raises FloError."""
+        functions = await self._gateway.functions(self._partition)
+        own = [each for each in functions if each.name in self._versions]
+        names = [each.name for each in own if each.counts[RunState.DELAYED]]
+        if not names:
+            self._asked.clear()
+        for name in names:
+            while (page := await self._page(name)).runs:
+                runs = [each for each in page.runs if self._wants(each, blocks)]
+                while runs:
+                    count = min(await room(), _BATCH)
+                    await asyncio.gather(*[self._ask(each, worker) for each in runs[:count]])
+                    del runs[:count]
+                self._cursors[name] = page.cursor
+
+    def _page(self, name: bytes) -> Awaitable[RunPage]:
+        gateway, cursor = self._gateway, self._cursors.get(name, 0)
+        body = RunList(gateway.namespace, self._partition, name, OF_BLOCKED, cursor, ITEMS_MAX)
+        return gateway.ask(body, self._partition)
+
+    def _wants(self, run: RunSummary, blocks: Blocks) -> bool:
+        key = run.run, run.step_count
+        may_take = not run.paused and run.version <= self._versions[run.function]
+        return may_take and not blocks.has(*key) and self._asked[key] < _ASKS_MAX
+
+    async def _ask(self, run: RunSummary, worker: bytes) -> None:
+        if await _unblock(self._gateway, run, worker):
+            self._asked[run.run, run.step_count] += 1
+
+
+async def unblock_all(gateway: Gateway, functions: Sequence[Definition]) -> None:
+    """For an endpoint with new code, which cannot ask for its runs one by one. Raises FloError."""
+    for function in functions:
+        for partition in gateway.partitions_of(function):
+            body = RunList(gateway.namespace, partition, function._encoded_name, OF_BLOCKED)
+            runs: list[RunSummary] = []
+            # All are read first: one that is blocked again comes to the end of the line.
+            while (page := await gateway.ask(body._replace(limit=ITEMS_MAX), partition)).runs:
+                runs += page.runs
+                body = body._replace(cursor=page.cursor)
+            for at in range(0, len(runs), _BATCH):
+                await asyncio.gather(*[_unblock(gateway, it) for it in runs[at : at + _BATCH]])
+
+
+async def _unblock(gateway: Gateway, run: RunSummary, worker: bytes = b"") -> bool:
+    body = RunOrder(gateway.namespace, run.run, Order.UNBLOCK.value, None, worker)
+    try:
+        return bool((await gateway.write(body, slot_of_id(run.run))).changed)
+    except NotFoundError:
+        return False

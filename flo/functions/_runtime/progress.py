@@ -1,0 +1,88 @@
+"""Tells code that fails before it has replayed its run from code that fails at a new point.
+
+Edited code may *insert* steps before it has asked for the last stored one. Those show neither how
+far the run has come, nor that the code fits, so the run's memo says at which number they begin.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from flo.functions._store.step_ids import COMPENSATE
+from flo.wire.messages.run import Step
+from flo.wire.run_terms import StepKind
+
+if TYPE_CHECKING:
+    from flo.functions._runtime.journal import Entry
+
+_INSERTED = b"inserted from "
+_AT_ONCE = (StepKind.STEP.value, StepKind.VALUE.value, StepKind.POST.value)
+"""Steps of the other kinds are stored when they begin."""
+
+
+class Progress:
+    """How far one replay has come. `stored` has the entries that it has not asked for yet."""
+
+    __slots__ = ("_count", "_inserted", "_loaded", "_stored", "memo")
+
+    def __init__(
+        self, stored: dict[bytes, "Entry"], count: int, memo: bytes, given_up: Sequence[range]
+    ) -> None:
+        """`given_up` has the numbers of steps without which the run was told to go on."""
+        self._stored = stored
+        self._count = count
+        first = memo.removeprefix(_INSERTED)
+        self._inserted = int(first) if first != memo and first.isdigit() else None
+        self._loaded = [each for each in stored.values() if self._counts(each, given_up)]
+        """Empty once the code has gone beyond all of them."""
+        self.memo: bytes | None = None
+        """What the next report with steps stores."""
+
+    def _counts(self, entry: "Entry", given_up: Sequence[range]) -> bool:
+        step_id = entry.step.id
+        if given_up and any(entry.number in each for each in given_up):
+            return False
+        is_own = step_id[:1] != b"@" or step_id.startswith(COMPENSATE)
+        return is_own and (self._inserted is None or _number_of(entry) < self._inserted)
+
+    def is_unasked(self, entry: "Entry") -> bool:
+        return self._stored.get(entry.step.id) is entry
+
+    def note_step(self) -> None:
+        """The code adds a step."""
+        if self._loaded and self.is_unasked(self._loaded[-1]):
+            if self._inserted is None:
+                self._inserted = self._count
+                self.memo = b"%b%d" % (_INSERTED, self._count)
+        else:
+            self._loaded.clear()
+            if self._inserted is not None:
+                self._inserted, self.memo = None, b""
+
+    def ahead(self, unshown: Collection["Entry"]) -> list["Entry"]:
+        """What the run has stored after the latest end that the code has seen."""
+        if not self._stored:
+            return []
+        asked = (each for each in self._loaded if not self.is_unasked(each))
+        shown = [each for each in asked if each.turn and each not in unshown]
+        return self.after(max(shown, key=lambda each: each.turn)) if shown else list(self._loaded)
+
+    def after(self, end: "Entry") -> list["Entry"]:
+        """What the run has stored after this entry had ended."""
+        if end.number is None or not isinstance(end.step, Step):
+            return []
+        ended_ms = 0 if end.step.kind in _AT_ONCE else end.step.ended_ms
+        later = (each for each in self._loaded if _number_of(each) > _number_of(end))
+        return [each for each in later if _stored_ms(each) >= ended_ms]
+
+    def first_unasked(self, entries: Iterable["Entry"]) -> "Entry | None":
+        return next(filter(self.is_unasked, entries), None)
+
+
+def _number_of(entry: "Entry") -> int:
+    return entry.number or 0
+
+
+def _stored_ms(entry: "Entry") -> int:
+    step = entry.step
+    assert isinstance(step, Step), "it was loaded"
+    return step.ended_ms if step.kind in _AT_ONCE else step.began_ms
