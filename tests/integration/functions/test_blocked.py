@@ -1,0 +1,260 @@
+"""Code that cannot replay a run blocks it, and honest failures still end it."""
+
+import asyncio
+from dataclasses import dataclass
+
+import pytest
+
+import flo.testing
+from flo import App, Context, NonRetryableError, StepError, ValidationError
+from flo.functions._history.reasons import reasons
+from flo.functions._runtime import blocked
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
+
+
+@dataclass
+class Parcel:
+    id: int
+
+
+@dataclass
+class NewParcel:
+    id: int
+    carrier: str
+
+
+@pytest.fixture(autouse=True)
+def quick_looks(monkeypatch):
+    monkeypatch.setattr(blocked, "LOOK_EVERY_S", 0.05)
+
+
+@pytest.fixture
+def no_timed_tries(monkeypatch):
+    monkeypatch.setattr(blocked, "_PAUSE_MS", 3_600_000)
+
+
+def app_of(code, edition=1, **options):
+    app = App(edition=edition)
+    app.function(name="order", **{"backoff": 0, **options})(code)
+    return app
+
+
+async def is_blocked(run):
+    return (await seen(run, lambda details: details.status.blocked)).status
+
+
+def shop(effects, edit=""):
+    """An order that has passed a step, a message, an event and a call when it waits for `end`."""
+
+    def kind(what):
+        return NewParcel if edit == what else Parcel
+
+    app = App()
+
+    @app.function
+    async def pack() -> kind("child"):
+        return Parcel(1)
+
+    async def ship() -> kind("result"):
+        effects.append("ship")
+        return Parcel(1)
+
+    async def broken() -> None:
+        raise NonRetryableError("a new step")
+
+    async def wait(ctx):
+        if edit == "branch":
+            raise NonRetryableError("a new branch")
+        await ctx.receive("end")
+
+    @app.function(backoff=0)
+    async def order(ctx: Context, parcel: kind("input")) -> None:
+        await ctx.step(ship)
+        ctx.compensate(effects.append, "recall")
+        if edit == "raises":
+            raise KeyError("setting")
+        if edit == "inserted":
+            await ctx.step(broken)
+        try:
+            await ctx.receive("label", kind("message"))
+        except StepError:
+            await ctx.options(name="complain").step(effects.append, "complain")
+        await ctx.call(pack)
+        async with asyncio.TaskGroup() as group:
+            sleeping = group.create_task(ctx.sleep("1d"))
+            await group.create_task(wait(ctx))
+            sleeping.cancel()
+        if await ctx.receive("verdict") != "good":
+            raise NonRetryableError("returned")
+
+    return app
+
+
+async def waiting_order(node, client, effects):
+    async with node.serve(shop(effects)) as worker:
+        await worker.announce()
+        run = await client.start("order", {"id": 1})
+        await run.send("label", {"id": 1})
+        await seen(run, lambda it: it.status.state == "waiting" and it.status.waits == 2)
+    await run.send("end")
+    return run
+
+
+@pytest.mark.usefixtures("no_timed_tries")
+@pytest.mark.parametrize(
+    ("edit", "reason"),
+    [
+        ("input", "an input that earlier code could"),
+        ("result", "cannot read step 0 (step:ship#1)"),
+        ("message", "(receive:label#1)"),
+        ("child", "(call:pack#1)"),
+        ("raises", "KeyError: 'setting'"),
+        ("inserted", "a new step"),
+        ("branch", "a new branch"),
+    ],
+)
+async def test_a_bad_deploy_blocks_and_fitting_code_beside_it_goes_on(node, client, edit, reason):
+    effects = []
+    run = await waiting_order(node, client, effects)
+    before = (await run.details()).steps
+    node.serve(shop(effects, edit))
+    status = await is_blocked(run)
+    assert reason in status.blocked
+    assert (status.state, status.failures) == ("delayed", 0)
+    assert reason in reasons(await run.details())[0]
+    assert await run.resume()
+    await is_blocked(run)
+    assert (await run.details()).steps[: len(before)] == before
+    await run.send("verdict", "good")
+    node.serve(shop(effects))
+    await run.result(PATIENCE_S)
+    assert effects == ["ship"]
+    assert "run.blocked" in [entry.type for entry in await run.history()]
+
+
+async def test_a_failure_after_a_deploy_was_taken_back_compensates(node, client):
+    effects = []
+    run = await waiting_order(node, client, effects)
+    async with node.serve(shop(effects, "inserted")):
+        await is_blocked(run)
+    await run.send("verdict", "bad")
+    node.serve(shop(effects))
+    assert "returned" in await error_of(run)
+    assert effects == ["ship", "recall"]
+
+
+@pytest.mark.usefixtures("no_timed_tries")
+async def test_each_worker_tries_each_run_once(node, client):
+    tries = []
+
+    async def good(ctx: Context) -> None:
+        await ctx.receive("go")
+
+    async def bad(ctx: Context) -> None:
+        tries.append(ctx.run_id)
+        raise KeyError
+
+    async with node.serve(app_of(good)) as worker:
+        await worker.announce()
+        runs = [await client.start("order") for _ in range(12)]
+        for run in runs:
+            await in_state(run, "waiting")
+    for run in runs:
+        await run.send("go")
+    for _ in range(3):
+        node.serve(app_of(bad), concurrency=2)
+    for run in runs:
+        await seen(run, lambda it, run=run: it.status.blocked and tries.count(run.id) >= 3)
+    assert await runs.pop().cancel()
+    node.serve(app_of(good))
+    await asyncio.gather(*[run.result(PATIENCE_S) for run in runs])
+    assert len(tries) < 48, "36, unless a worker took seconds to take a run that it had asked for"
+
+
+async def test_a_failure_after_a_dropped_step_or_a_bad_message_ends_the_run(node, client):
+    async def old(ctx: Context) -> None:
+        await ctx.step(abs, 1)
+        await new(ctx)
+
+    async def new(ctx: Context) -> None:
+        with pytest.raises(StepError):
+            await ctx.receive("first", int)
+        await ctx.receive("second", int)
+
+    async with node.serve(app_of(old)) as worker:
+        await worker.announce()
+        run = await client.start("order")
+        await run.send("first", "no number")
+        await seen(run, lambda it: it.status.state == "waiting" and it.status.step_count == 3)
+    node.serve(app_of(new))
+    await run.send("second", "none either")
+    assert "second" in await error_of(run)
+
+
+async def test_a_rollback_waits_for_the_code_of_an_undo(node, client):
+    undone = []
+
+    def release(*, has_undo):
+        async def order(ctx: Context) -> None:
+            ctx.options(name="refund").compensate(undone.append, "refund")
+            if has_undo:
+                ctx.options(name="recall").compensate(undone.append, "recall")
+            await ctx.receive("go")
+            raise NonRetryableError("returned")
+
+        return app_of(order)
+
+    async with node.serve(release(has_undo=True)) as worker:
+        await worker.announce()
+        run = await client.start("order")
+        await in_state(run, "waiting")
+    await run.send("go")
+    async with node.serve(release(has_undo=False)):
+        assert "the undo 'recall'" in (await is_blocked(run)).blocked
+    assert undone == []
+    node.serve(release(has_undo=True))
+    assert "returned" in await error_of(run)
+    assert undone == ["recall", "refund"]
+
+
+async def test_a_job_whose_input_an_earlier_attempt_has_read_is_blocked(node, client):
+    async def old(parcel: Parcel) -> None:
+        raise OSError
+
+    async def new(parcel: NewParcel) -> None:
+        pass
+
+    async with node.serve(app_of(old, backoff="1h")) as worker:
+        await worker.announce()
+        run = await client.start("order", {"id": 1})
+        await in_state(run, "delayed")
+    node.serve(app_of(new))
+    await node.clock.advance("1h")
+    assert (await is_blocked(run)).failures == 1
+
+
+@pytest.mark.parametrize(("edition", "failures"), [(1, 1), (2, 3)])
+async def test_an_input_that_nobody_has_read_fails_its_run(node, client, edition, failures):
+    async def order(parcel: NewParcel) -> None:
+        pass
+
+    await node.serve(app_of(order, edition, attempts=3)).announce()
+    run = await client.start("order", {"id": 1})
+    assert "carrier" in await error_of(run)
+    assert (await run.status()).failures == failures
+
+
+def test_a_test_without_a_server_tries_again_and_then_names_the_reason():
+    def failing_in(replays):
+        count = iter(range(100))
+
+        async def order(ctx: Context) -> None:
+            if next(count) in replays:
+                raise OSError("the database is down")
+            await ctx.sleep(1)
+
+        return app_of(order, attempts=1).functions["order"]
+
+    assert flo.testing.run(failing_in((1, 2))) is None
+    with pytest.raises(ValidationError, match=r"would be blocked.*the database is down"):
+        flo.testing.run(failing_in(range(1, 100)))
