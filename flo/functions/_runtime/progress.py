@@ -1,20 +1,20 @@
 """Tells code that fails before it has replayed its run from code that fails at a new point.
 
 Edited code may *insert* steps before it has asked for the last stored one. Those show neither how
-far the run has come, nor that the code fits, so the run's memo says at which number they begin.
+far the run has come, nor that the code fits, so the run's marks say at which number they begin.
 """
 
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from flo.functions._store.step_ids import COMPENSATE
+from flo.functions._store.step_marks import Marks
 from flo.wire.messages.run import Step
 from flo.wire.run_terms import StepKind
 
 if TYPE_CHECKING:
     from flo.functions._runtime.journal import Entry
 
-_INSERTED = b"inserted from "
 _AT_ONCE = (StepKind.STEP.value, StepKind.VALUE.value, StepKind.POST.value)
 """Steps of the other kinds are stored when they begin."""
 
@@ -22,41 +22,37 @@ _AT_ONCE = (StepKind.STEP.value, StepKind.VALUE.value, StepKind.POST.value)
 class Progress:
     """How far one replay has come. `stored` has the entries that it has not asked for yet."""
 
-    __slots__ = ("_count", "_inserted", "_loaded", "_stored", "memo")
+    __slots__ = ("_count", "_loaded", "_marks", "_stored")
 
     def __init__(
-        self, stored: dict[bytes, "Entry"], count: int, memo: bytes, given_up: Sequence[range]
+        self, stored: dict[bytes, "Entry"], count: int, marks: Marks, given_up: Sequence[range]
     ) -> None:
         """`given_up` has the numbers of steps without which the run was told to go on."""
         self._stored = stored
         self._count = count
-        first = memo.removeprefix(_INSERTED)
-        self._inserted = int(first) if first != memo and first.isdigit() else None
+        self._marks = marks
         self._loaded = [each for each in stored.values() if self._counts(each, given_up)]
         """Empty once the code has gone beyond all of them."""
-        self.memo: bytes | None = None
-        """What the next report with steps stores."""
 
     def _counts(self, entry: "Entry", given_up: Sequence[range]) -> bool:
         step_id = entry.step.id
         if given_up and any(entry.number in each for each in given_up):
             return False
         is_own = step_id[:1] != b"@" or step_id.startswith(COMPENSATE)
-        return is_own and (self._inserted is None or _number_of(entry) < self._inserted)
+        inserted = self._marks.inserted
+        return is_own and (not inserted or _number_of(entry) < inserted)
 
     def is_unasked(self, entry: "Entry") -> bool:
         return self._stored.get(entry.step.id) is entry
 
     def note_step(self) -> None:
         """The code adds a step."""
-        if self._loaded and self.is_unasked(self._loaded[-1]):
-            if self._inserted is None:
-                self._inserted = self._count
-                self.memo = b"%b%d" % (_INSERTED, self._count)
-        else:
+        marks = self._marks
+        is_behind = bool(self._loaded) and self.is_unasked(self._loaded[-1])
+        if not is_behind:
             self._loaded.clear()
-            if self._inserted is not None:
-                self._inserted, self.memo = None, b""
+        if is_behind != bool(marks.inserted):
+            marks.inserted, marks.is_changed = self._count if is_behind else 0, True
 
     def ahead(self, unshown: Collection["Entry"]) -> list["Entry"]:
         """What the run has stored after the latest end that the code has seen."""

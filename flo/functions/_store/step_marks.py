@@ -5,7 +5,7 @@ They are a part of the run's memo, which every release keeps and none shows. The
     the names of code with a newline after each, NUL, four bytes for each step by its number
 
 The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
-The other three are the digest.
+The other three are the digest. A first line of digits is no name, but `Marks.inserted`.
 """
 
 from typing import NamedTuple
@@ -16,6 +16,7 @@ from flo.wire.run_terms import STEPS_MAX
 DIGEST_BYTES = 3
 _SIZE = 1 + DIGEST_BYTES
 _NAMES_MAX = 254
+_LINE_BYTES = 6
 
 
 class Mark(NamedTuple):
@@ -29,17 +30,20 @@ PLAIN = Mark()
 
 
 class Marks:
-    __slots__ = ("_names", "_rows", "is_changed")
+    __slots__ = ("_names", "_rows", "inserted", "is_changed")
 
     def __init__(self, data: bytes) -> None:
         names, _, rows = data.partition(b"\0")
         self._names = names.split(b"\n")[:-1]
+        has_number = self._names and self._names[0].isdigit()
+        self.inserted = int(self._names.pop(0)[:_LINE_BYTES]) if has_number else 0
+        """From this number on, code has added steps before it had asked for the last stored one."""
         self._rows = bytearray(rows)
         self.is_changed = False
 
     def size_for(self, count: int) -> int:
         """Their bytes with so many steps."""
-        return 1 + sum(map(len, self._names)) + len(self._names) + count * _SIZE
+        return 1 + _LINE_BYTES + sum(map(len, self._names)) + len(self._names) + count * _SIZE
 
     def get(self, number: int) -> Mark | None:
         row = self._rows[number * _SIZE : (number + 1) * _SIZE]
@@ -72,4 +76,5 @@ class Marks:
         return len(names) + 1
 
     def encode(self) -> bytes:
-        return b"%b\0%b" % (b"\n".join([*self._names, b""]), self._rows) if self._rows else b""
+        lines = [b"%d" % self.inserted, *self._names] if self.inserted else self._names
+        return b"%b\0%b" % (b"\n".join([*lines, b""]), self._rows) if lines or self._rows else b""
