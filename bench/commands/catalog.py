@@ -7,6 +7,7 @@ from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
 from bench.commands.ironflow import ironflow
+from bench.commands.liveness import liveness
 from bench.commands.members import members, rolling
 from bench.commands.peers import peers
 from bench.commands.projections import projections
@@ -21,7 +22,7 @@ COMMANDS = {
     for command in (
         *(run, compare, plot, peers, redis, http, access, runs, sleepers, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
-        *(backup, idle, client_cost, queue_length, scaling),
+        *(liveness, backup, idle, client_cost, queue_length, scaling),
     )
 }
 COUNTERS_ELSEWHERE = (

@@ -40,6 +40,7 @@ class Servers:
     def __init__(self, name: str, parent_dir: Path | None = None) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix=f"bench-{name}-", dir=parent_dir))
         self._running: dict[str, subprocess.Popen[bytes]] = {}
+        self._killed: set[str] = set()
 
     def __enter__(self) -> Self:
         return self
@@ -67,6 +68,7 @@ class Servers:
                 user=user,
             )
         self._running[label] = process
+        self._killed.discard(label)
 
     def wait_for_port(self, label: str, port: int) -> None:
         """Waits until the port is open. Raises StartError if the process ends, or after a
@@ -88,6 +90,17 @@ class Servers:
         if process.returncode != 0:
             raise RuntimeError(f"{label} failed or did not end: {self.log_tail(label)}")
         del self._running[label]
+
+    def kill(self, label: str) -> None:
+        """kill -9, without waiting for the end."""
+        self._killed.add(label)
+        self._running[label].kill()
+
+    def check_running(self) -> None:
+        """Raises RuntimeError if a process has ended, other than by `kill`."""
+        for label, process in self._running.items():
+            if label not in self._killed and process.poll() is not None:
+                raise RuntimeError(f"{label} has ended by itself: {self.log_tail(label)}")
 
     def _wait_for(self, label: str, is_ready: Callable[[], bool]) -> None:
         deadline = time.monotonic() + _START_S

@@ -1,0 +1,48 @@
+"""What `flo bench liveness` concludes from its writes."""
+
+import pytest
+
+from bench.liveness.cell import check_delays
+from bench.liveness.delays import Conditions
+from bench.liveness.load import Write, all_written_at
+from bench.liveness.table import markdown, verdicts
+
+FAR = Conditions(round_trip_ms=150, sync_ms=600)
+
+
+def row(system, **figures):
+    usual = {"settled_s": 9.0, "elections": 0, "writes": 120, "failed": 0, "write_p50_ms": 1200.0}
+    usual |= {"killed": True, "failover_s": 4.3}
+    return {"system": system, **FAR._asdict(), "bound_s": FAR.bound_s, **usual, **figures}
+
+
+def test_failover_ends_with_the_first_acknowledgement_of_the_last_group():
+    writes = [Write(0, 0, 1, True), Write(1, 0, 2, False), Write(0, 1, 3, True)]
+    assert all_written_at(writes, 2) is None
+    assert all_written_at([*writes, Write(1, 2, 4, True), Write(1, 1, 5, True)], 2) == 4
+
+
+def test_a_write_that_is_faster_than_its_delays_is_an_error():
+    check_delays("flo", FAR, [Write(0, 0, 0.75, True), Write(0, 0, 0.01, False)])
+    with pytest.raises(RuntimeError, match=r"only 700\.0 ms, so a delay is not in force"):
+        check_delays("flo", FAR, [Write(0, 0, 0.7, True)])
+
+
+@pytest.mark.parametrize(
+    ("figures", "shown"),
+    [
+        ({"elections": 2, "failed": 7}, "1,200 | 7 of 120 | **2** | 4.30"),
+        ({"failover_s": 4.31}, "1,200 | 0 | 0 | **4.31**"),
+        ({"failover_s": None}, "1,200 | 0 | 0 | **over 30**"),
+        ({"failover_s": None, "killed": False}, "1,200 | 0 | 0 | **no leader**"),
+        ({"settled_s": None, "elections": None}, "- | - | **not settled in 120 s** | -"),
+    ],
+)
+def test_misses_are_marked_and_counted(figures, shown):
+    rows = [row("flo"), row("etcd", **figures)]
+    head, rule, line = markdown(rows).splitlines()
+    assert line == f"| 150 | 600 | 4.30 | 1,200 | 0 | 0 | 4.30 | {shown} |"
+    assert head.count("|") == rule.count("|") == line.count("|")
+    ours, theirs = verdicts(rows)
+    assert ours.endswith("1 of 1 cells.")
+    assert theirs.endswith("0 of 1 cells.")
