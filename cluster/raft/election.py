@@ -92,9 +92,17 @@ class Election:
         return low + (high - low) * self._rng.random()
 
     def peer_lost(self, peer: NodeId) -> None:
-        """Stops waiting for an election whose messages may be lost."""
-        if self._voted_for in (peer, self._config.node_id):
+        """Stops waiting for an election whose messages may be lost. A candidate goes on waiting
+        while the other voters can elect it: a dead leader's connection may close only now."""
+        is_own = self._voted_for == self._config.node_id
+        if self._voted_for == peer or (is_own and not self._hears_majority()):
             self._voted_for = 0
+
+    def _hears_majority(self) -> bool:
+        members = self._members
+        linked = [node for node in members.peers if node in members.linked]
+        heard = [node for node in linked if not self._pulses.is_silent(node)]
+        return len(heard) + 1 >= members.majority
 
     def heard_leader(self, now: float) -> None:
         self._votes = self._voted_for = 0

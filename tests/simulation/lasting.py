@@ -164,6 +164,11 @@ class Lasting:
             if other.runs:
                 self._send(node, other, partial(self.world.lose, other.node_id, node_id))
 
+    def kill_in_a_sync(self, node_id, rest_s):
+        """Ends a process that waits for its disk: its connections stay open for `rest_s`."""
+        self.freeze(node_id)
+        self._at(self.now + rest_s, self.running[0], partial(self.kill, node_id))
+
     def freeze(self, node_id):
         """Stops a node for good, without a word to its peers."""
         self.nodes[node_id].paused = True

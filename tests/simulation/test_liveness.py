@@ -59,6 +59,17 @@ def test_failover_on_loopback_is_quick(fault, limit_s, seed):
     assert cluster.time_to_write() <= limit_s
 
 
+@pytest.mark.parametrize("seed", range(6))
+def test_connections_that_close_during_an_election_do_not_restart_it(seed):
+    cluster = settled(WORST, seed=seed)
+    cluster.run(3 + seed / 5)
+    victim, terms = seed % 3 + 1, cluster.terms()
+    led = sum(each.group.is_leader for each in cluster.nodes[victim].partitions.values())
+    cluster.kill_in_a_sync(victim, WORST.sync_s)
+    assert cluster.time_to_write() <= WORST.failover_s
+    assert sum(cluster.terms()) == sum(terms) + led
+
+
 def test_a_distant_leader_that_freezes_is_replaced_in_time():
     cluster = settled(WORST)
     cluster.freeze(1)
