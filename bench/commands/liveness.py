@@ -89,7 +89,8 @@ def liveness(
 
     Then the node that leads most groups is killed with kill -9, and each group gets a write every
     50 ms. Failover lasts until every group has acknowledged one of these. Its bound is 1 s + 6
-    round trips + 4 syncs. Misses are bold; they do not change the exit code.
+    round trips + 4 syncs. Misses are bold; they do not change the exit code. A cluster that has
+    not settled 60 s + 90 syncs after its start is given up. On a busy machine, give fewer --jobs.
     """
     if "etcd" in systems and (reason := ETCD.missing()):
         raise click.ClickException(f"{reason}; or give --systems flo")

@@ -7,9 +7,9 @@ settings, and both delays apply from their start, to both systems by the same me
    Flo has a group for each partition, etcd has one.
 2. Each group gets four writes a second, through the nodes in turn, whether or not the earlier ones
    are answered. After a warm-up, the growth of all terms is the number of elections.
-3. The node that leads most groups gets SIGKILL. Each group now gets a write every 50 ms, through
-   the survivors in turn. Failover ends when each group has acknowledged one of these, so no
-   client's timeout or backoff is part of it.
+3. The node that leads most groups gets SIGKILL. Each group now also gets a write every 50 ms,
+   through the survivors in turn. Failover ends when each group has acknowledged one of these, so
+   no client's timeout or backoff is part of it.
 
 A write needs a round trip and a follower's sync. A faster one shows that a delay is not in force,
 and ends the run with an error.

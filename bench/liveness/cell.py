@@ -22,6 +22,8 @@ FAILOVER_LIMIT_S = 30.0
 _NODES = range(3)
 _STEADY_EVERY_S, _FAILOVER_EVERY_S = 0.25, 0.05
 _LOOK_S, _POLL_S = 5.0, 0.25
+_START_S = 2.0
+"""About so long, three new processes use all the CPU time that they get."""
 
 
 @dataclass(frozen=True)
@@ -53,15 +55,21 @@ class Row(TypedDict):
     killed: bool
     """False if there was no leader to kill."""
     failover_s: float | None
+    cpu_busy: float | None
+    """The share of the machine's CPU time that was used, from the steady window on."""
 
 
 def settling_limit_s(conditions: Conditions) -> float:
     """A new Flo node makes about 70 syncs, one after the other."""
-    return 60 + 100 * conditions.sync_ms / 1000
+    return 60 + 90 * conditions.sync_ms / 1000
 
 
-async def measure(name: str, conditions: Conditions, plan: Plan) -> Row:
-    """Raises RuntimeError if a node ends by itself, or a delay is not in force."""
+async def measure(name: str, conditions: Conditions, plan: Plan, burst: asyncio.Lock) -> Row:
+    """Raises RuntimeError if a node ends by itself, or a delay is not in force.
+
+    Cells that run together share `burst`. It is held for a start, and for a failover until its
+    bound, so that neither takes CPU time from another failover.
+    """
     row = Row(
         system=name,
         round_trip_ms=conditions.round_trip_ms,
@@ -74,27 +82,44 @@ async def measure(name: str, conditions: Conditions, plan: Plan) -> Row:
         write_p50_ms=None,
         killed=False,
         failover_s=None,
+        cpu_busy=None,
     )
-    async with _running(name, conditions, plan) as cluster:
-        begun = time.monotonic()
+    async with AsyncExitStack() as stack:
+        async with burst:
+            cluster = await stack.enter_async_context(_running(name, conditions, plan))
+            begun = time.monotonic()
+            await asyncio.sleep(_START_S)
         if not await cluster.settle(settling_limit_s(conditions)):
             return row
         row["settled_s"] = round(time.monotonic() - begun, 1)
-        async with writing(cluster.system, _NODES, _STEADY_EVERY_S) as writes:
-            await asyncio.sleep(plan.warmup_s)
-            terms, first = await cluster.terms(), len(writes)
-            await asyncio.sleep(plan.seconds)
-            steady = writes[first:]
-            row["elections"] = await cluster.terms() - terms
-            victim = await cluster.busiest_leader(FAILOVER_LIMIT_S)
+        writes = await stack.enter_async_context(writing(cluster.system, _NODES, _STEADY_EVERY_S))
+        await asyncio.sleep(plan.warmup_s)
+        terms, first, ticks = await cluster.terms(), len(writes), _cpu_ticks()
+        await asyncio.sleep(plan.seconds)
+        steady = writes[first:]
+        row["elections"] = await cluster.terms() - terms
         check_delays(name, conditions, writes)
-        latencies = [each.ended - each.begun for each in steady if each.is_acknowledged]
-        row["writes"], row["failed"] = len(steady), len(steady) - len(latencies)
-        if latencies:
-            row["write_p50_ms"] = round(1000 * statistics.median(latencies), 1)
+        async with burst:
+            victim = await cluster.busiest_leader(FAILOVER_LIMIT_S)
+            if victim is not None:
+                failover = asyncio.create_task(cluster.failover_s(victim))
+                stack.callback(failover.cancel)
+                await asyncio.wait([failover], timeout=conditions.bound_s)
         if victim is not None:
-            row["killed"], row["failover_s"] = True, await cluster.failover_s(victim)
+            row["killed"], row["failover_s"] = True, await failover
+        idle, total = (now - then for now, then in zip(_cpu_ticks(), ticks, strict=True))
+    row["cpu_busy"] = round(1 - idle / max(total, 1), 2)
+    latencies = [each.ended - each.begun for each in steady if each.is_acknowledged]
+    row["writes"], row["failed"] = len(steady), len(steady) - len(latencies)
+    if latencies:
+        row["write_p50_ms"] = round(1000 * statistics.median(latencies), 1)
     return row
+
+
+def _cpu_ticks() -> tuple[int, int]:
+    """Of all processors so far: the idle ones, and all."""
+    ticks = [int(each) for each in Path("/proc/stat").read_text().split()[1:9]]
+    return ticks[3] + ticks[4], sum(ticks)
 
 
 def check_delays(name: str, conditions: Conditions, writes: Sequence[Write]) -> None:

@@ -124,7 +124,7 @@ class _FloConnection:
                 self._codec = ClientConnection(max_outstanding=sys.maxsize)
                 self._reading = asyncio.create_task(self._read(reader, self._writer))
             request, frame = self._codec.request(body, context=_CONTEXT)
-            answered = self._waiting[request] = asyncio.get_running_loop().create_future()
+            answered = self._waiting[request] = asyncio.Future[Result | Refusal | None]()
             if not self._writer.is_closing():
                 self._writer.write(frame)
         result = await answered

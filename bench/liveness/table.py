@@ -8,8 +8,7 @@ from itertools import product
 from bench.liveness.cell import FAILOVER_LIMIT_S, Plan, Row, measure, settling_limit_s
 from bench.liveness.delays import Conditions
 
-_START_EVERY_S = 2.0
-"""A start takes much CPU time, which the running cells would lack."""
+_BUSY = 0.85
 _TITLES = {"flo": "Flo", "etcd": "etcd"}
 _FIGURES = ("write, ms", "failed writes", "elections", "failover, s")
 
@@ -21,15 +20,12 @@ async def run_cells(
     # The slowest first, so that none runs alone at the end.
     waiting = sorted(product(cells, systems), key=lambda each: -each[0].sync_ms)
     rows: list[Row] = []
-    places, starting = asyncio.Semaphore(jobs), asyncio.Lock()
+    places, burst = asyncio.Semaphore(jobs), asyncio.Lock()
 
     async def run(conditions: Conditions, system: str) -> None:
         async with places:
-            async with starting:
-                if (conditions, system) != waiting[0]:
-                    await asyncio.sleep(_START_EVERY_S)
             print(f"starting {system}, {conditions}", file=sys.stderr, flush=True)
-            row = await measure(system, conditions, plan)
+            row = await measure(system, conditions, plan, burst)
         rows.append(row)
         figures = "; ".join(map(": ".join, zip(_FIGURES, _figures(row), strict=True)))
         done = f"{len(rows)}/{len(waiting)} {system}, {conditions}: {figures}"
@@ -58,7 +54,7 @@ def markdown(rows: Sequence[Row]) -> str:
 
 
 def verdicts(rows: Sequence[Row]) -> list[str]:
-    """A sentence for each system."""
+    """A sentence for each system, and a warning if the machine was too busy."""
     found: list[str] = []
     for system in dict.fromkeys(row["system"] for row in rows):
         passed = [
@@ -67,6 +63,11 @@ def verdicts(rows: Sequence[Row]) -> list[str]:
         found.append(
             f"{_TITLES[system]}: no election and a failover within the bound in {sum(passed)} of"
             f" {len(passed)} cells."
+        )
+    if busy := sum((row["cpu_busy"] or 0) > _BUSY for row in rows):
+        found.append(
+            f"The processors were over {_BUSY:.0%} busy in {busy} of {len(rows)} measurements,"
+            " which may cause misses: repeat on an idle machine, or with fewer --jobs."
         )
     return found
 

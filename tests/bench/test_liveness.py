@@ -70,7 +70,7 @@ async def test_a_node_that_ends_by_itself_is_reported_with_its_log(tmp_path):
     require_strace()
     plan = cell.Plan(settings=("FLO_ELECTION_TIMEOUT_MS=soon",), directory=tmp_path)
     with pytest.raises(RuntimeError, match=r"(?s)has ended by itself: .*soon"):
-        await cell.measure("flo", Conditions(0, 1), plan)
+        await cell.measure("flo", Conditions(0, 1), plan, asyncio.Lock())
     assert not os.listdir(tmp_path)
 
 

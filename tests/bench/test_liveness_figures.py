@@ -12,7 +12,7 @@ FAR = Conditions(round_trip_ms=150, sync_ms=600)
 
 def row(system, **figures):
     usual = {"settled_s": 9.0, "elections": 0, "writes": 120, "failed": 0, "write_p50_ms": 1200.0}
-    usual |= {"killed": True, "failover_s": 4.3}
+    usual |= {"killed": True, "failover_s": 4.3, "cpu_busy": 0.4}
     return {"system": system, **FAR._asdict(), "bound_s": FAR.bound_s, **usual, **figures}
 
 
@@ -35,7 +35,7 @@ def test_a_write_that_is_faster_than_its_delays_is_an_error():
         ({"failover_s": 4.31}, "1,200 | 0 | 0 | **4.31**"),
         ({"failover_s": None}, "1,200 | 0 | 0 | **over 30**"),
         ({"failover_s": None, "killed": False}, "1,200 | 0 | 0 | **no leader**"),
-        ({"settled_s": None, "elections": None}, "- | - | **not settled in 120 s** | -"),
+        ({"settled_s": None, "elections": None}, "- | - | **not settled in 114 s** | -"),
     ],
 )
 def test_misses_are_marked_and_counted(figures, shown):
@@ -46,3 +46,8 @@ def test_misses_are_marked_and_counted(figures, shown):
     ours, theirs = verdicts(rows)
     assert ours.endswith("1 of 1 cells.")
     assert theirs.endswith("0 of 1 cells.")
+
+
+def test_a_busy_machine_is_named():
+    *_, warning = verdicts([row("flo", cpu_busy=0.97), row("etcd", cpu_busy=None)])
+    assert "over 85% busy in 1 of 2 measurements" in warning
