@@ -405,7 +405,7 @@ class Context:
         """Sleeps until the next event of this name, and returns its data as a `kind`.
 
         `match` is one field of the data, with the value that it must have. Timeouts and errors are
-        those of `receive`.
+        those of `receive`. With `early_events`, the events since the run was created count too.
 
         Example:
             async def paid(ctx: Context, order: int) -> int:

@@ -2,17 +2,19 @@
 
 from collections import deque
 from collections.abc import Iterable
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from flo._rpc.retry_loop import insist
 from flo.exceptions import LeaseLostError, NotFoundError
 from flo.functions._editions import Policy
+from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._runtime.host import Host
 from flo.functions._runtime.progress import Progress
 from flo.functions._store.step_ids import (
     ACCEPTED,
     COMPENSATE,
+    EARLY_EVENTS,
     MISMATCH,
     ROLLBACK,
     ROLLED_BACK,
@@ -46,8 +48,9 @@ _ON_THE_WAY_MS = 3_600_000
 """An event that an earlier task has posted before this time is taken to have arrived."""
 
 _EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
-_OPEN = StepStatus.OPEN.value
+_OPEN, _DONE = StepStatus.OPEN.value, StepStatus.DONE.value
 _WAITS = (StepKind.SLEEP.value, StepKind.RECEIVE.value)
+_LEAVES_WAITS = (Next.GO_ON, Next.WAIT, Next.RELEASE, Next.AGAIN)
 _FIRST_POLICY = Policy()
 
 
@@ -82,6 +85,10 @@ class Entry:
         self.number: int | None = None
         """None until a report takes it along."""
         self.turn = 0
+
+
+def _listens(step: wire.NewStep) -> bool:
+    return step.kind == _EVENT and step.status == _OPEN
 
 
 def _is_emit(step: wire.Step | wire.NewStep) -> bool:
@@ -130,10 +137,16 @@ class Journal:
         """The cancel or timeout that came before this task."""
         self.is_stopped = False
         """One has come during this task."""
+        self.early_from: int | None = None
+        """The number of the step `EARLY_EVENTS`."""
         self._policy = policy
         self._priority: int | None = None
         self.progress: Progress | None = None
         """None if the run had no steps."""
+
+    @cached_property
+    def early(self) -> EarlyEvents:
+        return EarlyEvents(self._host.gateway, self._task)
 
     @property
     def count(self) -> int:
@@ -164,6 +177,9 @@ class Journal:
             if step.id[:1] == b"@" and self._load_mark(step):
                 continue
             if step.status >= StepStatus.ABANDONED:
+                continue
+            if step.id == EARLY_EVENTS:
+                self.early_from = number
                 continue
             if step.id.startswith(MISMATCH):
                 self.mismatches[step.id] = number, step.output
@@ -207,6 +223,13 @@ class Journal:
             self.progress.note_step()
         self._unsent.append((step, entry))
         return entry
+
+    def use_early_events(self) -> None:
+        """For all waits that are added from now on."""
+        if self.early_from is None:
+            self.early_from = self.count
+            step = wire.NewStep(EARLY_EVENTS, b"early events", StepKind.VALUE.value, _DONE)
+            self.give_turn(self.add(step))
 
     def give_turn(self, entry: Entry) -> None:
         self._turn += 1
@@ -254,6 +277,49 @@ class Journal:
     async def report(self, ending: Ending) -> None:
         """Stores what is new, in as many reports as that takes. Raises refusals, and LeaseLostError
         if a checkpoint has ended the task."""
+        if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
+            has_found = await self._search_events()
+            if has_found and ending.next is Next.WAIT:
+                ending = Ending(Next.RELEASE)
+        await self._report(ending)
+
+    async def _search_events(self) -> bool:
+        """Ends open waits with events that came before them; returns whether there were any.
+
+        A wait that gets none is stored, and the log is searched once more: the followers may have
+        passed an event in between.
+        """
+        waits, has_found = self.early.unsearched, False
+        while waits:
+            batch = [(each, each.number is not None) for each in waits]
+            end = await insist(self._host.gateway.events.end)
+            for entry, is_stored in batch:
+                heard = await self.early.search(entry, end) if self._is_pending(entry) else None
+                if heard is not None:
+                    self._end_early(entry, heard)
+                    has_found = True
+                if is_stored or heard is not None or not self._is_pending(entry):
+                    waits.pop(entry, None)
+            if any(entry in waits for entry, _ in batch):
+                await self._report(GO_ON)
+        return has_found
+
+    def _is_pending(self, entry: Entry) -> bool:
+        if entry.number is None:
+            return any(each is entry for _, each in self._unsent)
+        return entry.number in self._unsettled
+
+    def _end_early(self, entry: Entry, heard: bytes) -> None:
+        """Replaces a wait, also one that has heard a later event: of two steps with one id, a
+        replay takes the last."""
+        self.abandon(entry)
+        if entry.number is not None and (mark := self.marks.get(entry.number)):
+            self.new_marks[entry.step.id] = mark
+        entry.step = wire.NewStep(entry.step.id, entry.step.name, _EVENT, _DONE, heard)
+        entry.number, self.has_advanced = None, True
+        self._unsent.append((entry.step, entry))
+
+    async def _report(self, ending: Ending) -> None:
         gateway = self._host.gateway
         while self.has_news:
             emits = any(entry.letter and entry.letter.event for _, entry in self._unsent)
@@ -283,6 +349,8 @@ class Journal:
 
     async def refresh(self) -> int:
         """Gives turns to what has ended, in the order of the log. Returns the run's `change`."""
+        while self.early_from is not None and await self._search_events():
+            await self._report(GO_ON)
         first = next(iter(self._unsettled), None)
         page = await self.read(first)
         summary, first = page.summary, first or 0
@@ -335,7 +403,7 @@ class Journal:
     ) -> bytes:
         """Returns where the events end, if the report needs that, and writes it into the steps."""
         gateway = self._host.gateway
-        placed = [at for at, step in enumerate(steps) if step.kind == _EVENT or _is_emit(step)]
+        placed = [at for at, step in enumerate(steps) if _listens(step) or _is_emit(step)]
         listens = any(letter.may_listen(gateway) for letter in letters)
         if not placed and not listens:
             return b""

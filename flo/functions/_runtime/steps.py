@@ -20,7 +20,7 @@ from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import Letter, letter_of
 from flo.wire.messages.engine_terms import Listen, encode_listen
-from flo.wire.messages.run import NewStep, RunStart
+from flo.wire.messages.run import NewStep, RunStart, Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
 
@@ -207,10 +207,40 @@ async def wait_for(
     replay: Replay, place: Place, codec: Codec[_T], listen: Listen, *, ms: int | None, default: _T
 ) -> _T:
     """The report adds the position from which on events count."""
-    entry = await _wait(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
+    entry = await _next_event(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
     if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
         return default
     return _outcome(replay, entry, codec, "event")
+
+
+async def _next_event(replay: Replay, new: NewStep) -> Entry:
+    """With early events, a wait that has heard what another one has taken goes on in a new part."""
+    journal, place, ms = replay.journal, Place(*new[:3]), new.ms
+    part, until_ms = 0, None
+    while True:
+        entry = journal.stored.pop(new.id, None)
+        if entry is None:
+            await replay.begin(new.id)
+            if replay.policy.early_events:
+                journal.use_early_events()
+            entry = replay.add(new)
+        since = journal.early_from
+        is_early = since is not None and (entry.number is None or entry.number > since)
+        if is_early and entry.step.status == _OPEN:
+            journal.early.unsearched[entry] = None
+        try:
+            await replay.until((entry,))
+        finally:
+            if not replay.tree.is_closed:  # Else the last report still needs it.
+                journal.early.forget(entry)
+        ended = entry.step
+        if ended.status != _DONE or journal.early.take(ended.output) or not is_early:
+            return entry
+        part += 1
+        new = new._replace(id=place.part(part).id)
+        if ms is not None and isinstance(ended, Step):
+            until_ms = until_ms or ended.began_ms + ms
+            new = new._replace(ms=max(0, until_ms - replay.host.gateway.now_ms()))
 
 
 async def emit(replay: Replay, place: Place, event: Event) -> str:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from flo.exceptions import ConflictError, ValidationError, ValueTooLargeError
 from flo.functions._store import system_keys as system
+from flo.functions._store.event_index import EventIndex
 from flo.functions._store.event_records import Event, Start, encode_event, fits
 from flo.functions._store.followers import (
     Followed,
@@ -117,6 +118,7 @@ class EventLog:
         self._kept_ms: int | None = None
         self._kept_all_ms: int | None = None
         self._followed_ms: dict[int, int] = {}
+        self.index = EventIndex(gateway)
         self.has_emitted = False
         """A refused emit does not count: below level 9 no worker takes a run with a mark."""
 
