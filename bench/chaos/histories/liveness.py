@@ -31,8 +31,8 @@ class Write:
 
 
 def bound_s(round_trip_s: float, sync_s: float, *, may_hand_over: bool = False) -> float:
-    """The promise of docs/timeouts.md. A leader that hands over commits its waiting writes before
-    the election, which takes up to two syncs."""
+    """The promise of docs/operate/performance.md#failover. A leader that hands over commits its
+    waiting writes before the election, which takes up to two syncs."""
     return round(1 + 6 * round_trip_s + (6 if may_hand_over else 4) * sync_s, 3)
 
 
