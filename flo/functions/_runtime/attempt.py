@@ -153,7 +153,8 @@ class Attempt:
             return reason
         if ending.next in (Next.COMPLETE, Next.CONTINUE):
             return None
-        left = progress.first_unasked(replay.ahead() if self._ahead is None else self._ahead)
+        ahead = replay.ahead() if self._ahead is None else self._ahead
+        left = progress.first_unasked(ahead, replay.tree.lagging)
         if left is None:
             return None
         return (

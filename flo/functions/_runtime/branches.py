@@ -73,6 +73,8 @@ class Tree:
         """They need no look until the future that they await is done."""
         self._foreign: set[Branch] = set()
         """The resting ones that wait for something unknown."""
+        self.lagging: set[bytes] = set()
+        """Their paths, and those of branches that were cancelled in such a wait."""
         self._has_stirred = False
         self.has_forked = False
         self.is_closed = False
@@ -143,12 +145,15 @@ class Tree:
             self._resting.add(branch)
             if not joins:
                 self._foreign.add(branch)
+                self.lagging.add(branch.path)
             awaited.add_done_callback(partial(self._stir, branch))
         return Activity.JOINED if joins else Activity.FOREIGN
 
-    def _stir(self, branch: Branch, _awaited: object) -> None:
+    def _stir(self, branch: Branch, awaited: asyncio.Future[Any]) -> None:
         """Runs just after the branch has gone on, perhaps into a step or wait."""
         self._has_stirred = True
+        if not awaited.cancelled():
+            self.lagging.discard(branch.path)
         if branch in self._resting:
             self.hold(branch)
             self.loose.add(branch)

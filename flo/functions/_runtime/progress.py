@@ -4,7 +4,9 @@ Edited code may *insert* steps before it has asked for the last stored one. Thos
 far the run has come, nor that the code fits, so the run's marks say at which number they begin.
 """
 
+import re
 from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Set as AbstractSet
 from typing import TYPE_CHECKING
 
 from flo.functions._store.step_ids import COMPENSATE
@@ -15,6 +17,7 @@ from flo.wire.run_terms import StepKind
 if TYPE_CHECKING:
     from flo.functions._runtime.journal import Entry
 
+_PATH = re.compile(rb"^(?:.*\(\)#\d+/)?")
 _AT_ONCE = (StepKind.STEP.value, StepKind.VALUE.value, StepKind.POST.value)
 """Steps of the other kinds are stored when they begin."""
 
@@ -70,8 +73,23 @@ class Progress:
         later = (each for each in self._loaded if _number_of(each) > _number_of(end))
         return [each for each in later if _stored_ms(each) >= ended_ms]
 
-    def first_unasked(self, entries: Iterable["Entry"]) -> "Entry | None":
-        return next(filter(self.is_unasked, entries), None)
+    def first_unasked(
+        self, entries: Iterable["Entry"], lagging: AbstractSet[bytes]
+    ) -> "Entry | None":
+        """Branches that wait for something unknown may be slower than they were, so the steps below
+        their paths do not count."""
+        below = tuple(filter(None, lagging))
+        for entry in filter(self.is_unasked, entries):
+            path = path_of(entry.step.id)
+            if path not in lagging and not path.startswith(below):
+                return entry
+        return None
+
+
+def path_of(step_id: bytes) -> bytes:
+    """That of the branch which has made a step."""
+    path: bytes = _PATH.findall(step_id.removeprefix(COMPENSATE))[0]
+    return path
 
 
 def _number_of(entry: "Entry") -> int:

@@ -3,7 +3,6 @@ steps, and notices when it can only wait."""
 
 import asyncio
 import logging
-import re
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush
@@ -15,8 +14,9 @@ from flo.functions._runtime.branches import Activity, Branch, Tree, current
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.matching import Matcher, Mismatch
+from flo.functions._runtime.progress import path_of
 from flo.functions._store.gateway import BLOCK_MS
-from flo.functions._store.step_ids import COMPENSATE, UNDO
+from flo.functions._store.step_ids import UNDO
 from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import describe
 from flo.functions.outbox import Letter
@@ -44,8 +44,6 @@ _ASK_S = 1.0
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
 _STOPPED = Ending(Next.RELEASE)
-_BRANCH = re.compile(rb"^(?:.*\(\)#\d+/)?")
-"""The path with which the id of a step begins."""
 
 _logger = logging.getLogger("flo.worker")
 
@@ -274,7 +272,7 @@ class Replay:
         code must take the same way now: else an earlier task could read it."""
         progress, path = self.journal.progress, self.branch().path
         for later in () if progress is None else progress.after(entry):
-            if path.startswith(_BRANCH.findall(later.step.id.removeprefix(COMPENSATE))[0]):
+            if path.startswith(path_of(later.step.id)):
                 self._doubts.append((later, reason))
                 return
 

@@ -191,6 +191,30 @@ async def test_a_failure_after_a_dropped_step_or_a_bad_message_ends_the_run(node
     assert "second" in await error_of(run)
 
 
+async def test_a_failure_beside_a_branch_that_is_slower_in_a_replay_ends_the_run(node, client):
+    sent = []
+
+    async def send(run_id: str) -> None:
+        await seen(client.runs.get(run_id), lambda it: it.status.waits)
+        sent.append(await client.runs.get(run_id).send("go"))
+
+    async def slower(ctx):
+        if sent:
+            await asyncio.Event().wait()
+        await ctx.step(send, ctx.run_id)
+
+    async def failing(ctx):
+        await ctx.receive("go")
+        await seen(client.runs.get(ctx.run_id), lambda it: it.status.step_count > 1)
+        raise OSError("honest")
+
+    async def order(ctx: Context) -> None:
+        await asyncio.gather(failing(ctx), slower(ctx))
+
+    await node.serve(app_of(order, attempts=2)).announce()
+    assert "honest" in await error_of(await client.start("order"))
+
+
 async def test_a_rollback_waits_for_the_code_of_an_undo(node, client):
     undone = []
 

@@ -163,3 +163,25 @@ async def test_older_code_at_the_url_refuses_the_run(client, app, port, name, la
     older.function(name=name)(lambda: "old")
     async with port.serving(client.new_endpoint(older, url=port.url, unsigned=True)):
         assert lack in await error_of(await client.start("job"))
+
+
+async def test_an_announcement_lets_blocked_runs_go_on(node, client, port, monkeypatch):
+    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    app, is_broken = App(), False
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        if is_broken:
+            raise KeyError("setting")
+        await ctx.receive("go")
+
+    endpoint = client.new_endpoint(app, url=port.url, unsigned=True)
+    async with port.serving(endpoint, lifespan="on"):
+        run = await client.start(order)
+        await in_state(run, "waiting")
+        is_broken = True
+        await run.send("go")
+        await seen(run, lambda found: found.status.blocked)
+        is_broken = False
+        await endpoint.announce()
+        await run.result(PATIENCE_S)

@@ -4,6 +4,7 @@ import pytest
 
 from flo.wire.messages import run as wire
 from flo.wire.run_terms import BLOCKED, BLOCKED_MS_MAX, OF_BLOCKED, Next, Order, RunState
+from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, Runs, done
 
 
@@ -91,3 +92,13 @@ def test_no_worker_unblocks_a_paused_run(runs):
     assert not runs.order(run, Order.UNBLOCK, None, b"w").changed
     assert runs.get(run).summary.blocked == b"why"
     assert runs.order(run, Order.RESUME) == (True, RunState.READY)
+
+
+async def test_a_block_survives_an_export(runs):
+    run, later = block(runs, runs.held()), block(runs, runs.held())
+    runs.order(later, Order.RESUME)
+    runs.report(runs.take()[0], Next.AGAIN, amount=60_000)
+    other = await copy_of(runs)
+    other.audit()
+    assert line(other)[0] == [run]
+    assert other.get(run).summary.blocked == b"why"
