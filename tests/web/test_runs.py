@@ -147,3 +147,23 @@ def test_a_step_is_patched_and_the_history_tells(api):
     ok(api.post(f"/v1/runs/{run}/resume"))
     ok(api.post(f"/v1/runs/{run}/messages/approval", json=True))
     assert shown(api, run, "completed")["output"] == "7"
+
+
+def test_a_blocked_run_shows_its_reason(sdk, api):
+    app, replays = App(), []
+
+    @app.function
+    async def order(ctx: Context) -> None:
+        if replays:
+            raise KeyError("setting")
+        replays.append(None)
+        await ctx.sleep(0)
+
+    with ThreadPoolExecutor() as threads, sdk.new_worker(app) as worker:
+        threads.submit(worker.start)
+        run = sdk.start(order).id
+        found = until_sync(lambda: (it := ok(api.get(f"/v1/runs/{run}")))["blocked"] and it)
+        assert found["state"] == "delayed"
+        assert found["blocked"].endswith("KeyError: 'setting'")
+        assert found["why"][0] == f"It is blocked: {found['blocked']}"
+        until_sync(lambda: ok(api.get("/v1/runs"))["runs"][0]["blocked"])
