@@ -1,22 +1,26 @@
 """Runs a function in a test, without a server; docs/functions/testing.md has the other ways."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
-from typing import Any, TypeAlias
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, TypeAlias, cast
 
+from flo.client import FloClient
 from flo.exceptions import RunFailedError, ValidationError
+from flo.functions._runtime.checking import Check
 from flo.functions._runtime.in_memory import Played, Rehearsal
 from flo.functions._store.event_records import data_of, new_event
 from flo.functions._store.step_ids import UNDO
 from flo.functions._store.values import UNKNOWN, text_of
-from flo.functions.app import Function, In
+from flo.functions.app import App, Function, In
+from flo.functions.check_types import CheckedRun, CheckReport
 from flo.functions.record_types import Record, RecordedStep
 from flo.functions.run import message_of
+from flo.functions.worker import check_app
 from flo.wire.messages.run import Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
-__all__ = ["Record", "RecordedStep", "record", "run"]
+__all__ = ["CheckReport", "CheckedRun", "Record", "RecordedStep", "check", "record", "run"]
 
 _Named: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object]]
 _UNLISTED = (StepKind.TRY, StepKind.VALUE, StepKind.POST)
@@ -107,6 +111,27 @@ def record(
         return Record("completed", output, None, done)
 
     return play() if _is_in_loop() else asyncio.run(play())
+
+
+def check(app: App, client: object, *, progress: Callable[[int, int], object] | None = None) -> Any:
+    """Replays the open runs of the client's namespace against the app, and returns a `CheckReport`.
+    No step runs and nothing is stored; code outside of steps does run.
+
+    client: a connected `FloClient`, with which the call is awaited, or a `flo.sync.FloClient`.
+    progress: is called after each run, with the numbers of checked and of open runs.
+
+    Example:
+        import flo.testing
+
+        report = await flo.testing.check(app, client)
+        print(report.ok, [(run.id, run.reason) for run in report.problems])  # True []
+    """
+    check_app(app)
+    wrapped = getattr(client, "_wrapped", client)
+    if not isinstance(wrapped, FloClient):
+        raise ValidationError(f"client of {client!r:.80}: give a FloClient")
+    checking = Check(wrapped.runs._gateway, app, progress).run()
+    return checking if wrapped is client else cast(Any, client)._runner.run(checking)
 
 
 def _rehearsal(

@@ -34,7 +34,7 @@ class _WorkerGroup(Group):
 
 @click.group("worker", cls=_WorkerGroup, subcommand_metavar="MODULE:APP | COMMAND [ARGS]...")
 def worker_group() -> None:
-    """Serve the functions of an app; list and drain workers.
+    """Serve the functions of an app; check its code; list and drain workers.
 
     flo worker MODULE:APP is short for flo worker start MODULE:APP, whose help has the options.
 
@@ -82,6 +82,28 @@ def start(
     from flo.cli.runs.worker_process import serve
 
     raise SystemExit(serve(settings, target, log_level, options))
+
+
+@worker_group.command("check")
+@click.argument("target", metavar="MODULE:APP")
+@global_options
+@pass_settings
+def check(settings: Settings, target: str) -> None:
+    """Replay the open runs against an app's code, before it is deployed.
+
+    No step runs, and nothing is stored. The exit code is 1 if a run would block, repeat a step or
+    fail at its input.
+
+    \b
+    JSON: {"ok", "checked", "unmarked", "problems": [{"id", "function", "verdict", "reason"}]}
+
+    \b
+    Example: flo worker check shop:app
+    """
+    # Imported late: the other commands do not need it.
+    from flo.cli.runs.worker_check import check_runs
+
+    check_runs(settings, target)
 
 
 @worker_group.command("ls")
