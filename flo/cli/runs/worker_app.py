@@ -19,7 +19,7 @@ def load_app(target: str) -> App:
     if not attribute or not all(name.split(".")):
         raise ValidationError(
             f"{target!r} is not MODULE:APP: write shop:app for the `app` of shop.py in the current"
-            " directory. The other commands are `flo worker check`, `flo worker ls` and `flo worker drain ID`"
+            " directory. The other commands are `flo worker ls`, `drain ID` and `check MODULE:APP`"
         )
     module = _import(name)
     apps = [f"{name}:{key}" for key, value in vars(module).items() if isinstance(value, App)]

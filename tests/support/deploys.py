@@ -1,0 +1,31 @@
+"""Serves runs one task at a time, so that a test chooses the code for each."""
+
+import asyncio
+
+from flo.functions._runtime.attempt import Attempt
+from flo.functions._runtime.host import Host
+from flo.wire.messages.run import RunTake, Served
+from flo.wire.run_terms import TAKE_MAX
+
+
+async def take(client, name):
+    """The tasks of all ready runs of a function."""
+    gateway, encoded = client.runs._gateway, name.encode()
+    slot = gateway.home(encoded)
+    body = RunTake(gateway.namespace, slot, (Served(encoded),), b"test", TAKE_MAX)
+    return (await gateway.write(body, slot)).tasks
+
+
+async def serve(client, function, task):
+    host = Host(client.runs._gateway, b"test", 1)
+    try:
+        await Attempt(host, function, task).run()
+    finally:
+        host.close()
+
+
+async def serve_ready(client, function):
+    """Gives each ready run one task."""
+    tasks = await take(client, function.name)
+    await asyncio.gather(*(serve(client, function, task) for task in tasks))
+    return len(tasks)
