@@ -96,7 +96,7 @@ def test_arguments_that_differ():
 
 def test_the_stored_form_never_changes():
     given = mark(charge, "goods", 2.5, note={"a": [None, True, b"x"], "b": {3}, "c": Order(1)})
-    assert given == Mark(f"{__name__}:charge".encode(), b"XXX")
+    assert given == Mark(f"{__name__}:charge".encode(), b'\x05"N')
 
 
 def test_the_arguments_beside_a_connection_are_compared():
