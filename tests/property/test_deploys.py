@@ -144,7 +144,7 @@ class World:
             if self.work[run]:
                 self.mistakes.append(f"effects before a block: {self.work[run]} {report.output}")
         if report.next != Next.GO_ON:
-            del self.work[run]
+            self.work.pop(run, None)
 
 
 async def deploy(turn, *, is_checked):

@@ -95,7 +95,7 @@ class Matcher:
             asked = f"asks for the new step {text_of(new_id)} first" if new_id else "leaves it out"
             more = f" ({len(left)} stored steps are not asked for)" if len(left) > 1 else ""
             text = f"the run has stored {self._describe(entry)}, and the code {asked}{more}"
-            return Mismatch(UNASKED, min(each.number or 0 for each in left), text, bool(new_id))
+            return Mismatch(UNASKED, entry.number or 0, text, bool(new_id))
         return None
 
     def record(self, mismatch: Mismatch) -> None:

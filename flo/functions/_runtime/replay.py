@@ -39,6 +39,8 @@ _PASSES_MAX = 1000
 _LATE_PAUSE_S = 1.0
 CATCH_UP_S = 5.0
 """How long new work waits for branches that await something unknown before stored steps."""
+_CATCH_UP_IDLE_S = 60.0
+"""The same for open waits, whose ends are not shown meanwhile."""
 _ASK_S = 1.0
 """Between the checkpoints by which a saga learns that it was cancelled or has timed out."""
 _WIND_DOWN_S = 300.0
@@ -120,7 +122,7 @@ class Replay:
         self._must_ask = False
         self._must_sync = False
         self._is_paused = False
-        self._catch_up_by: float | None = None
+        self._held_up_s: float | None = None
         self._doubts: list[tuple[Entry, str]] = []
 
     # --- for branches ---
@@ -398,11 +400,12 @@ class Replay:
         if self._ready and activity is not Activity.THREAD:
             await self._resume()
             return
-        is_held_up = self._waiting or self._beginning or self.journal.has_news
-        if activity is Activity.FOREIGN and is_held_up:
-            self._catch_up_by = self._catch_up_by or self._loop.time() + CATCH_UP_S
-        is_overdue = self._catch_up_by is not None and self._loop.time() >= self._catch_up_by
-        if activity is Activity.JOINED or (is_overdue and activity is Activity.FOREIGN):
+        has_work = self.journal.has_news or any(not it.future.done() for it in self._beginning)
+        is_overdue, now_s = False, self._loop.time()
+        if activity is Activity.FOREIGN and (has_work or self._waiting):
+            self._held_up_s = self._held_up_s or now_s
+            is_overdue = now_s - self._held_up_s >= (CATCH_UP_S if has_work else _CATCH_UP_IDLE_S)
+        if activity is Activity.JOINED or is_overdue:
             self.block_if_behind()
             return
         self._news = self._loop.create_future()

@@ -278,6 +278,9 @@ async def test_a_branch_that_waits_for_something_else_gets_time(begun, play, mon
     # The root's wait is stored too, and its branch is not the one that is late.
     assert "receive:go#1" in await reason_of(run)
     assert done == []
+    await run.accept(1)
+    await play(new)
+    assert (done, (await run.status()).state) == (["notify"], "completed")
 
 
 async def test_the_check_lists_what_a_deploy_would_do(client, begun, monkeypatch, caplog):
@@ -358,4 +361,48 @@ async def test_the_commands(node, begun, play, tmp_path, monkeypatch):
     assert (code, problem["id"], problem["verdict"]) == (1, run.id, "blocks")
     await play(fee_and_goods)
     assert await flo_json("run", "accept", run.id, "0") == (0, {"id": run.id, "accepted": 0})
-    assert (await flo_json("worker", "check", "checked_shop:new"))[0] == 0
+    # The goods would now be a new step, before the stored wait.
+    (problem,) = (await flo_json("worker", "check", "checked_shop:new"))[1]["problems"]
+    assert "the new step step:charge#2" in problem["reason"]
+
+
+OLD_WORKER = """
+import asyncio, sys
+import flo
+
+app = flo.App("shop")
+
+async def charge(what: str) -> str:
+    raise AssertionError("a stored step runs again")
+
+@app.function
+async def order(ctx: flo.Context) -> None:
+    await ctx.step(charge, "goods")
+    await ctx.receive("go")
+    await ctx.step(len, "old")
+
+async def main():
+    async with flo.FloClient(sys.argv[1]) as client:
+        run = client.runs.get(sys.argv[2])
+        async with client.new_worker(app) as worker:
+            working = asyncio.create_task(worker.start())
+            await run.result(40)
+        await working
+        print([(step.name, step.child) for step in (await run.details()).steps])
+        print(len(await run.history()) > 0)
+
+asyncio.run(main())
+"""
+
+
+async def test_a_worker_of_0_12_serves_a_marked_run(node, client, begun, play, release_0_12):
+    run = await begun(goods)
+    await play(fee_and_goods)
+    await node.clock.jump("2h")
+    ran = await asyncio.to_thread(release_0_12.python, "-c", OLD_WORKER, node.endpoint, run.id)
+    names = "charge", "go", "accept step 0", "len"
+    assert ran.stdout.splitlines() == [str([(each, None) for each in names]), "True"], ran.stderr
+    # It has kept the marks.
+    await run.retry(3)
+    await play(fee_and_goods)
+    assert "with other arguments" in await reason_of(run)
