@@ -81,7 +81,7 @@ class World:
         async def flow(ctx: Context, seed: int) -> None:
             await self.play(ctx, self.programs[seed][number])
 
-        return App("shop", edition=2).function(attempts=1, lease="1d")(flow)
+        return App("shop", edition=2).function(attempts=1, lease="1d", keep="365d")(flow)
 
     async def ship(self, label: str) -> str:
         self.effects[label] += 1
