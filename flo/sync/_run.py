@@ -139,7 +139,7 @@ class Run(Generic[Out]):
         return self._runner.run(self._wrapped.pause())
 
     def resume(self) -> bool:
-        """Ends a pause; returns False if there was none.
+        """Ends a pause, or has a blocked run tried again now; returns False if it was neither.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")

@@ -40,7 +40,7 @@ DECIDED = {
         /v1/streams/{{stream}}/trim {GROUP}/read {GROUP}/ack {GROUP}/nack {GROUP}/touch
         {GROUP}/claim {GROUP}/requeue /v1/functions/{{function}}/runs
         /v1/runs/{{run}}/messages/{{message}} /v1/runs/{{run}}/cancel /v1/runs/{{run}}/retry
-        /v1/runs/{{run}}/steps/{{step}}/patch
+        /v1/runs/{{run}}/steps/{{step}}/patch /v1/runs/{{run}}/steps/{{step}}/accept
         /v1/runs/{{run}}/pause /v1/runs/{{run}}/resume /v1/actions/{{action}}/invoke
         /v1/workflows/{{workflow}}/disable /v1/workflows/{{workflow}}/enable
         /v1/workflows/{{workflow}}/runs /v1/workflow-runs/{{run}}/signals/{{signal}}

@@ -131,6 +131,7 @@ def test_a_step_is_patched_and_the_history_tells(api):
     assert ok(api.post(patch, params={"reason": "zu früh"}, json=7)) == {"id": run, "patched": 0}
     refused(api.post(patch, content=b"seven"), 400)
     refused(api.post(f"/v1/runs/{run}/steps/9/patch", json=7), 400)
+    refused(api.post(f"/v1/runs/{run}/steps/0/accept"), 400)
 
     history = f"/v1/runs/{run}/history"
     entries = ok(api.get(history))["entries"]

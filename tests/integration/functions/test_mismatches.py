@@ -176,6 +176,7 @@ async def test_an_inserted_step_runs_once_the_stored_one_is_accepted(begun, play
     assert "the new step step:notify#1" in reason
     assert (done, (await run.status()).step_count) == ([], 3)
     await run.accept(0, "meant so")
+    assert (await run.status()).state == "ready"
     # That does not accept other arguments.
     await play(fee_and_goods)
     assert "with other arguments" in await reason_of(run)
