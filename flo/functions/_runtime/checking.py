@@ -169,7 +169,7 @@ class Check:
             ending = Ending(Next.GO_ON)
         finally:
             attempt.seat.leave()
-        return ending, attempt._replay and attempt._replay.matcher.found
+        return ending, None if attempt._replay is None else attempt._replay.matcher.found
 
     async def _task(self, run: bytes) -> wire.Task | None:
         """The task that a worker would get now; None if the run has ended."""

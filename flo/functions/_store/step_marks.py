@@ -77,4 +77,4 @@ class Marks:
 
     def encode(self) -> bytes:
         lines = [b"%d" % self.inserted, *self._names] if self.inserted else self._names
-        return b"%b\0%b" % (b"\n".join([*lines, b""]), self._rows) if lines or self._rows else b""
+        return b"\n".join([*lines, b"\0"]) + self._rows if lines or self._rows else b""
