@@ -175,12 +175,12 @@ def test_code_may_move_but_not_be_replaced(monkeypatch):
 def test_the_marks_of_the_longest_run_fit_into_a_memo():
     marks = Marks(b"")
     for number in range(1, STEPS_MAX):
-        marks.put(number, Mark(b"%0200d" % number, b"abc"))
+        marks.put(number, Mark(b"m:%0200d" % number, b"abc"))
     assert len(marks.encode()) <= MARKS_BYTES_MAX
     data, rest = split_memo(join_memo(marks.encode(), b"\xc1rest"))
     read = Marks(data)
     assert (read.get(0), read.get(STEPS_MAX), rest) == (None, None, b"\xc1rest")
-    assert (read.get(1), read.get(9999)) == (Mark(b"%0200d" % 1, b"abc"), Mark(b"", b"abc"))
+    assert (read.get(1), read.get(9999)) == (Mark(b"m:%0200d" % 1, b"abc"), Mark(b"", b"abc"))
     read.put(0, PLAIN)
     assert read.get(0) == PLAIN
     assert split_memo(b'{"attempt": 1}') == (b"", b'{"attempt": 1}')
