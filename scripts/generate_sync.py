@@ -498,7 +498,7 @@ def _context_method(method: Function) -> str:
         call = f"Context({call})"
     summary, *rest = _rewritten(ast.get_docstring(method) or "").split("\n\n")
     doc = _doc("\n\n".join([summary, *dropwhile(lambda part: "Example:" not in part, rest)]), 2)
-    return f"{head}\n{doc}\n        {'' if returned == 'None' else 'return '}{call}"
+    return f"{head}\n{doc}\n        {'' if returned in ('None', 'NoReturn') else 'return '}{call}"
 
 
 def _path(module: str) -> Path:

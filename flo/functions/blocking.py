@@ -425,7 +425,7 @@ class Context:
                 total += ctx.receive("add", int)
                 ctx.continue_as_new(total)
         """
-        return self._ask(lambda: self._wrapped.continue_as_new(value))
+        self._ask(lambda: self._wrapped.continue_as_new(value))
 
     def set_outcome(self, outcome: str) -> None:
         """Names how the run completes, in place of `success`. A workflow branches on it.
