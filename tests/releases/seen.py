@@ -47,6 +47,8 @@ async def seen(
     if "scripted" in namespaces:  # Since 0.10.0.
         for space in ("redis4", "redis5", "redis6", "types"):
             found[f"{space} database"] = [each async for each in client.export(space)]
+    if "deploys" in namespaces:  # Since 0.13.0.
+        found["deploys export"] = [it async for it in client.export("deploys") if "function" in it]
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
