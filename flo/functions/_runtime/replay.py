@@ -263,7 +263,7 @@ class Replay:
         assert self.encode_input is not None, "only the function's own code has a context"
         data = self.encode_input(value)
         if self.matcher.is_behind and self.block_if_behind(has_ended=True):
-            raise asyncio.CancelledError
+            raise asyncio.CancelledError  # The next round would repeat the stored steps.
         if not self.failure:
             for _, _, parked in self._ready:
                 self.abandon(parked.entries)

@@ -256,6 +256,44 @@ async def test_a_message_that_another_branch_has_not_read_is_kept(node, client, 
     assert await run.result(PATIENCE_S) == "kept"
 
 
+async def test_new_code_that_continues_before_a_stored_step_blocks_the_run(node, client, app):
+    log, edits = [], []
+
+    @app.function
+    async def rounds(ctx: Context) -> None:
+        if edits:
+            ctx.continue_as_new()
+        await ctx.step(log.append, "charge")
+        await ctx.receive("go")
+
+    node.serve(app)
+    run = await client.start(rounds)
+    await in_state(run, "waiting")
+    edits.append("deployed")
+    await run.send("go")
+    blocked = await seen(run, lambda details: details.status.blocked)
+    assert "step:append" in blocked.status.blocked
+
+
+async def test_a_retry_keeps_the_steps_of_a_run_that_had_nothing_to_undo(node, client, app, hotel):
+    @app.function
+    async def trip(ctx: Context) -> None:
+        await ctx.step(hotel.book, "a")
+        await ctx.receive("paid")
+        ctx.compensate(hotel.unbook, "a")
+
+    node.serve(app)
+    run = await client.start(trip)
+    await until(lambda: hotel.log)
+    await run.cancel()
+    hotel.may_answer.set()
+    await end_of(run)
+    await run.retry()
+    await run.send("paid")
+    await run.result(PATIENCE_S)
+    assert hotel.log == ["+a"]
+
+
 def test_a_test_of_an_endless_run_ends_with_an_error(app, monkeypatch):
     monkeypatch.setattr("flo.functions._runtime.in_memory._CONTINUATIONS_MAX", 5)
     numbers = set()
