@@ -18,6 +18,7 @@ from bench.chaos.command_folder import claim
 from bench.chaos.command_process import run_apart
 from bench.chaos.command_run import Plan, conduct
 from bench.chaos.defects import DEFECTS, check_possible
+from bench.chaos.deploy_faults import NEEDS_RUNS
 from bench.chaos.hooks_cluster import HookedCluster, Layout, Unfit, layout_of
 from bench.chaos.hooks_file import Hooks, HooksError
 from bench.chaos.loads.catalog import ABOUT, LOADS
@@ -95,7 +96,7 @@ def plan_of(settings: Settings, options: Options, scratch: Path) -> Plan:
         together=_TOGETHER,
     )
     if options.hurt is None:
-        plan = _own(schedule, groups, options.plant, scratch)
+        plan = _own(schedule, groups, loads, options.plant, scratch)
     else:
         plan = _hooked(schedule, groups, hooks_file.read(options.hurt), settings)
     had = [each for each in groups or catalog.GROUPS if each not in plan.left_out]
@@ -136,13 +137,18 @@ def _check_together(settings: Settings, options: Options) -> None:
         raise click.UsageError("--plant needs the nodes that flo chaos starts: leave --hurt out")
 
 
-def _own(schedule: Schedule, groups: list[str], defect: str | None, scratch: Path) -> Plan:
+def _own(
+    schedule: Schedule, groups: list[str], loads: list[str], defect: str | None, scratch: Path
+) -> Plan:
     if defect is not None:
         try:
             check_possible()
         except ValueError as error:
             raise CannotStart(str(error)) from error
-    wanted = groups or list(catalog.GROUPS)
+    unloaded = {} if "runs" in loads else {"deploy": NEEDS_RUNS}
+    if "deploy" in groups:
+        _refuse(unloaded, click.UsageError)
+    wanted = groups or [each for each in catalog.GROUPS if each not in unloaded]
     kinds, left_out = catalog.possible(wanted, None)
     shim = None
     # Only where it is needed, since it slows every write.
@@ -162,7 +168,7 @@ def _own(schedule: Schedule, groups: list[str], defect: str | None, scratch: Pat
         subject=partial(ChaosCluster, shim=shim, has_clocks=True, defect=defect),
         about=about + f", with the planted defect {defect}" * bool(defect),
         arguments=["--plant", defect] if defect else [],
-        left_out=left_out,
+        left_out=left_out if groups else left_out | unloaded,
     )
 
 

@@ -20,6 +20,8 @@ class Scene:
     seed: int
     pace: float = 1.0
     """The part of its full rate that each load offers, as several share the machine."""
+    has_deploys: bool = False
+    """Some faults need `rounds.fleet`."""
     meter: Meter = field(default_factory=Meter)
     rounds: Rounds = field(default_factory=Rounds)
     healed: asyncio.Event = field(default_factory=asyncio.Event)

@@ -13,6 +13,7 @@ from typing import Protocol, runtime_checkable
 
 from bench.chaos.catalog import GROUPS, LASTING, SECONDS
 from bench.chaos.cluster import ChaosCluster
+from bench.chaos.deploy_faults import DEPLOY_FAULTS, Deploy, Fleet
 from bench.chaos.engine_faults import AHEAD, LEAP, Jump
 from bench.chaos.faults import FAULTS, Draw, Fault, Kinds, PowerCut
 from bench.chaos.lasting_faults import Lasting
@@ -124,6 +125,8 @@ class Rounds:
     """Called a moment before each round, by which loads have calls under way when it strikes."""
     after_fault: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     """Awaited after each round, outside its span."""
+    fleet: Fleet | None = None
+    """The workers that deploys replace."""
 
     def checks(self) -> list[Check]:
         """Raises TooLittle."""
@@ -167,8 +170,9 @@ def schedule(settings: Settings) -> Iterator[Turn]:
         lasts_s = settings.fault_s[1] if is_harsh else rng.uniform(*settings.fault_s)
         return Turn([name, *second], lasts_s, rng.getrandbits(64), is_harsh)
 
-    # Lasting conditions would take up most of a short run.
-    first = sorted(rng.sample(harshest, len(harshest)), key=lambda name: name in LASTING)
+    # Deploys and lasting conditions would take up most of a short run.
+    first = rng.sample(harshest, len(harshest))
+    first.sort(key=lambda name: (name in LASTING, name in DEPLOY_FAULTS))
     # No other fault shows what was not synced, and a short run on a busy machine has few rounds.
     first[1:] = sorted(first[1:], key=lambda name: name not in GROUPS["power"])
     for name in first:
@@ -266,8 +270,10 @@ class _Hurting:
         for name in turn.names:
             if not busy.issuperset(nodes):
                 make = self.settings.groups[self.settings.group_of(name)][name]
-                chosen[name] = make(Draw(rng, nodes, busy, is_harsh=turn.is_harsh))
-                busy.update(chosen[name].busy)
+                fault = chosen[name] = make(Draw(rng, nodes, busy, is_harsh=turn.is_harsh))
+                busy.update(fault.busy)
+                if isinstance(fault, Deploy):
+                    fault.fleet = self.rounds.fleet
         return chosen
 
     def _now_s(self) -> float:
@@ -284,6 +290,8 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _named(nodes: Sequence[int]) -> str:
+    if not nodes:
+        return "workers"
     return f"{'node' if len(nodes) == 1 else 'nodes'} {', '.join(map(str, nodes))}"
 
 

@@ -6,6 +6,7 @@ import traceback
 from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 
+from bench.chaos.deploy_faults import DEPLOY_FAULTS
 from bench.chaos.faults import Ineffective
 from bench.chaos.histories import liveness
 from bench.chaos.histories.explain import Violation
@@ -30,6 +31,7 @@ class Run:
         self, cluster: Subject, loads: Sequence[type[Load]], settings: Settings, result: Result
     ) -> None:
         self.scene = Scene(cluster, settings.seed, pace=min(1.0, 2 / max(1, len(loads))))
+        self.scene.has_deploys = not DEPLOY_FAULTS.keys().isdisjoint(settings.names)
         self.result = result
         self._kinds: list[type[Load]] = [Writes, *loads]
         self._settings = settings

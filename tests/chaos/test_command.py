@@ -207,6 +207,14 @@ def test_without_a_compiler_groups_are_left_out_unless_they_are_named(flo):
     assert (refused.exit_code, json.loads(refused.stderr)["error"]["code"]) == (3, "CANNOT_START")
 
 
+def test_deploys_need_the_load_runs(flo):
+    flo("--loads", "keys")
+    assert flo.plans[0].left_out["deploy"] == "it needs the load runs"
+    assert not [name for name in flo.plans[0].settings.names if "deploy" in name]
+    refused = flo("--faults", "deploy", "--loads", "keys")
+    assert (refused.exit_code, "needs the load runs" in refused.stderr) == (2, True)
+
+
 def test_only_groups_that_need_the_shim_get_it(flo, monkeypatch, shim):
     monkeypatch.setattr(command, "find_compiler", lambda: "cc")
     monkeypatch.setattr(command, "build_shim", lambda *_: shim)

@@ -69,7 +69,7 @@ def _line() -> socket.socket:
     return socket.socket(fileno=os.dup(_HARNESS))
 
 
-async def serve(client: FloClient, app: App) -> None:
+async def serve(client: FloClient, app: App, *, stops_on_signal: bool = False) -> None:
     """Connects the client, and works."""
     while True:
         try:
@@ -78,4 +78,4 @@ async def serve(client: FloClient, app: App) -> None:
         except FloError:  # It may begin while all nodes are down.
             await asyncio.sleep(_AGAIN_S)
     async with client.new_worker(app, concurrency=8) as worker:
-        await worker.start()
+        await (worker.run() if stops_on_signal else worker.start())

@@ -15,6 +15,7 @@ from random import Random
 
 from bench.chaos.load import Scene
 from bench.chaos.loads.run_worker import LEASE_S, NAME_VARIABLE
+from bench.chaos.proofs import within
 
 _PACKAGES = Path(__file__).parents[3]
 _LOG_BYTES = 4000
@@ -63,7 +64,7 @@ class Workers:
         """`name` is that of the load, and `command` a module with its arguments. Each place is a
         kind of process, followed by its further arguments."""
         self._scene = scene
-        self._command, self._places = command, places
+        self._command, self._places = command, list(places)
         self._output = scene.cluster.directory / f"{name}-workers.out"
         self._log = scene.cluster.directory / f"{name}-workers.log"
         self._rng = rng
@@ -112,6 +113,19 @@ class Workers:
         self.processes[place] = self._start(place)
         self.faults["killed"] += 1
         self.spans.append((f"kill of the {self._places[place][0]}", name, since, time.monotonic()))
+
+    async def replace(self, place: int, kind: Sequence[str]) -> None:
+        """As a deploy does: starts the new process, and when that is busy, sends the old one
+        SIGTERM. It is killed if it needs longer than a lease. Raises AssertionError."""
+        self.check_alive()
+        old, self._places[place] = self.processes[place], kind
+        new = self.processes[place] = self._start(place)
+        try:
+            await new.busy()
+            old.popen.terminate()
+            await within(LEASE_S, lambda: old.popen.poll() is not None)
+        finally:
+            old.kill()
 
     async def pause(self, name: str, lease_s: float) -> None:
         """Each pause lasts about as long as a lease, most of them longer."""

@@ -21,6 +21,7 @@ from bench.chaos.histories.runs import (
 from bench.chaos.load import Load, Scene
 from bench.chaos.loads import run_app
 from bench.chaos.loads.callers import open_callers
+from bench.chaos.loads.deploys import Deploys
 from bench.chaos.loads.run_app import TARGETS, app, flow, job, ping
 from bench.chaos.loads.run_calls import Calls, Stories, Tail
 from bench.chaos.loads.run_remains import check_unused, read_copies, wait_for_posts
@@ -54,6 +55,7 @@ class Runs(Load):
         self._accounts: list[RunAccount] = []
         self._effects: dict[str, list[str]] = {name: [] for name in TARGETS}
         self._counters: dict[str, int] = {}
+        self._deploys = scene.rounds.fleet = Deploys(scene, self._calls, self.rng)
 
     async def work(self) -> None:
         scene = self.scene
@@ -63,6 +65,8 @@ class Runs(Load):
                 async with asyncio.TaskGroup() as group:
                     for _ in range(max(4, round(_CUSTOMERS * scene.pace))):
                         group.create_task(self._stories.tell(self.run, _PAUSE_S))
+                    if scene.has_deploys:
+                        group.create_task(self._deploys.work())
                     hurting = group.create_task(self._workers.hurt())
                     await scene.healed.wait()
                     with suppress(AssertionError):  # The judge says that it is too little.
@@ -99,6 +103,7 @@ class Runs(Load):
             file.write(json.dumps({"effects": self._effects, "counters": self._counters}) + "\n")
         if not self._accounts:
             return []
+        deployed = self._deploys.judge(has_ended=has_ended)
         executed = self._workers.said()
         if not has_ended:
             judge_results([each for each in self._accounts if each.results], executed)
@@ -106,7 +111,7 @@ class Runs(Load):
         effects = [each for records in self._effects.values() for each in records]
         judge_runs(self._accounts, executed, effects)
         judge_counters(self._counters, self._effects)
-        found = [*self._findings(len(effects), repeated(executed)), *self._judge_files()]
+        found = [*self._findings(len(effects), repeated(executed)), *deployed, *self._judge_files()]
         if not self._is_enough(executed):
             raise TooLittle(f"{repeated(executed)} steps were executed again, by {self._workers}")
         return [Check(self.name, claim, evidence) for claim, evidence in found]

@@ -1,0 +1,47 @@
+"""Rolling deploys of changed functions, and their rollbacks. They hit workers, not nodes."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from bench.chaos.faults import Kinds
+from bench.chaos.proofs import Ineffective
+
+NEEDS_RUNS = "it needs the load runs"
+
+
+class Fleet(Protocol):
+    """The workers of a load, and their runs."""
+
+    async def deploy(self, build: str) -> None:
+        """Replaces the workers one by one, and returns when a run has met the changed code."""
+
+    async def roll_back(self) -> None: ...
+
+
+@dataclass
+class Deploy:
+    """`build` is one of those in `loads/deploy_app`."""
+
+    build: str
+    fleet: Fleet | None = None
+    """The round sets it."""
+    silenced: Sequence[int] = ()
+    busy: Sequence[int] = ()
+    majority: bool = True
+
+    async def inject(self, _cluster: object) -> None:
+        if self.fleet is None:
+            raise Ineffective(f"no deploy is possible: {NEEDS_RUNS}")
+        await self.fleet.deploy(self.build)
+
+    async def heal(self, _cluster: object) -> None:
+        assert self.fleet is not None, "it was injected"
+        await self.fleet.roll_back()
+
+
+DEPLOY_FAULTS: Kinds = {
+    "deploy an inserted step": lambda _: Deploy("inserted"),
+    "deploy a changed type": lambda _: Deploy("retyped"),
+    "deploy code that raises": lambda _: Deploy("raising"),
+}
