@@ -114,6 +114,21 @@ async def test_no_step_begins_after_a_long_one_that_ran_at_the_cancel(node, clie
     assert hotel.log == ["+a", "-a"]
 
 
+async def test_a_saga_that_cannot_sleep_hears_of_its_deadline(node, client, app, hotel):
+    @app.function(deadline="5s")
+    async def trip(ctx: Context) -> None:
+        ctx.compensate(hotel.unbook, "a")
+        await asyncio.Event().wait()
+
+    node.serve(app)
+    run = await client.start(trip)
+    await seen(run, lambda details: details.steps)
+    node.clock._ahead_ms += 5000
+    assert (await end_of(run))[0] == "timed_out"
+    details = await run.details()
+    assert (hotel.log, [note.kind for note in details.notes]) == (["-a"], ["failed"])
+
+
 async def test_a_result_that_no_replay_has_seen_is_undone(node, client, app, hotel):
     book = app.function(hotel.book)
 
