@@ -26,6 +26,7 @@ from flo.types import TABLE_HASH, VERSION, Ran, Reason, StatusCode
 Outcome: TypeAlias = Literal["not_applied", "unknown"]
 
 _WORD_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])")
+_ERROR_TYPE = re.compile(r"(?:StepError: .*? failed: )*+(\w+)(?:: |\Z)")
 
 _E = TypeVar("_E", bound="FloError")
 
@@ -81,7 +82,8 @@ class RunFailedError(FloError):
 class StepError(FloError):
     """A step, call or wait of a durable function has failed for good, and does so in every replay.
 
-    `step` is its name, and `error` the text of its last error.
+    `step` is its name, and `error` the text of its last error. `error_type` is the name of that
+    error's class, also through calls; None if no code has raised it, as with a cancelled call.
     """
 
     outcome: Outcome = "unknown"
@@ -90,6 +92,22 @@ class StepError(FloError):
         super().__init__(f"{step} failed: {error}")
         self.step = step
         self.error = error
+        named = _ERROR_TYPE.match(error)
+        self.error_type: str | None = named[1] if named else None
+
+    def caused_by(self, *kinds: type[BaseException]) -> bool:
+        """Whether `error_type` names one of these classes, or a subclass in the same module.
+
+        Subclasses in other modules do not count: a later replay may not have imported them.
+
+        Example:
+            error = StepError("charge", "ConnectionResetError: no answer")
+            print(error.caused_by(OSError), error.caused_by(KeyError))  # True False
+        """
+        found = list(kinds)
+        for kind in found:
+            found += [each for each in kind.__subclasses__() if each.__module__ == kind.__module__]
+        return any(kind.__name__ == self.error_type for kind in found)
 
 
 class WaitTimeoutError(StepError):

@@ -2,10 +2,10 @@
 
 import inspect
 import json
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from functools import cached_property, partial, update_wrapper, wraps
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 from flo._util.annotations import signature_of
 from flo._validation.checks import within
@@ -171,21 +171,58 @@ def _is_context(parameter: inspect.Parameter) -> bool:
     return getattr(given, "__module__", "") in ("flo.functions.context", "flo.functions.blocking")
 
 
+if TYPE_CHECKING:
+    _P = ParamSpec("_P")
+    _Ctx = TypeVar("_Ctx", contravariant=True)
+    _Given = TypeVar("_Given", contravariant=True)
+    _Returned = TypeVar("_Returned", covariant=True)
+
+    # Code fits both overloads, so a checker learns the type of its input and its whole signature.
+    class _Job(Protocol[_Given, _P, _Returned]):
+        @overload
+        def __call__(self, value: _Given, /) -> _Returned: ...
+        @overload
+        def __call__(self, *args: _P.args, **keywords: _P.kwargs) -> _Returned: ...
+
+    class _Durable(Protocol[_Ctx, _Given, _P, _Returned]):
+        @overload
+        def __call__(self, ctx: _Ctx, value: _Given, /) -> _Returned: ...
+        @overload
+        def __call__(self, *args: _P.args, **keywords: _P.kwargs) -> _Returned: ...
+
+    class _Typed(Function[In, Out], Generic[In, Out, _P, _Returned]):
+        """A `Function` whose call has the signature of its code."""
+
+        def __call__(  # type: ignore[override]
+            self, *args: _P.args, **keywords: _P.kwargs
+        ) -> _Returned: ...
+
+
 class _Decorator(Protocol):
     """The types of `App.function`: each form of code, and the options."""
 
     @overload
-    def __call__(self, code: "Callable[[Context, In], Awaitable[Out]]") -> Function[In, Out]: ...
+    def __call__(  # type: ignore[overload-overlap]
+        self, code: "_Durable[Context, In, _P, Awaitable[Out]]"
+    ) -> "_Typed[In, Out, _P, Coroutine[object, None, Out]]": ...
     @overload
-    def __call__(self, code: "Callable[[BlockingContext, In], Out]") -> Function[In, Out]: ...
+    def __call__(  # type: ignore[overload-overlap]
+        self, code: "_Durable[BlockingContext, In, _P, Out]"
+    ) -> "_Typed[In, Out, _P, Out]": ...
     @overload
-    def __call__(self, code: Callable[[In], Awaitable[Out]]) -> Function[In, Out]: ...
+    def __call__(  # type: ignore[overload-overlap]
+        self, code: "_Job[In, _P, Awaitable[Out]]"
+    ) -> "_Typed[In, Out, _P, Coroutine[object, None, Out]]": ...
     @overload
-    def __call__(self, code: Callable[[In], Out]) -> Function[In, Out]: ...
+    def __call__(  # type: ignore[overload-overlap]
+        self, code: "_Job[In, _P, Out]"
+    ) -> "_Typed[In, Out, _P, Out]": ...
     @overload
-    def __call__(self, code: Callable[[], Awaitable[Out]]) -> Function[None, Out]: ...
+    def __call__(
+        self, code: Callable[[], Awaitable[Out]]
+    ) -> "_Typed[None, Out, [], Coroutine[object, None, Out]]": ...
     @overload
-    def __call__(self, code: Callable[[], Out]) -> Function[None, Out]: ...
+    def __call__(self, code: Callable[[], Out]) -> "_Typed[None, Out, [], Out]": ...
     @overload
     def __call__(
         self,
@@ -295,6 +332,7 @@ class App:
             initial=initial,
             key=key,
             version=within("version", version, 1, U32_MAX >> 1),
+            is_strict=self._edition.policy.is_strict,
         )
 
         def add(code: Callable[..., object]) -> Projection[State]:

@@ -7,7 +7,7 @@ from typing import Any, Generic, TypeVar
 
 from flo._util.annotations import signature_of
 from flo.exceptions import ValidationError
-from flo.functions._store.values import Codec, annotated
+from flo.functions._store.values import Codec, annotation_of, codec_of
 
 ENTITY = "@entity"
 
@@ -34,6 +34,7 @@ class Projection(Generic[State]):
         initial: Callable[[], State] | None,
         key: str | None,
         version: int,
+        is_strict: bool = False,
     ) -> None:
         # Imported late: they need the module of `App`, which needs this one.
         from flo.functions._sourcing.projection_rows import EXTERNAL, MANAGED, Definition
@@ -44,6 +45,7 @@ class Projection(Generic[State]):
         self.version = version
         self._code = code
         self._initial = initial
+        self._is_strict = is_strict
         self._is_async = any(map(inspect.iscoroutinefunction, (code, inspect.unwrap(code))))
         _check_code(code, name, initial, key)
         path = "" if key is None else "entity_id" if key == ENTITY else f"data.{key}"
@@ -60,7 +62,8 @@ class Projection(Generic[State]):
 
     @cached_property
     def _state(self) -> Codec[State]:
-        return annotated(self._code, next(iter(signature_of(self._code).parameters)))
+        name = next(iter(signature_of(self._code).parameters))
+        return codec_of(annotation_of(self._code, name), is_own=True)
 
 
 def _check_code(code: Callable[..., object], name: str, initial: object, key: object) -> None:

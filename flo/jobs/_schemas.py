@@ -7,7 +7,7 @@ from dataclasses import fields, is_dataclass
 from functools import partial
 from typing import Any, NamedTuple, get_origin
 
-from flo.functions._store.converters import ANY, MismatchError, shape_of
+from flo.functions._store.converters import ANY, MismatchError, Scope, shape_of
 from flo.jobs._calling import resolved
 from flo.jobs._errors import FlowliDefinitionError, FlowliValidationError, Issue
 
@@ -57,7 +57,8 @@ def _of_function(function: Callable[[Any], Any]) -> Schema:
 
 def _of_annotation(annotation: object) -> Schema:
     try:
-        shape = shape_of(annotation, {})
+        # A schema checks input from outside, which must not decide what a constructor sets.
+        shape = shape_of(annotation, Scope(restores=False))
     except (TypeError, NameError) as error:
         raise FlowliDefinitionError(
             f"{annotation!r:.80} is no schema: {error}. Give a dataclass, TypedDict, pydantic"

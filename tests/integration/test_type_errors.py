@@ -14,7 +14,9 @@ from flo import (
     CallFinished, ClientEvent, ClientHealth, ConnectFailed, FloClient, FloError, GetOptions,
     GetResult, PutOptions, RetryPolicy, ServerError,
 )
+from flo import App, Context, Function, StepError
 from flo.jobs import define_jobs, job
+from flo.sync import Context as BlockingContext
 from typing import assert_type
 
 
@@ -95,6 +97,52 @@ async def use_jobs(client: FloClient) -> None:
     assert_type(await flowli[tidy].run(), bytes)
     await flowli[count].enqueue(5)  # E: arg-type
     flowli.sync[look].delay("1m", "5")  # E: arg-type
+
+
+app = App()
+
+
+@app.function
+async def double(number: int = 1) -> int:
+    return 2 * number
+
+
+@app.function(attempts=2)
+def length(text: str) -> int:
+    return len(text)
+
+
+@app.function
+async def nothing() -> str:
+    return ""
+
+
+@app.function
+def blocking(ctx: BlockingContext, text: str) -> int:
+    return ctx.step(length, text)
+
+
+@app.function
+async def durable(ctx: Context, text: str) -> str:
+    assert_type(await ctx.step(double, 2), int)
+    assert_type(await ctx.step(length, text), int)
+    assert_type(await ctx.call(blocking, text), int)
+    assert_type(await durable(ctx, text=text), str)
+    await durable(ctx, 5)  # E: arg-type
+    return text
+
+
+async def use_functions(client: FloClient, error: StepError) -> Function[int, int]:
+    assert_type(await double(2) + await double(number=2) + await double(), int)
+    assert_type(length("a"), int)
+    assert_type(await nothing(), str)
+    assert_type(await client.call(durable, "a"), str)
+    assert_type(error.error_type, str | None)
+    await double("2")  # E: arg-type
+    length(words="a")  # E: call-arg
+    await nothing(1)  # E: call-arg
+    await client.start(length, 5)  # E: misc
+    return double
 """
 
 

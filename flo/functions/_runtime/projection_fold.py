@@ -138,6 +138,8 @@ class Fold:
         for key, item in {each.key: each for each in items}.items():
             try:
                 data = self._projection._state.encode(values[key], f"the state of {key!r}")
+                if self._projection._is_strict:
+                    self._projection._state.verify(values[key], data, f"the state of {key!r}")
                 if len(data) > STATE_BYTES_MAX:
                     raise ValidationError(
                         f"the state of {key!r} has {len(data)} bytes: at most {STATE_BYTES_MAX}."

@@ -13,6 +13,7 @@ from flo.functions._store.event_records import Event as Recorded
 from flo.functions._store.event_records import decode_event
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import BLOCK_MS, Gateway
+from flo.functions._store.restoring import MARK_PREFIX, remove_marks
 from flo.functions.event_types import Event
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.stream import (
@@ -75,6 +76,8 @@ def event_of(record: StreamRecord) -> Event | None:
 
 
 def public(event: Recorded, data: object, sequence: int = 0) -> Event:
+    if MARK_PREFIX in event.data:
+        remove_marks(data)
     about = event.source, event.version, event.metadata or {}
     return Event(event.id, event.name, data, event.time_ms, sequence, *about, *event.entity or ())
 

@@ -9,12 +9,16 @@ from base64 import b64decode, b64encode
 from collections import abc
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from copy import deepcopy
 from datetime import date, datetime, time, timedelta
 from enum import Enum
 from functools import lru_cache, partial
 from itertools import repeat
 from types import NoneType, UnionType
 from typing import Any, NamedTuple, TypeAlias, get_args, get_origin, get_type_hints
+
+from flo.functions._store import restoring
+from flo.functions._store.equality import change_of
 
 Convert: TypeAlias = Callable[[Any], Any]
 
@@ -45,14 +49,25 @@ class MismatchError(Exception):
         return self
 
 
+class Scope(dict[object, Shape]):
+    """The records being compiled, which may contain themselves, and how all of them are read.
+
+    restores: whether a record comes back as it was, and not just as its constructor makes it.
+    is_own: only the app's code writes these values, so a constructor's checks may be passed over.
+    """
+
+    def __init__(self, *, restores: bool = True, is_own: bool = False) -> None:
+        self.restores = restores
+        self.is_own = is_own
+
+
 @lru_cache(maxsize=1024)
 def _shape_of_class(kind: type) -> Shape:
-    return shape_of(kind, {})
+    return shape_of(kind, Scope())
 
 
-def shape_of(annotation: object, begun: dict[object, Shape]) -> Shape:
-    """`begun` has the records being compiled, which may contain themselves. Raises TypeError for a
-    type that JSON cannot hold, and NameError."""
+def shape_of(annotation: object, begun: Scope) -> Shape:
+    """Raises TypeError for a type that JSON cannot hold, and NameError."""
     kind: Any = NoneType if annotation is None else get_origin(annotation) or annotation
     parts = get_args(annotation)
     if kind in (Any, object, typing.NoReturn, typing.Never) or isinstance(kind, typing.TypeVar):
@@ -210,7 +225,7 @@ def _union(annotation: object, members: list[Shape]) -> Shape:
     )
 
 
-def _list(kind: type, parts: tuple[object, ...], begun: dict[object, Shape]) -> Shape:
+def _list(kind: type, parts: tuple[object, ...], begun: Scope) -> Shape:
     shapes = [shape_of(each, begun) for each in parts if each is not ...] or [ANY]
     is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
 
@@ -255,7 +270,8 @@ def _dict(keys: Shape, values: Shape) -> Shape:
         found = {}
         for key, value in given.items():
             try:
-                found[of_key(key)] = of_value(value)
+                if key not in restoring.MARKS:
+                    found[of_key(key)] = of_value(value)
             except MismatchError as error:
                 raise error.below(key) from None
         return found
@@ -263,10 +279,10 @@ def _dict(keys: Shape, values: Shape) -> Shape:
     return Shape(partial(convert, dump_key, values.dump), partial(convert, load_key, values.load))
 
 
-def _record(kind: type[Any], parts: tuple[object, ...], begun: dict[object, Shape]) -> Shape:
+def _record(kind: type[Any], parts: tuple[object, ...], begun: Scope) -> Shape:
     """Of a class with named fields. Unknown ones are ignored, so a version can drop a field."""
     if hasattr(kind, "model_validate_json"):
-        return _model(kind)
+        return _model(kind, restores=begun.restores)
     hints, required = fields_of(kind)
     fields: dict[str, Shape] = {}
 
@@ -293,18 +309,91 @@ def _record(kind: type[Any], parts: tuple[object, ...], begun: dict[object, Shap
         return convert(0, {name: getattr(value, name) for name in fields})
 
     def load(data: object) -> object:
-        arguments = convert(1, data)
-        try:
-            return kind(**arguments)
-        except Exception as error:  # The class's own checks.
-            raise MismatchError(f"{kind.__name__} refuses it: {error}") from error
+        return _made(kind, convert(1, data))
 
+    later: dict[str, Shape] = {}
+    later_hints = _later_fields(kind) if begun.restores else {}
     begun[kind, parts] = Shape(dump, load)
+    if later_hints or (begun.restores and restoring.has_own_constructor(kind)):
+        begun[kind, parts] = _restored(kind, dump, partial(convert, 1), later, is_own=begun.is_own)
     meant = dict(zip(getattr(kind, "__parameters__", ()), parts, strict=False))
     # Tags come first: else each member of a union converts the whole tree below it in vain.
     for name in sorted(hints, key=lambda name: get_origin(hints[name]) is not typing.Literal):
         fields[name] = shape_of(_filled(hints[name], meant), begun)
+    for name, hint in later_hints.items():
+        before = dict(begun)
+        try:
+            later[name] = shape_of(_filled(hint, meant), begun)
+        except (TypeError, NameError):  # Such as a lock, which the constructor makes anew.
+            begun.clear()
+            begun.update(before)
     return begun[kind, parts]
+
+
+def _made(kind: type[Any], arguments: dict[str, object]) -> object:
+    try:
+        return kind(**arguments)
+    except Exception as error:  # The class's own checks.
+        raise MismatchError(f"{kind.__name__} refuses it: {error}") from error
+
+
+def _later_fields(kind: type[Any]) -> dict[str, object]:
+    """The annotations of the fields with `init=False`."""
+    fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
+    names = [each.name for each in fields if not each.init]
+    hints = _hints_of(kind) if names else {}
+    return {name: hints[name] for name in names}
+
+
+def _restored(
+    kind: type[Any], dump_given: Convert, read: Convert, later: dict[str, Shape], *, is_own: bool
+) -> Shape:
+    """Of a dataclass that its arguments do not determine. `later` has its `init=False` fields.
+
+    The constructor always runs, as it may check the fields and set other attributes. What it does
+    to stored fields is undone."""
+    may_change = restoring.has_own_constructor(kind)
+
+    def would_change(data: object) -> bool:
+        try:
+            arguments = read(data)
+            made = _made(kind, deepcopy(arguments))
+        except (MismatchError, TypeError):
+            return True
+        return any(change_of(each, getattr(made, name, None)) for name, each in arguments.items())
+
+    def dump(value: object) -> object:
+        data = dump_given(value)
+        if may_change and would_change(data):
+            data[restoring.INITIALIZED] = True
+        for name, shape in later.items():
+            # What JSON would change is left to the constructor.
+            with suppress(MismatchError, AttributeError, RecursionError):
+                if not restoring.refers_to(field := getattr(value, name), value):
+                    stored = shape.dump(field)
+                    if not change_of(field, shape.load(stored)):
+                        data[name] = stored
+        return data
+
+    def load(data: Any) -> object:
+        arguments, kept = read(data), {}
+        if restoring.INITIALIZED in data:
+            with suppress(TypeError):  # One of them cannot be copied.
+                arguments, kept = deepcopy(arguments), arguments
+        for name, shape in later.items():
+            if name in data:
+                with suppress(MismatchError):
+                    kept[name] = shape.load(data[name])
+        try:
+            made = _made(kind, arguments)
+        except MismatchError:
+            if not is_own or restoring.INITIALIZED not in data:
+                raise
+            made = object.__new__(kind)
+        restoring.put_fields(made, kept)
+        return made
+
+    return Shape(dump, load)
 
 
 def _filled(hint: object, meant: Mapping[object, object]) -> object:
@@ -316,35 +405,58 @@ def _filled(hint: object, meant: Mapping[object, object]) -> object:
     return typing.cast(Any, hint)[types] if types else hint
 
 
+def _hints_of(kind: type[Any]) -> dict[str, Any]:
+    return get_type_hints(kind, localns={kind.__name__: kind}, include_extras=True)
+
+
 def fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:
     """The annotations of the fields, and the names of those without a default."""
-    hints_of = partial(get_type_hints, kind, localns={kind.__name__: kind}, include_extras=True)
     if hasattr(kind, "__required_keys__"):
-        hints = hints_of()
+        hints = _hints_of(kind)
         # The class does not see these marks in annotations that are text.
         marks = {name: get_origin(hint) for name, hint in hints.items()}
         required = {n for n in kind.__required_keys__ if marks[n] is not typing.NotRequired}
         return hints, required | {name for name in marks if marks[name] is typing.Required}
     if hasattr(kind, "_field_defaults"):
-        hints = dict.fromkeys(kind._fields, Any) | hints_of()
+        hints = dict.fromkeys(kind._fields, Any) | _hints_of(kind)
         return hints, hints.keys() - kind._field_defaults.keys()
     if not dataclasses.is_dataclass(kind):
         raise TypeError(f"JSON cannot hold a {kind.__name__}")
-    hints, none = hints_of(), dataclasses.MISSING
+    hints, none = _hints_of(kind), dataclasses.MISSING
     fields = [each for each in dataclasses.fields(kind) if each.init]
     required = {each.name for each in fields if each.default is each.default_factory is none}
     return {each.name: hints[each.name] for each in fields}, required
 
 
-def _model(kind: type[Any]) -> Shape:
+def _model(kind: type[Any], *, restores: bool) -> Shape:
     """Of a pydantic model, which checks itself."""
+    # To the others an earlier release would give the mark as a field.
+    takes_mark = kind.model_config.get("extra") in (None, "ignore")
+    takes_mark &= not kind.__pydantic_root_model__
 
     def dump(value: object) -> object:
         if not isinstance(value, kind):
             raise _expected(kind.__name__, value)
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+        dumped = partial(value.model_dump, mode="json", by_alias=True, round_trip=True)
+        data, unset = dumped(), restoring.unset_paths(value) if restores else []
+        if not unset:
+            return data
+        if isinstance(data, dict) and takes_mark:
+            return data | {restoring.UNSET: unset}
+        if restoring.has_fixed_defaults(value):
+            with suppress(MismatchError):
+                if not change_of(value, load(lean := dumped(exclude_unset=True))):
+                    return lean
+        return data
 
     def load(data: object) -> object:
+        if isinstance(data, dict) and restoring.UNSET in data and restores:
+            fields = dict(data)
+            unset = fields.pop(restoring.UNSET)
+            restoring.mark_unset(model := load(fields), unset)
+            return model
+        if kind.__base__ is object:
+            raise MismatchError(f"nothing can be read as a {kind.__name__}: name the model's class")
         try:
             # From text, since a strict model accepts a date as a string only there.
             return kind.model_validate_json(json.dumps(data))

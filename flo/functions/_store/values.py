@@ -5,12 +5,14 @@ import json
 from collections import abc
 from collections.abc import Callable
 from functools import lru_cache, partial
-from types import FunctionType, SimpleNamespace
+from types import FunctionType, NoneType, SimpleNamespace
 from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from flo._util.annotations import annotations_of
 from flo.exceptions import ValidationError, ValueTooLargeError
-from flo.functions._store.converters import MismatchError, shape_of
+from flo.functions._store.converters import MismatchError, Scope, shape_of
+from flo.functions._store.equality import change_of
+from flo.functions._store.restoring import MARK_PREFIX, remove_marks
 from flo.wire.run_terms import DATA_BYTES_MAX, TEXT_BYTES_MAX
 
 _T = TypeVar("_T")
@@ -19,6 +21,7 @@ _write = json.JSONEncoder(
 ).encode
 _decoder = json.JSONDecoder()
 _ERRORS = (MismatchError, ValueError, TypeError, RecursionError)
+_UNCHANGING = (str, int, bool, NoneType)
 
 
 def _read(text: str) -> object:
@@ -31,16 +34,18 @@ def _read(text: str) -> object:
 
 
 class Codec(Generic[_T]):
-    """Stores the values of one annotation as JSON. `what` names the value in a ValidationError."""
+    """Stores the values of one annotation as JSON. `what` names the value in a ValidationError.
+    `is_own` is for values that only the app's code makes."""
 
-    def __init__(self, annotation: object) -> None:
+    def __init__(self, annotation: object, *, is_own: bool = False) -> None:
         try:
-            self._dump, self._load = shape_of(annotation, {})
+            self._dump, self._load = shape_of(annotation, Scope(is_own=is_own))
         except (TypeError, NameError) as error:
             raise ValidationError(
                 f"the annotation {annotation!r} cannot be used: {error}. Use plain JSON, or a"
                 " dataclass, TypedDict or pydantic model at the top level of a module"
             ) from None
+        self._is_plain = annotation in (None, Any, *_UNCHANGING)
 
     def encode(self, value: object, what: str) -> bytes:
         try:
@@ -51,10 +56,31 @@ class Codec(Generic[_T]):
 
     def decode(self, data: bytes, what: str) -> _T:
         try:
-            value: _T = self._load(_read(data.decode()) if data else None)
+            plain = _read(data.decode()) if data else None
+            value: _T = self._load(plain)
         except _ERRORS as error:
             raise _invalid(what, error) from None
+        if MARK_PREFIX in data:
+            remove_marks(plain)  # What has no annotation is a part of it.
         return value
+
+    def verify(self, value: object, data: bytes, what: str) -> None:
+        """Raises ValidationError unless `data`, which `encode` has made, gives the value back."""
+        if self._is_plain and type(value) in _UNCHANGING:
+            return
+        back = self.decode(data, what)
+        try:
+            change = change_of(value, back)
+        except RecursionError as error:
+            raise _invalid(what, error) from None
+        if change is not None:
+            mismatch = MismatchError(
+                f"{change}. Name its exact type in an annotation or in a field of a dataclass, or"
+                " use plain JSON"
+            )
+            for part in reversed(change.path):
+                mismatch.below(part)
+            raise _invalid(what, mismatch)
 
 
 class _Bytes(Codec[bytes]):
@@ -83,20 +109,27 @@ class _Unknown(Codec[object]):
         except ValidationError:
             return data
 
+    def verify(self, value: object, data: bytes, what: str) -> None:
+        """The reader's annotation is not known, so the value's own class stands for it."""
+        if not isinstance(value, bytes):
+            codec_of(Any if isinstance(value, dict | list) else type(value)).verify(
+                value, data, what
+            )
+
 
 UNKNOWN: Codec[Any] = _Unknown(Any)
 
 
 @lru_cache(maxsize=1024)
-def _compiled(annotation: object) -> Codec[Any]:
-    return _Bytes(bytes) if annotation is bytes else Codec(annotation)
+def _compiled(annotation: object, is_own: bool) -> Codec[Any]:
+    return _Bytes(bytes) if annotation is bytes else Codec(annotation, is_own=is_own)
 
 
-def codec_of(annotation: object) -> Codec[Any]:
+def codec_of(annotation: object, *, is_own: bool = False) -> Codec[Any]:
     try:
-        return _compiled(annotation)
+        return _compiled(annotation, is_own)
     except TypeError:  # It cannot be hashed.
-        return Codec(annotation)
+        return Codec(annotation, is_own=is_own)
 
 
 def annotated(code: Callable[..., object], name: str) -> Codec[Any]:
@@ -117,7 +150,7 @@ def _function_of(code: Callable[..., object]) -> Callable[..., object]:
 
 @lru_cache(maxsize=256)
 def _annotated(code: Callable[..., object], name: str) -> Codec[Any]:
-    return codec_of(_resolved(code, name))
+    return codec_of(_resolved(code, name), is_own=name == "return")
 
 
 def annotation_of(code: Callable[..., object], name: str) -> object:

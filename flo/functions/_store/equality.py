@@ -1,0 +1,78 @@
+"""Compares a value with what its stored form gives back: `==` alone overlooks types."""
+
+import dataclasses
+import reprlib
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from types import NoneType
+from typing import Any, NamedTuple
+
+SIMPLE = frozenset((str, int, bool, float, bytes, NoneType))
+_ABSENT = object()
+
+
+class Change(NamedTuple):
+    path: tuple[object, ...]
+    before: object
+    after: object
+
+    def __str__(self) -> str:
+        return f"{_shown(self.before)} would come back as {_shown(self.after)}"
+
+
+def _shown(value: object) -> str:
+    return "nothing" if value is _ABSENT else f"{type(value).__name__} {reprlib.repr(value)}"
+
+
+def change_of(before: Any, after: Any) -> Change | None:
+    """The first place where the two differ in type or value. An int may become an equal float, as
+    it may for a type checker."""
+    kind = type(before)
+    if kind is not type(after):
+        is_same = kind is int and type(after) is float and before == after
+    elif kind in SIMPLE:
+        is_same = before == after
+    elif (pairs := _pairs(before, after)) is not None:
+        for name, one, other in pairs:
+            if change := change_of(one, other):
+                return change._replace(path=(name, *change.path))
+        return None
+    elif kind is datetime and before.tzinfo and after.tzinfo:
+        # `==` is false for all times in the hour that a change of the clocks repeats.
+        is_same = not before - after
+    else:
+        is_same = before == after
+    return None if is_same else Change((), before, after)
+
+
+def _pairs(before: Any, after: Any) -> Iterable[tuple[object, object, object]] | None:
+    """The parts of two values of one type, side by side. None leaves it to `==`."""
+    if isinstance(before, list | tuple):
+        is_alike = len(before) == len(after)
+        return zip(range(len(before)), before, after, strict=True) if is_alike else None
+    if isinstance(before, set | frozenset):
+        return _members(before, after) if before == after else None
+    if isinstance(before, dict):
+        return [*_members(before, after), *_by_name(before, after)]
+    if dataclasses.is_dataclass(before) or hasattr(before, "model_validate_json"):
+        return _by_name(attributes_of(before), attributes_of(after))
+    return None
+
+
+def _members(before: Iterable[object], after: Iterable[object]) -> list[tuple[Any, Any, Any]]:
+    twins = {each: each for each in after}
+    return [(each, each, twins.get(each, _ABSENT)) for each in before]
+
+
+def _by_name(before: Mapping[Any, Any], after: Mapping[Any, Any]) -> list[tuple[Any, Any, Any]]:
+    names = {**before, **after}
+    return [(name, before.get(name, _ABSENT), after.get(name, _ABSENT)) for name in names]
+
+
+def attributes_of(record: Any) -> dict[str, object]:
+    """What makes up the value of a dataclass or a pydantic model."""
+    if dataclasses.is_dataclass(record):
+        names = [each.name for each in dataclasses.fields(record) if each.init or each.compare]
+        return {name: getattr(record, name, _ABSENT) for name in names}
+    fields = {name: getattr(record, name, _ABSENT) for name in type(record).model_fields}
+    return fields | (record.__pydantic_extra__ or {}) | (record.__pydantic_private__ or {})
