@@ -33,7 +33,7 @@ from flo.export_types import ImportResult
 from flo.functions._sourcing.subscription import Subscription
 from flo.functions._store.arguments import span_ms
 from flo.functions._store.event_records import new_event
-from flo.functions._store.gateway import result_codec
+from flo.functions._store.gateway import is_strict, result_codec, verify_input
 from flo.functions.app import App, Function, In, Out
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
@@ -394,9 +394,11 @@ class FloClient:
         body = gateway.new_start(
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
-        codec = result_codec(function)
+        codec, strict = result_codec(function), is_strict(function)
+        if strict:
+            verify_input(function, value, body.input)
         started = await gateway.start(function, body)
-        return Run(gateway, body.run, codec, existed=started.existed)
+        return Run(gateway, body.run, codec, existed=started.existed, is_strict=strict)
 
     @overload
     async def call(

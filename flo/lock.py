@@ -25,6 +25,7 @@ from flo.exceptions import (
     LockNotAcquiredError,
     NotFoundError,
 )
+from flo.functions._runtime.refusals import check_lock
 from flo.kv import KVOperations
 from flo.types import GetOptions, GetResult, KVExpireOptions, PutOptions, WaitFor
 from flo.wire.messages.core import KvExpire
@@ -136,6 +137,7 @@ class Lock:
             if await lock.acquire():
                 await lock.release()
         """
+        check_lock(self._key)
         until_s = monotonic() + self._wait_s
         if not await _entered(self._turn, until_s):
             self._why = f"{self._owner} has it"

@@ -9,6 +9,7 @@ from flo.exceptions import RunFailedError, ValidationError
 from flo.functions._runtime.checking import Check
 from flo.functions._runtime.in_memory import Played, Rehearsal
 from flo.functions._store.event_records import data_of, new_event
+from flo.functions._store.gateway import verify_input
 from flo.functions._store.step_ids import UNDO
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function, In
@@ -155,6 +156,8 @@ def _first_run(
     if not isinstance(function, Function):
         raise ValidationError(f"{function!r} is no function of an app: use @app.function")
     start = rehearsal.new_start(function, value)
+    if function._is_strict:
+        verify_input(function, value, start.input)
     main = rehearsal.add(function, start._replace(version=version or start.version))
     for name, data in messages.items() if isinstance(messages, Mapping) else messages:
         message = message_of(rehearsal, start.run, name, data)

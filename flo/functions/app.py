@@ -65,6 +65,7 @@ class Function(Generic[In, Out]):
         schedule: Schedule | None = None,
         secrets: tuple[str, ...] = (),
         policy: Policy = _FIRST_POLICY,
+        run_options: tuple[str, ...] = (),
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -78,6 +79,9 @@ class Function(Generic[In, Out]):
         self._schedule = schedule
         self._secrets = secrets
         self._policy = policy
+        self._is_strict = policy.is_strict
+        self._run_options = run_options
+        """The options with other values than their defaults that only a run obeys."""
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
         about |= _read_by_cluster(policy)
@@ -409,8 +413,20 @@ class App:
             async def greet(name: str) -> str:
                 return f"Hello, {name}"
         """
+        given = {
+            "attempts": attempts,
+            "backoff": backoff,
+            "timeout": timeout,
+            "deadline": deadline,
+            "cancel_on": cancel_on,
+            "concurrency": concurrency,
+            "debounce": debounce,
+            "throttle": throttle,
+        }
+        defaults = {**inspect.unwrap(App.function).__kwdefaults__, **self._edition.options}
         make = partial(
             Function,
+            run_options=tuple(each for each in given if given[each] != defaults[each]),
             settings=settings_of(attempts, backoff, timeout, deadline, lease=lease, keep=keep),
             app=self.name,
             version=within("version", version, 1, U32_MAX),

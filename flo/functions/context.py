@@ -15,14 +15,14 @@ from typing import Any, NoReturn, ParamSpec, TypeAlias, TypeVar, overload
 from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._runtime import saga, steps
+from flo.functions._runtime import refusals, saga, steps
 from flo.functions._runtime.marking import mark_of_call, mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event
-from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_codec
+from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_codec, verify_input
 from flo.functions._store.step_marks import Mark
-from flo.functions._store.values import annotated, codec_of
+from flo.functions._store.values import UNKNOWN, annotated, codec_of
 from flo.functions.app import Function, In, Out
 from flo.functions.outbox import Letter, Outbox, letter_of
 from flo.functions.run import Run, message_of
@@ -139,6 +139,8 @@ class Context:
         codec = annotated(work.func, "return")
         saga.foresee(self._replay)
         place = self._place(StepKind.STEP, name, self._mark_of(code, work))
+        if function := _function_in(code):
+            steps.admit(self._replay, place, refusals.verify_options, function, self._rules)
         return steps.step(self._replay, place, work, codec, self._rules)
 
     def compensate(
@@ -156,7 +158,8 @@ class Context:
         mistake = "an undo is a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
         name, work = _work_of(undo, args, keywords, mistake)
         mark = self._mark_of(undo, work)
-        saga.register(self._replay, self._rules.name or name, saga.Undo(work, self._rules), mark)
+        registered = saga.Undo(work, self._rules, _function_in(undo))
+        saga.register(self._replay, self._rules.name or name, registered, mark)
 
     @overload
     def call(
@@ -202,6 +205,7 @@ class Context:
         place = self._place(StepKind.CALL, start.function.decode(), self._mark(value, key))
         saga.foresee(self._replay)
         ms, inherits = self._rules.timeout_ms, priority is UNSET_PRIORITY
+        steps.admit(self._replay, place, verify_input, function, value, start.input)
         return steps.call(self._replay, place, function, start, ms, inherits=inherits)
 
     @overload
@@ -288,7 +292,8 @@ class Context:
         self._replay.check_open()
         to = id_of(getattr(run, "id", run))
         message = message_of(self._replay.host.gateway, to, name, value)
-        self._post(letter_of(f"send {name}", message).of(to, value))
+        verify = partial(UNKNOWN.verify, value, message.data, f"the message {name!r}")
+        self._post(letter_of(f"send {name}", message).of(to, value)._replace(verify=verify))
 
     async def emit(self, name: str, data: object = None) -> str:
         """Emits an event, exactly once, with the next report; returns its id.
@@ -300,6 +305,7 @@ class Context:
         self._replay.check_open()
         event = new_event(name, data, self._replay.host.gateway.now_ms())
         place = self._place(StepKind.POST, f"emit {name}", self._mark(data))
+        steps.admit(self._replay, place, UNKNOWN.verify, data, event.data, f"the data of {name!r}")
         return await steps.emit(self._replay, place, event)
 
     def sleep(self, duration: Duration) -> _Later[None]:
@@ -473,7 +479,14 @@ class Context:
 
     def _post(self, letter: Letter) -> str:
         place = self._place(StepKind.POST, letter.name, self._mark(*letter.given))
+        if letter.verify is not None:
+            steps.admit(self._replay, place, letter.verify)
         return steps.remember(self._replay, place, letter.receipt.encode(), letter).decode()
+
+
+def _function_in(code: object) -> Function[Any, Any] | None:
+    inner = code.func if type(code) is partial else code
+    return inner if isinstance(inner, Function) else None
 
 
 def _work_of(

@@ -1,6 +1,7 @@
 """Writes that leave together with a commit or a report, and are then carried out exactly once."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, NamedTuple, cast
 
 from flo._validation import queue_items as _queue_items
@@ -12,7 +13,14 @@ from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._store.event_records import Event
-from flo.functions._store.gateway import UNSET_PRIORITY, Gateway, Target, listening
+from flo.functions._store.gateway import (
+    UNSET_PRIORITY,
+    Gateway,
+    Target,
+    is_strict,
+    listening,
+    verify_input,
+)
 from flo.functions._store.values import text_of
 from flo.functions.app import Function, In
 from flo.queue_types import EnqueueOptions, QueueItem
@@ -48,6 +56,8 @@ class Letter(NamedTuple):
     """What the post appends, until the runs that it starts are known."""
     given: tuple[object, ...] = ()
     """The arguments that a replay compares."""
+    verify: Callable[[], None] | None = None
+    """Raises ValidationError if its value would arrive changed."""
     inherits_priority: bool = False
     """It starts a run for which the program has given no priority."""
 
@@ -108,6 +118,8 @@ class Letters:
 
     def _add(self, letter: Letter) -> str:
         self._check_open()
+        if letter.verify is not None and is_strict(letter.target):
+            letter.verify()
         count, size = len(self._letters) + 1, self._size + letter.size
         if count > ITEMS_MAX or size > ROOM_BYTES:
             raise ValidationError(
@@ -223,4 +235,5 @@ class Outbox(_Part):
         name = f"start {post.function.decode()}"
         inherits = priority is UNSET_PRIORITY
         letter = letter_of(name, post, function, format_id(post.run), inherits=inherits)
-        return self._add(letter.of(value, key))
+        verify = partial(verify_input, function, value, post.input)
+        return self._add(letter.of(value, key)._replace(verify=verify))

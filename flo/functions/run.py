@@ -57,13 +57,20 @@ class Run(Generic[Out]):
     """
 
     def __init__(
-        self, gateway: Gateway, run: bytes, result: Codec[Out], *, existed: bool | None = None
+        self,
+        gateway: Gateway,
+        run: bytes,
+        result: Codec[Out],
+        *,
+        existed: bool | None = None,
+        is_strict: bool = False,
     ) -> None:
         self._gateway = gateway
         self._run = run
         self._slot = slot_of_id(run)
         self._result = result
         self._existed = existed
+        self._is_strict = is_strict
 
     def __repr__(self) -> str:
         return f"<Run {self.id}>"
@@ -171,6 +178,8 @@ class Run(Generic[Out]):
             await run.send("approval", True)
         """
         body = message_of(self._gateway, self._run, name, value)
+        if self._is_strict:
+            UNKNOWN.verify(value, body.data, f"the message {name!r}")
         await self._found(partial(self._gateway.write, body, self._slot))
 
     async def cancel(self, reason: str = "") -> bool:

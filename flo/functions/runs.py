@@ -10,7 +10,7 @@ from flo._validation.checks import within
 from flo.exceptions import ValidationError
 from flo.functions._history.conversions import function_of, status_of
 from flo.functions._store.arguments import id_of
-from flo.functions._store.gateway import Gateway, name_of_target, result_codec
+from flo.functions._store.gateway import Gateway, is_strict, name_of_target, result_codec
 from flo.functions._store.values import UNKNOWN
 from flo.functions.app import Function, Out
 from flo.functions.run import Run
@@ -44,7 +44,7 @@ class RunOperations:
             print(await client.runs.get(run.id).result())  # Hello, Ada
         """
         codec = UNKNOWN if function is None else result_codec(function)
-        return Run(self._gateway, id_of(run_id), codec)
+        return Run(self._gateway, id_of(run_id), codec, is_strict=is_strict(function))
 
     async def functions(self) -> builtins.list[FunctionInfo]:
         """Lists the functions and actions by name, with the numbers of their runs.

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable
+from contextlib import suppress
 from functools import partial
 from typing import Any, cast
 
@@ -10,11 +11,12 @@ from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import FloError, LeaseLostError, NotConnectedError, ServerError, ValidationError
 from flo.functions import blocking
-from flo.functions._runtime import saga
+from flo.functions._runtime import refusals, saga
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
+from flo.functions._store.gateway import verify_input
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
@@ -22,7 +24,7 @@ from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import RunGet, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import Next, StepKind
+from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.status import Reason
 
 _CLEANUP_S = 5.0
@@ -59,6 +61,8 @@ class Attempt:
         try:
             ending = await (self._drive() if self._function._has_context else self._call())
             await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
+            if self._replay is not None and (self._replay.has_received or self.task.step_count):
+                await self._warn_of_unread(ending)
         except FloError as error:
             await self._give_up(error)
         finally:
@@ -87,6 +91,14 @@ class Attempt:
             _logger.warning("%s waits: %s", self, _CANNOT_CONTINUE)
             await self._report(Ending(Next.RELEASE, amount=_UPGRADE_LOOK_MS))
 
+    async def _warn_of_unread(self, ending: Ending) -> None:
+        """It costs a read, which a run is spared that ends in its first task without a receive."""
+        if ending.next is Next.COMPLETE or self._is_final(ending):
+            with suppress(FloError):
+                summary = (await self._journal.read()).summary
+                if summary is not None and summary.messages and summary.state >= RunState.COMPLETED:
+                    _logger.warning("%s has ended with unread messages: %d", self, summary.messages)
+
     async def _give_up(self, error: FloError) -> None:
         _logger.warning("%s: %s", self, error)
         is_over = isinstance(error, LeaseLostError | NotConnectedError)
@@ -110,8 +122,7 @@ class Attempt:
             of_workflow = self.task.parent_function.startswith(WORKFLOW)
             arguments = function._arguments(self.task.input, of_workflow=of_workflow)
             result = await self._begin(arguments)
-            what = f"the result of {function.name}"
-            return Ending(Next.COMPLETE, function._result.encode(result, what))
+            return Ending(Next.COMPLETE, self._encoded(result))
         except FAILURES as error:
             if self._replay is not None:
                 self._replay.check_open()
@@ -162,6 +173,15 @@ class Attempt:
             f" ({text_of(left.step.id)}): {text_of(ending.output)}"
         )
 
+    def _encoded(self, result: object) -> bytes:
+        codec, what = self._function._result, f"the result of {self._function.name}"
+        if self._replay is not None:
+            return refusals.encoded(self._replay, codec, result, what)
+        data = codec.encode(result, what)
+        if self._journal.is_strict:
+            codec.verify(result, data, what)
+        return data
+
     def _begin(self, arguments: tuple[object, ...]) -> Awaitable[object]:
         function, replay = self._function, self._replay
         code, settings = function._code, function._settings
@@ -189,7 +209,14 @@ class Attempt:
             return Ending(Next.RELEASE)
         if journal.rollback is not None:
             replay.failure, replay.is_sealed = Ending(Next.FAIL, journal.rollback), True
+        if journal.is_strict:
+            replay.verify_input = partial(verify_input, self._function)
+            replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
         ending = await self._replay_code(replay)
+        if replay.refusal is not None:
+            self.error = replay.refusal
+            _logger.error("%s failed", self, exc_info=self.error)
+            return ending
         if journal.is_stopped:
             return Ending(Next.RELEASE)  # The cluster begins the rollback.
         has_failed = replay.failure is not None and ending.next not in (Next.WAIT, Next.RELEASE)

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Any, cast
 if TYPE_CHECKING:
     from random import Random
 
+    from flo.exceptions import ValidationError
+
 _ID_BYTES_MAX = 200
 _MAKER_FRAMES = 8
 """How far up the stack the code is that has asked for a task."""
@@ -78,6 +80,8 @@ class Tree:
         self._has_stirred = False
         self.has_forked = False
         self.is_closed = False
+        self.refuse: Callable[[ValidationError], None] | None = None
+        """Of a strict run: ends it, from any thread."""
 
     def plant(self, work: Coroutine[Any, Any, Any]) -> asyncio.Future[Any]:
         """Starts the root."""
@@ -93,7 +97,7 @@ class Tree:
         """Cancels the function's tasks, and returns them. One that has never used the context may
         belong to a library, so it is left to its maker."""
         self.is_closed = True
-        self._on_end = None
+        self._on_end = self.refuse = None
         tasks = [task for task, branch in self.branches.items() if branch.uses_context]
         for task in tasks:
             task.cancel()

@@ -212,6 +212,7 @@ class Rehearsal(Gateway):
             await asyncio.sleep(_LOOK_S)
         blank = wire.RunSummary._make([0] * len(wire.RunSummary._fields))
         summary = blank._replace(change=run.order, order=run.order, priority=run.start.priority)
+        summary = summary._replace(state=run.state, messages=sum(map(len, run.messages.values())))
         return wire.RunDetails(summary, tuple(run.steps[body.first_step :]))
 
     async def write(self, body: Body, slot: int) -> wire.Reported:

@@ -123,6 +123,12 @@ class Journal:
         self.rollback: bytes | None = None
         """The error for which a rollback has begun."""
         self.marks = Marks(marks)
+        has_begun = marks or task.step_count or task.attempt > 1
+        self._becomes_strict = policy.is_strict and not has_begun
+        self.is_strict = self._becomes_strict or (policy.is_strict and self.marks.is_strict)
+        """The first worker decides that for a run, so one that older code has begun is exempt."""
+        if self._becomes_strict:
+            self.marks.make_strict()
         self.new_marks: dict[bytes, Mark] = {}
         """By id, until a report gives the step its number."""
         self.mismatches: dict[bytes, tuple[int, bytes]] = {}
@@ -461,6 +467,8 @@ class Journal:
 
     def _with_marks(self, body: wire.RunReport) -> wire.RunReport:
         """Joins the two parts of the memo, if one of them has changed."""
+        if self._becomes_strict and body.next != Next.COMPLETE:
+            self._becomes_strict, self.marks.is_changed = False, True
         if body.memo is not None:
             self.memo = body.memo
         elif not self.marks.is_changed:

@@ -15,6 +15,7 @@ from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.matching import Matcher, Mismatch
 from flo.functions._runtime.progress import path_of
+from flo.functions._runtime.refusals import reject
 from flo.functions._store.gateway import BLOCK_MS
 from flo.functions._store.step_ids import UNDO
 from flo.functions._store.step_marks import Mark
@@ -95,6 +96,7 @@ class Replay:
         self.matcher = Matcher(task.run, journal, blocks=policy.blocks_mismatch)
         self.secrets = NO_SECRETS
         self.encode_input: Callable[[object], bytes] | None = None
+        self.verify_input: Callable[[object, bytes], None] | None = None
         self.tree = Tree(self.wake)
         self.running = 0
         """Steps whose code runs."""
@@ -107,6 +109,9 @@ class Replay:
         """A saga has failed for good, so its branches begin nothing new."""
         self.is_sealed = False
         """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
+        self.refusal: ValidationError | None = None
+        """Why a strict run fails without a rollback."""
+        self.has_received = False
         self._seat = seat
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
@@ -264,6 +269,11 @@ class Replay:
         data = self.encode_input(value)
         if self.matcher.is_behind and self.block_if_behind(has_ended=True):
             raise asyncio.CancelledError  # The next round would repeat the stored steps.
+        if self.verify_input is not None:
+            try:
+                self.verify_input(value, data)
+            except ValidationError as error:
+                reject(self, error)
         if not self.failure:
             for _, _, parked in self._ready:
                 self.abandon(parked.entries)

@@ -7,16 +7,17 @@ from collections.abc import Callable
 from inspect import CO_COROUTINE
 from itertools import pairwise
 from types import FrameType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from flo.exceptions import StepError
-from flo.functions._runtime import steps
+from flo.functions._runtime import refusals, steps
 from flo.functions._runtime.branches import Tree
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
 from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, describe, text_of
+from flo.functions.app import Function
 from flo.wire.messages.run import NewStep
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import Next, StepKind, StepStatus
@@ -29,6 +30,8 @@ _logger = logging.getLogger("flo.worker")
 class Undo(NamedTuple):
     work: Callable[[], object]
     rules: steps.Rules
+    function: Function[Any, Any] | None = None
+    """Whose code it is."""
 
 
 class _NoResult(Codec[None]):
@@ -39,6 +42,9 @@ class _NoResult(Codec[None]):
 
     def decode(self, data: bytes, what: str) -> None:
         return None
+
+    def verify(self, value: object, data: bytes, what: str) -> None:
+        return
 
 
 _NO_RESULT = _NoResult(None)
@@ -52,6 +58,8 @@ def register(replay: Replay, name: str, undo: Undo, mark: Mark) -> None:
         return
     key = place.id
     is_new = COMPENSATE + key not in replay.journal.stored and not replay.is_sealed
+    if is_new and undo.function is not None:
+        steps.admit(replay, place, refusals.verify_options, undo.function, undo.rules)
     steps.remember(replay, place._replace(id=COMPENSATE + key), b"")
     if replay.is_sealed and replay.journal.stop is not None and key not in replay.journal.undos:
         # The run was stopped between the end of a step or a call and this registration.
@@ -161,7 +169,7 @@ class Rollback(Replay):
                 if is_new:
                     return blocked(_lack_of(name, self.journal.rollback or b""))
                 continue
-            work, own = undos[key]
+            work, own, _ = undos[key]
             if limit_ms is not None:
                 own = own._replace(timeout_ms=min(own.timeout_ms or limit_ms, limit_ms))
             try:

@@ -10,12 +10,13 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
+from flo.functions._runtime import refusals
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.journal import Entry
 from flo.functions._runtime.marking import mark_of_values
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.event_records import Event, data_of
-from flo.functions._store.gateway import Target, result_codec
+from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_marks import Mark
 from flo.functions._store.values import Codec, cut, describe, text_of
 from flo.functions.outbox import Letter, letter_of
@@ -69,6 +70,15 @@ def place_of(replay: Replay, kind: StepKind, name: str, mark: Mark | None = None
 def _spelled(kind: StepKind, name: str) -> tuple[bytes, bytes, int]:
     encoded = cut(name, NAME_BYTES_MAX)
     return _PREFIXES[kind] + encoded, encoded, int(kind)
+
+
+def admit(replay: Replay, place: Place, verify: Callable[..., None], *args: object) -> None:
+    """Has a strict run verify a value that it passes on, unless that has left already."""
+    if replay.journal.is_strict and place.id not in replay.journal.stored:
+        try:
+            verify(*args)
+        except ValidationError as error:
+            refusals.reject(replay, error)
 
 
 def is_permanent(error: BaseException) -> bool:
@@ -154,7 +164,7 @@ async def _try(
     took_ms = round((perf_counter() - began_s) * 1000)
     if failure is None:
         try:
-            output = codec.encode(result, f"the result of step {name}")
+            output = refusals.encoded(replay, codec, result, f"the result of step {name}")
         except ValidationError as error:
             replay.refuse(error)
         return replay.finish(NewStep(*place, _DONE, output, took_ms))
@@ -197,6 +207,7 @@ async def sleep_until(replay: Replay, place: Place, at_ms: int) -> None:
 async def receive(
     replay: Replay, place: Place, codec: Codec[_T], ms: int | None, default: _T
 ) -> _T:
+    replay.has_received = True
     entry = await _wait(replay, NewStep(*place, _OPEN, ms=ms))
     if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
         return default
@@ -259,7 +270,11 @@ def _outcome(replay: Replay, entry: Entry, codec: Codec[_T], what: str) -> _T:
     if ended.status == StepStatus.ELAPSED:
         raise WaitTimeoutError(name, f"no {what} came within the timeout")
     if ended.status != _DONE:
-        raise StepError(name, text_of(ended.output or getattr(ended, "detail", b"")))
+        detail = getattr(ended, "detail", b"")
+        failure = StepError(name, text_of(ended.output or detail))
+        if detail not in (b"", b"failed"):
+            failure.error_type = None  # The reason for a cancel may be any text.
+        raise failure
     data = data_of(ended.output) if ended.kind == StepKind.EVENT else ended.output
     try:
         return codec.decode(data, f"the {what}")
@@ -314,6 +329,7 @@ async def call_each(
                 entry = stored.pop(place.part(at).id, None)
                 if entry is None:
                     start = replay.host.gateway.new_start(target, values[at])
+                    admit(replay, place.part(at), verify_input, target, values[at], start.input)
                     new = NewStep(*place.part(at), _OPEN, ms=ms, child=start.run, pooled=True)
                     entry = replay.add(new, _call_letter(target, start))
                 window[at] = entry

@@ -52,6 +52,12 @@ class Definition(Protocol):
     @property
     def _result(self) -> Codec[Any]: ...
 
+    @property
+    def _input(self) -> Codec[Any]: ...
+
+    @property
+    def _is_strict(self) -> bool: ...
+
     def _encode_input(self, value: object) -> bytes: ...
 
 
@@ -224,6 +230,18 @@ def name_of_target(target: Target) -> bytes:
             " @app.function, or give a function's name"
         )
     return name
+
+
+def is_strict(target: Target | None) -> bool:
+    """Whether values for it are verified. A name does not tell the edition of its app."""
+    return target is not None and not isinstance(target, str) and target._is_strict
+
+
+def verify_input(target: Target, value: object, data: bytes) -> None:
+    """Raises ValidationError if the function would get another value."""
+    if value is not None:
+        codec = UNKNOWN if isinstance(target, str) else target._input
+        codec.verify(value, data, f"the input of {name_of_target(target).decode()}")
 
 
 def result_codec(target: Target) -> Codec[Any]:

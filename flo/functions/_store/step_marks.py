@@ -6,6 +6,7 @@ They are a part of the run's memo, which every release keeps and none shows. The
 
 The first of the four is 0 for no mark, 1 for one without code, and else 2 + the index of a name.
 The other three are the digest. A first line of digits is no name, but `Marks.inserted`.
+`@strict` among the names says that the run is strict.
 """
 
 from typing import NamedTuple
@@ -17,6 +18,7 @@ DIGEST_BYTES = 3
 _SIZE = 1 + DIGEST_BYTES
 _NAMES_MAX = 254
 _LINE_BYTES = 6
+_STRICT = b"@strict"
 
 
 class Mark(NamedTuple):
@@ -40,6 +42,13 @@ class Marks:
         """From this number on, code has added steps before it had asked for the last stored one."""
         self._rows = bytearray(rows)
         self.is_changed = False
+
+    @property
+    def is_strict(self) -> bool:
+        return _STRICT in self._names
+
+    def make_strict(self) -> None:
+        self._names.append(_STRICT)
 
     def size_for(self, count: int) -> int:
         """Their bytes with so many steps."""

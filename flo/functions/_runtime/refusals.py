@@ -1,0 +1,78 @@
+"""What a strict run refuses: values that would change, and calls that a replay would break."""
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from flo.exceptions import ValidationError
+from flo.functions._runtime.branches import current
+from flo.functions._store.values import Codec
+
+if TYPE_CHECKING:
+    from flo.functions._runtime.replay import Replay
+    from flo.functions._runtime.steps import Rules
+    from flo.functions.app import Function
+
+
+def encoded(replay: "Replay", codec: Codec[Any], value: object, what: str) -> bytes:
+    """The result of a step or of a durable function."""
+    try:
+        data = codec.encode(value, what)
+        if replay.journal.is_strict:
+            codec.verify(value, data, what)
+    except ValidationError as error:
+        if replay.journal.is_strict:
+            reject(replay, error)
+        raise
+    return data
+
+
+def reject(replay: "Replay", error: ValidationError) -> NoReturn:
+    """Fails the run without a rollback, since the code is at fault and not the work."""
+    if replay.matcher.is_behind:
+        replay.block(f"the code is refused before it has asked for all stored steps: {error}")
+    if not replay.tree.is_closed and replay.failure is None:
+        replay.refusal = error
+    replay.refuse(error)
+
+
+def reject_soon(replay: "Replay", loop: asyncio.AbstractEventLoop, error: ValidationError) -> None:
+    """From any thread: a blocking client has a loop of its own."""
+
+    def end() -> None:
+        with suppress(asyncio.CancelledError):
+            reject(replay, error)
+
+    if asyncio.get_running_loop() is loop:
+        end()
+    else:
+        loop.call_soon_threadsafe(end)
+
+
+def check_lock(key: str) -> None:
+    """Ends a strict run that takes a lock outside of a step."""
+    if (branch := current.get()) is not None and (refuse := branch.tree.refuse) is not None:
+        kind, _, name = key.partition(":")
+        refuse(
+            ValidationError(
+                f"client.{kind}({name!r}) is taken outside a step, so a wait or a deploy would free"
+                " it between two steps: take it inside one step, or give the function"
+                " concurrency=1 and a key="
+            )
+        )
+        raise asyncio.CancelledError
+
+
+def verify_options(function: "Function[Any, Any]", rules: "Rules") -> None:
+    """Raises ValidationError unless a step with these rules obeys the function's options."""
+    settings = function._settings
+    is_kept = {
+        "attempts": settings.attempts == rules.attempts,
+        "backoff": (settings.backoff_first_ms, settings.backoff_max_ms) == rules.backoff_ms,
+        "timeout": settings.task_ms == rules.timeout_ms,
+    }
+    if ignored := [f"{name}=" for name in function._run_options if not is_kept.get(name)]:
+        raise ValidationError(
+            f"a step would ignore {', '.join(ignored)} of the function {function.name}: use"
+            f" ctx.call({function.name}, ...), or give the step a plain function"
+        )
