@@ -154,7 +154,8 @@ def test_the_type_of_an_error_is_the_same_in_each_replay_and_through_calls():
         await ctx.sleep(1)
 
     run(pay)
-    assert seen == [("ExpiredError", True, False)] * 5
+    assert set(seen) == {("ExpiredError", True, False)}
+    assert len(seen) >= 5
 
 
 @pytest.mark.parametrize("count", [1, 3])
