@@ -15,7 +15,7 @@ from bench.chaos.loads.run_calls import Calls, Stories
 from bench.chaos.loads.run_remains import ENDS
 from bench.chaos.loads.run_workers import Workers
 from bench.chaos.waiting import eventually
-from flo import ConflictError, FloClient, RunFailedError, RunStatus
+from flo import ConflictError, FloClient, RunFailedError, RunInfo
 
 _PLACES = 2
 _CUSTOMERS = 4
@@ -122,11 +122,9 @@ class Deploys:
 
         self._ends[key] = await self._calls.wait(end)
 
-    async def _status(
-        self, run_id: str, what: str, holds: Callable[[RunStatus], object]
-    ) -> RunStatus:
+    async def _status(self, run_id: str, what: str, holds: Callable[[RunInfo], object]) -> RunInfo:
         """The first one that holds, or has an end. Raises AssertionError."""
-        found: list[RunStatus] = []
+        found: list[RunInfo] = []
 
         async def is_there() -> bool:
             self._workers.check_alive()
@@ -138,5 +136,5 @@ class Deploys:
         return found[0]
 
 
-async def _status_of(run_id: str, client: FloClient) -> RunStatus:
+async def _status_of(run_id: str, client: FloClient) -> RunInfo:
     return await client.runs.get(run_id).status()

@@ -76,7 +76,7 @@ class EventIndex:
 
     def _span(self, name: str, path: bytes) -> _Span:
         spans = self._spans
-        span = spans[name, path] = spans.pop((name, path), None) or _Span()
+        span = spans[name, path] = spans.pop((name, path), _Span())
         count = sum([len(each.hits) for each in spans.values()])
         while len(spans) > _SPANS_MAX or (count > INDEXED_MAX and len(spans) > 1):
             count -= len(spans.pop(next(iter(spans))).hits)
