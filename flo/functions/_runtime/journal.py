@@ -1,7 +1,7 @@
 """The steps of a run as one task knows them, and the reports that store the new ones."""
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
@@ -133,6 +133,8 @@ class Journal:
         """By id, until a report gives the step its number."""
         self.mismatches: dict[bytes, tuple[int, bytes]] = {}
         """Number and output of the steps that record them, by id."""
+        self.given_up: Sequence[range] = ()
+        """The steps without which the run goes on: from an accepted one to its record."""
         self.notes: tuple[wire.Note, ...] = ()
         """For the next report."""
         self.expects_undo = False
@@ -198,12 +200,12 @@ class Journal:
                 entry.turn = step.order
             else:
                 self._unsettled[number] = entry
-        given_up = [
+        self.given_up = [
             range(int(step_id.removeprefix(UNASKED)), end)
             for step_id, (end, output) in self.mismatches.items()
             if step_id.startswith(UNASKED) and output == ACCEPTED
         ]
-        self.progress = Progress(self.stored, self._task.step_count, self.marks, given_up)
+        self.progress = Progress(self.stored, self._task.step_count, self.marks, self.given_up)
 
     def _load_mark(self, step: wire.Step) -> bool:
         """Notes a step of a saga. Returns true if no replay will ask for it."""

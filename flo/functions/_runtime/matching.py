@@ -133,12 +133,7 @@ class Matcher:
         number = entry.number
         if number is None or self._journal.marks.get(number) is None:
             return False
-        # To accept an unasked step is to go on without those from there to the record.
-        return not any(
-            output == ACCEPTED and int(step_id.removeprefix(UNASKED)) <= number < end
-            for step_id, (end, output) in self._journal.mismatches.items()
-            if step_id.startswith(UNASKED)
-        )
+        return not any(number in each for each in self._journal.given_up)
 
     def _describe(self, entry: Entry) -> str:
         mark = self._journal.marks.get(entry.number or 0)
