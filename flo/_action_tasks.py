@@ -46,6 +46,7 @@ from flo.wire.messages.worker import (
     WorkerRegister,
     WorkerState,
 )
+from flo.wire.messages.worker_apps import without_app
 from flo.wire.runs.action_runs import excess_of
 
 
@@ -292,5 +293,5 @@ def _info_of(entry: WorkerEntry) -> WorkerInfo:
         entry.heartbeat_ms,
         text_of(entry.machine),
         tuple(name.decode() for name in entry.processes),
-        text_of(entry.metadata),
+        text_of(without_app(entry.metadata)),
     )

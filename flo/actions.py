@@ -184,7 +184,7 @@ class ActionOperations:
         timeout_ms: Duration | None = None,
     ) -> None:
         """Deletes an action, so that it cannot be invoked. Workers still get its pending runs.
-        Raises NotFoundError.
+        A function loses its trigger, schedule and endpoint too. Raises NotFoundError.
 
         Example:
             await client.action.register("resize")

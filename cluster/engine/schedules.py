@@ -6,8 +6,17 @@ It awaits only the gateway, so a simulation can drive it.
 from typing import NamedTuple
 
 from cluster.engine.work import Work
+from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.schedules import Memo, Place, Stored, restart, run_of_slot, slots_of
+from flo.functions._store.schedules import (
+    Memo,
+    Place,
+    Schedule,
+    Stored,
+    restart,
+    run_of_slot,
+    slots_of,
+)
 from flo.wire.messages.engine_terms import SCHEDULE
 from flo.wire.messages.run import FunctionList, Post, RunGet, RunReport, RunStart
 from flo.wire.messages.run_ids import slot_of_id
@@ -76,8 +85,7 @@ async def serve(work: Work) -> RunReport:
     slot_ms, memo, wake_ms = decide(stored, Memo.decode(task.memo or task.input), now_ms)
     posts: tuple[Post, ...] = ()
     if slot_ms is not None:
-        most = stored.schedule.max_concurrent
-        if most and await _unfinished(gateway, function) >= most:
+        if await _is_skipped(gateway, function, stored.schedule, memo.last_ms):
             memo = memo._replace(skipped=memo.skipped + 1)
         else:
             memo = memo._replace(last_ms=slot_ms)
@@ -92,6 +100,21 @@ async def serve(work: Work) -> RunReport:
         sleep_ms = (sleep_ms + 1) // 2
     amount = min(max(1, sleep_ms), STRETCH_MS)
     return work.report(Next.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
+
+
+async def _is_skipped(gateway: Gateway, function: bytes, schedule: Schedule, last_ms: int) -> bool:
+    most = schedule.max_concurrent
+    if schedule.overlap and most and await _unfinished(gateway, function) >= most:
+        return True
+    if not last_ms or (schedule.overlap and not schedule.coalesce):
+        return False
+    run = run_of_slot(gateway, function, last_ms)
+    try:
+        last = (await gateway.ask(RunGet(gateway.namespace, run), slot_of_id(run))).summary
+    except NotFoundError:
+        return False
+    has_begun = bool(last.attempt or last.step_count)
+    return last.state < RunState.COMPLETED and not (schedule.overlap and has_begun)
 
 
 async def _unfinished(gateway: Gateway, function: bytes) -> int:

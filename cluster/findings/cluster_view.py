@@ -245,6 +245,12 @@ class Vitals(NamedTuple):
     """Nodes with a long round trip, once there have been such for a minute."""
     round_trip_ms: int = 0
     """To the farthest of them."""
+    unserved: int = 0
+    """Functions in the partitions that it leads which have had no worker for a minute."""
+    unserved_names: str = ""
+    contested: int = 0
+    """Those that workers of different apps serve."""
+    contested_names: str = ""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""

@@ -16,6 +16,7 @@ from cluster.findings.access import (
 from cluster.findings.backups import late
 from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
+from cluster.findings.functions import RENAME, SERVE_OR_DELETE, contested, unserved
 from cluster.findings.members import (
     copies_waiting,
     no_control_leader,
@@ -283,6 +284,20 @@ TABLE: tuple[Row, ...] = (
         unusable,
         "correct the file that the finding names, before the node is restarted",
         is_lasting=True,
+    ),
+    Row(
+        "function_unserved",
+        "advisory",
+        "no worker has served a function of an app for a minute",
+        unserved,
+        SERVE_OR_DELETE,
+    ),
+    Row(
+        "function_name_shared",
+        "advisory",
+        "live workers of different apps have a function with the same name",
+        contested,
+        RENAME,
     ),
     Row(
         "distant_node",

@@ -11,6 +11,7 @@ from cluster.monitor.access import AccessWatch, with_control
 from cluster.monitor.backups import with_last_cut
 from cluster.monitor.disk import DiskWatch
 from cluster.monitor.distance import DistanceWatch
+from cluster.monitor.functions import FunctionWatch
 from cluster.monitor.rates import Rates, Sample, traffic_of
 from cluster.monitor.readings import Readings
 from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
@@ -59,6 +60,7 @@ class Monitor:
         self._delays = Histogram()
         self._disk = DiskWatch(sources)
         self._distance = DistanceWatch(sources.parts.timing)
+        self._functions = FunctionWatch(sources)
         self._access = AccessWatch(sources)
         self._level = LevelWatch(sources)
         self._copies = CopyWatch(sources)
@@ -95,6 +97,8 @@ class Monitor:
         self._lacking()
         vitals = self._plan.look(now, self._access.look(describe.vitals))
         vitals = self._distance.look(now, vitals)
+        if not self._is_closed():
+            vitals = self._functions.look(now, vitals)
         describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=now < self._rests_until,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate import refusals
 from cluster.services.action_awaits import ActionAwaits
+from cluster.services.function_deletion import delete_function
 from cluster.services.relay import translating, without_session
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import cut_text
@@ -26,7 +28,6 @@ from flo.wire.messages.action import (
 )
 from flo.wire.messages.core import Done
 from flo.wire.messages.run import (
-    FunctionDefine,
     FunctionList,
     Functions,
     Lease,
@@ -39,7 +40,7 @@ from flo.wire.messages.run import (
     Touched,
 )
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import Define, Next
+from flo.wire.run_terms import Next
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.runs.action_runs import define_of, entry_of, excess_of, id_of, run_of, start_of
 from flo.wire.status import Ran, Reason, Refusal
@@ -81,7 +82,7 @@ class ActionCalls:
         """By the type of the request."""
         return {
             ActionRegister: _Planned(self._relay, self._register),
-            ActionDelete: _Planned(self._relay, self._delete),
+            ActionDelete: partial(delete_function, self._relay),
             ActionInvoke: _Planned(self._relay, self._invoke),
             ActionStatus: _Planned(self._relay, _status),
             ActionListRuns: _Planned(self._relay, self._list_runs),
@@ -95,11 +96,6 @@ class ActionCalls:
     def _register(self, body: ActionRegister) -> _Plan:
         slot = self._relay.slot_of(body.namespace, body.action)
         return _Plan(shapes.DEFINE, define_of(body, slot), _done)
-
-    def _delete(self, body: ActionDelete) -> _Plan:
-        slot = self._relay.slot_of(body.namespace, body.action)
-        define = FunctionDefine(body.namespace, slot, body.action, int(Define.DELETE))
-        return _Plan(shapes.DEFINE, define, _done)
 
     def _invoke(self, body: ActionInvoke) -> _Plan:
         slot = self._relay.slot_of(body.namespace, body.action)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer, DoneCallback
 
 _WITHHELD: Final = "a key for all namespaces is told why"
-_NAMES: Final = re.compile(r"; the busiest names: .*", re.DOTALL)
+_NAMES: Final = re.compile(r"; (?:the busiest|among the) names: .*", re.DOTALL)
 _CAUSE: Final = re.compile(r"(?<= has stopped: ).*", re.DOTALL)
 """The parts of findings that may name keys, queues or streams."""
 
@@ -68,6 +68,9 @@ def without_names(document: bytes) -> bytes:
     for node in (status, *status.get("reports", ())):
         for busy in node.get("vitals", {}).get("busy", ()):
             busy["names"] = ""
+        for field in ("unserved_names", "contested_names"):
+            if field in node.get("vitals", ()):
+                node["vitals"][field] = ""
         for row in node.get("rows", ()):
             at = node["columns"].index("broken")
             row[at] = row[at] and _WITHHELD

@@ -272,6 +272,24 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
+      - alert: FloFunctionUnserved
+        expr: max by (job, code) (flo_findings{code="function_unserved"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: no worker has served a function of an app for a minute"
+          description: "Run `flo doctor`. To do: start a worker that has the function; if its code is gone, `flo action delete NAME` removes it with its trigger and schedule."
+      - alert: FloFunctionNameShared
+        expr: max by (job, code) (flo_findings{code="function_name_shared"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: live workers of different apps have a function with the same name"
+          description: "Run `flo doctor`. To do: give one of the functions another name=, or its app another namespace; `flo worker ls` shows the workers."
       - alert: FloDistantNode
         expr: max by (job, code) (flo_findings{code="distant_node"}) > 0
         for: 5m

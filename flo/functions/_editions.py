@@ -26,7 +26,7 @@ class Policy(NamedTuple):
     compensate_on_cancel: bool = False
     early_events: bool = False
     overlap: bool = True
-    catch_up: bool = False
+    coalesce: bool = False
     inherit_priority: bool = False
 
 
@@ -54,7 +54,7 @@ _EDITIONS = {
             "compensate_on_cancel": True,
             "early_events": True,
             "overlap": False,
-            "catch_up": True,
+            "coalesce": True,
             "inherit_priority": True,
         },
     ),

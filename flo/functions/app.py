@@ -76,7 +76,7 @@ class Function(Generic[In, Out]):
         self._spread = spread
         self._rules = rules
         self._on = on
-        self._schedule = schedule
+        self._schedule = schedule and schedule.ruled(policy.overlap, policy.coalesce)
         self._secrets = secrets
         self._policy = policy
         self._is_strict = policy.is_strict
@@ -253,7 +253,7 @@ class _Decorator(Protocol):
         compensate_on_cancel: bool = ...,
         early_events: bool = ...,
         overlap: bool = ...,
-        catch_up: bool = ...,
+        coalesce: bool = ...,
         inherit_priority: bool = ...,
     ) -> "_Decorator": ...
 
@@ -376,7 +376,7 @@ class App:
         compensate_on_cancel: bool = False,
         early_events: bool = False,
         overlap: bool = True,
-        catch_up: bool = False,
+        coalesce: bool = False,
         inherit_priority: bool = False,
     ) -> object:
         """A decorator that adds a function. Times as numbers are seconds. Raises ValidationError.
@@ -402,7 +402,7 @@ class App:
         compensate_on_cancel: whether a run that is cancelled or times out runs its compensations.
         early_events: whether `wait_for` sees the events since the run was created.
         overlap: whether a scheduled run starts while the previous one has not ended.
-        catch_up: whether scheduled times that were missed start one run.
+        coalesce: whether a scheduled time is skipped while no worker has begun the previous run.
         inherit_priority: whether the runs that it starts get its priority by default.
 
         The signature has the defaults of edition 1. Those of edition 2 are attempts=20,
@@ -445,7 +445,7 @@ class App:
                 compensate_on_cancel=bool(compensate_on_cancel),
                 early_events=bool(early_events),
                 overlap=bool(overlap),
-                catch_up=bool(catch_up),
+                coalesce=bool(coalesce),
                 inherit_priority=bool(inherit_priority),
             ),
         )

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 from flo._util.asgi import Message, Receive, Send
 from flo.exceptions import FloError, ValidationError
-from flo.functions._store.endpoints import FLO, Endpoint, check_url, set_endpoint
+from flo.functions._store.endpoints import check_url
 from flo.functions.app import App, Function
-from flo.functions.worker import check_app
+from flo.functions.worker import check_app, new_worker_id
 
 if TYPE_CHECKING:
     from flo.client import FloClient
+    from flo.functions._runtime.ownership import Ownership
     from flo.functions._runtime.push_handler import Route
 
 
@@ -47,31 +48,25 @@ class FunctionEndpoint:
         self._signing_key = signing_key
         self._route: Route | None = None
         self._has_opened = False
+        self._id = new_worker_id().encode()
 
     async def announce(self) -> None:
         """Defines the functions in the cluster, with their triggers, schedules and this URL.
 
-        From then on the engine posts their tasks, until a worker starts that has them.
+        From then on the engine posts their tasks, until a worker starts that has them. Higher
+        versions and other apps count as for `FunctionWorker.announce`.
 
         Example:
             idle = App("idle")
             idle.function(name="nothing")(lambda: None)
             await client.new_endpoint(idle, url="http://localhost:8000", unsigned=True).announce()
         """
-        from flo.functions._runtime.blocked import unblock_all
-        from flo.functions._runtime.registration import announce_all
-
-        await self._open()
-        gateway, functions = self._client.runs._gateway, self._app.functions.values()
-        await announce_all(gateway, [_as_pushed(each) for each in functions])
-        for each in functions:
-            endpoint = Endpoint(self._url, FLO, each._settings.task_ms, each.version, each._spread)
-            await set_endpoint(gateway, each._encoded_name, endpoint)
-        await unblock_all(gateway, list(functions))
+        await self._announce()
 
     @asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
         """Announces at the beginning, and at the end closes what the endpoint has opened.
+        In between the endpoint is in the list of workers, and so holds its definitions.
 
         A web server does this itself. Give it to a framework that has the endpoint as a route.
 
@@ -82,9 +77,12 @@ class FunctionEndpoint:
             async with endpoint.lifespan():
                 pass  # as in FastAPI(lifespan=endpoint.lifespan)
         """
+        from flo.functions._runtime.endpoint_presence import present
+
         try:
-            await self.announce()
-            yield
+            ownership = await self._announce()
+            async with present(self._client.runs._gateway, self._id, self._app, ownership):
+                yield
         finally:
             route, self._route = self._route, None
             if route is not None:
@@ -106,6 +104,17 @@ class FunctionEndpoint:
             await self._route.answer(scope, receive, send)
         else:
             await send({"type": "websocket.close"})
+
+    async def _announce(self) -> "Ownership":
+        from flo.functions._runtime.blocked import unblock_all
+        from flo.functions._runtime.ownership import Ownership
+
+        await self._open()
+        gateway, functions = self._client.runs._gateway, list(self._app.functions.values())
+        ownership = Ownership(gateway, map(_as_pushed, functions), self._id, self._url)
+        await ownership.announce_all()
+        await unblock_all(gateway, functions)
+        return ownership
 
     async def _open(self) -> None:
         client = self._client._origin

@@ -22,4 +22,4 @@ class ScheduleInfo:
     last_run: str | None
     """The id of that run."""
     skipped: int
-    """Slots that were left out because `max_concurrent` runs had not ended."""
+    """Slots that were left out for `max_concurrent`, `overlap=False` or `coalesce=True`."""

@@ -28,6 +28,10 @@ def check_app(app: App) -> None:
         _ = projection._initial and projection._state
 
 
+def new_worker_id() -> str:
+    return f"{socket.gethostname()}-{secrets.token_hex(4)}"
+
+
 class FunctionWorker(BaseWorker):
     """A worker for the functions of an app, from `client.new_worker`.
 
@@ -52,7 +56,7 @@ class FunctionWorker(BaseWorker):
         super().__init__()
         check_app(app)
         if worker_id is None:
-            worker_id = f"{socket.gethostname()}-{secrets.token_hex(4)}"
+            worker_id = new_worker_id()
         self._gateway = gateway
         self._app = app
         self._concurrency = within("concurrency", concurrency, 1, CONCURRENCY_MAX)
@@ -69,13 +73,15 @@ class FunctionWorker(BaseWorker):
         """Defines the functions and projections in the cluster, with triggers and schedules.
 
         A starting worker does this too. Call it to be sure that the next event starts them.
+        A function keeps its stored definition while a live worker has a higher version of it, or
+        belongs to another app. With edition 2 the latter raises ConflictError, as `start` does.
 
         Example:
             await client.new_worker(app).announce()
         """
-        from flo.functions._runtime.registration import announce_all
+        from flo.functions._runtime.ownership import Ownership
 
-        await announce_all(self._gateway, list(self._app.functions.values()))
+        await Ownership(self._gateway, self._app.functions.values(), self._id).announce_all()
         for projection in self._app.projections.values():
             await Projections(self._gateway).define(projection._definition)
 

@@ -200,7 +200,7 @@ def list_actions(settings: Settings, prefix: str, limit: int) -> None:
 @global_options
 @pass_settings
 def delete(settings: Settings, name: str) -> None:
-    """Delete an action; its runs continue.
+    """Delete an action or function, with its trigger and schedule; its runs continue.
 
     \b
     JSON: {"action", "deleted"}

@@ -19,10 +19,15 @@ from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_app import load_app
 from flo.client import FloClient
 from flo.exceptions import FloError
+from flo.functions._editions import NEWEST
 from flo.functions.app import App
 
 _CONNECT_EVERY_S = 0.5
 _TRIES_PER_WARNING = 60
+_OF_EDITION = (
+    "the app %r has edition %d; App(edition=%d) selects rules and defaults that are safe through"
+    " deploys and outages"
+)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -74,6 +79,8 @@ async def _serve(settings: Settings, app: App, options: WorkerOptions) -> None:
             with suppress(asyncio.CancelledError):
                 await connecting
                 _logger.info("worker %s serves %s", worker.id, _summary(settings, app, options))
+                if app.edition < NEWEST:
+                    _logger.info(_OF_EDITION, app.name, app.edition, NEWEST)
             await worker.start()
         finally:
             await client.close()

@@ -14,9 +14,9 @@ from flo.exceptions import FloError
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.blocked import BlockedLines
 from flo.functions._runtime.host import Host
+from flo.functions._runtime.ownership import Ownership
 from flo.functions._runtime.presence import Presence
 from flo.functions._runtime.projection_runner import Runner
-from flo.functions._runtime.registration import announce, define
 from flo.functions._store.gateway import BLOCK_MS
 from flo.functions._store.leases import LeaseKeeper, lease_of
 from flo.functions.app import App
@@ -26,11 +26,22 @@ from flo.wire.run_terms import TAKE_MAX, Suspects
 _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are seats. The rest goes back then."""
 _SUSPECTS_EVERY_S = 1.0
+_LISTED_WITHIN_S = 10.0
+"""A worker enters the list of workers when its functions and triggers are defined, or after this
+time, if a partition does not answer."""
+_UNLISTED_S = 1.0
+"""How long its takes wait for that."""
 _SEATLESS_MAX = 1000
 """Tasks that report, or wait without being able to sleep."""
 
 _logger = logging.getLogger("flo.worker")
 _serving: ContextVar["Crew | None"] = ContextVar("flo crew", default=None)
+
+
+async def _define(ownership: Ownership, partition: int, defined: asyncio.Event) -> None:
+    await insist(partial(ownership.define, partition))
+    defined.set()
+    await insist(partial(ownership.announce, partition))
 
 
 class Crew:
@@ -82,9 +93,12 @@ class Crew:
             taker.cancel()
         self._stopped.set()
 
-    def _spawn(self, group: list[asyncio.Task[None]], work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(
+        self, group: list[asyncio.Task[None]], work: Coroutine[Any, Any, None]
+    ) -> asyncio.Task[None]:
         group.append(self._loop.create_task(work, name="flo worker"))
         group[-1].add_done_callback(self._ended)
+        return group[-1]
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) and self._failure is None:
@@ -95,12 +109,18 @@ class Crew:
     async def _open(self) -> None:
         _serving.set(self)
         gateway, functions = self._gateway, self._functions.values()
+        ownership = Ownership(gateway, functions, self._host.worker)
+        await insist(ownership.check_names)
         served: dict[int, list[Served]] = {}
         for each in functions:
             for partition in gateway.partitions_of(each):
                 served.setdefault(partition, []).append(Served(each._encoded_name, each.version))
         takes: list[RunTake] = []
+        announcing: list[asyncio.Task[None]] = []
         for partition, found in served.items():
+            defined = asyncio.Event()
+            announcing.append(self._spawn(self._keepers, _define(ownership, partition, defined)))
+            self._spawn(self._takers, self._keep_defined(ownership, partition, announcing[-1]))
             self._leases[partition] = LeaseKeeper(gateway, partition, self._host.worker, _logger)
             self._spawn(self._keepers, self._leases[partition].run())
             lines = BlockedLines(gateway, partition, {it.function: it.version or 0 for it in found})
@@ -112,12 +132,25 @@ class Crew:
                 takes.append(
                     RunTake(gateway.namespace, partition, some, self._host.worker, 1, self._labels)
                 )
-                self._spawn(self._takers, self._take(takes[-1]))
+                self._spawn(self._takers, self._take(takes[-1], defined))
         self._spawn(self._takers, self._take_suspects(takes))
-        self._spawn(self._keepers, self._presence.keep(self.stop))
+        self._spawn(self._keepers, self._stay_listed(announcing))
         self._spawn(self._keepers, self._presence.warn())
         for runner in self._runners:
             self._spawn(self._keepers, runner.run())
+
+    async def _stay_listed(self, announcing: Sequence[asyncio.Task[None]]) -> None:
+        if announcing:
+            await asyncio.wait(announcing, timeout=_LISTED_WITHIN_S)
+        if self._failure is None:
+            await self._presence.keep(self.stop)
+
+    async def _keep_defined(
+        self, ownership: Ownership, partition: int, announcing: asyncio.Task[None]
+    ) -> None:
+        await asyncio.wait([announcing])
+        await self._presence.listed.wait()
+        await ownership.keep(partition)
 
     async def _room(self) -> int:
         host = self._host
@@ -128,11 +161,12 @@ class Crew:
             host.freed.clear()
             await host.freed.wait()
 
-    async def _take(self, take: RunTake) -> None:
+    async def _take(self, take: RunTake, defined: asyncio.Event) -> None:
         # Each partition on its own, so that one without a majority holds up no other.
-        functions = [self._functions[each.function] for each in take.functions]
-        await insist(partial(define, self._gateway, functions, take.slot))
-        self._spawn(self._keepers, insist(partial(announce, self._gateway, functions, take.slot)))
+        await defined.wait()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_UNLISTED_S):
+                await self._presence.listed.wait()
         take = take._replace(suspects=Suspects.NONE.value, wait_ms=BLOCK_MS)
         while True:
             body = take._replace(limit=await self._room())

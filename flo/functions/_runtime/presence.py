@@ -13,6 +13,7 @@ from flo.functions._runtime.host import Host
 from flo.functions.app import App
 from flo.functions.run_types import FunctionInfo
 from flo.wire.messages import worker as wire
+from flo.wire.messages.worker_apps import with_app
 
 HEARTBEAT_S = 5.0
 WARN_EVERY_S = 10.0
@@ -31,8 +32,11 @@ class Presence:
         self._host = host
         self._app = app
         self._who = host.gateway.namespace, host.worker
-        names = [each._encoded_name for each in app.functions.values()][:_NAMES_MAX]
-        served = tuple(wire.WorkerProcess(name, _OF_ACTIONS) for name in names)
+        self.listed = asyncio.Event()
+        """Set once the first registration has an answer."""
+        functions = list(app.functions.values())[:_NAMES_MAX]
+        served = tuple(wire.WorkerProcess(each._encoded_name, _OF_ACTIONS) for each in functions)
+        metadata = with_app(metadata, app.name, [each.version for each in functions])
         machine = socket.gethostname().encode()
         self._registration = wire.WorkerRegister(
             *self._who, _OF_ACTIONS, host.concurrency, served, metadata, machine
@@ -52,6 +56,7 @@ class Presence:
                 is_cut_off = True
             else:
                 is_cut_off = False
+            self.listed.set()
             await asyncio.sleep(HEARTBEAT_S)
 
     async def leave(self) -> None:

@@ -34,6 +34,8 @@ FUNCTION_BYTES_MAX = NAME_BYTES_MAX - len(SCHEDULE)
 _SETTINGS = Settings(attempts=U32_MAX, lease_ms=10_000, backoff_max_ms=10_000, keep_ms=1000)
 _PRIORITY = 200
 """A slot does not wait behind a backlog of workflow steps."""
+_LATER_FIELDS = ("overlap", "coalesce")
+"""Stored only if they are set, so a worker of 0.12.0 finds its schedule unchanged."""
 
 
 class Schedule(NamedTuple):
@@ -47,6 +49,14 @@ class Schedule(NamedTuple):
     max_concurrent: int = 0
     """A slot is skipped while the function has so many unfinished runs; 0 for no limit."""
     paused: bool = False
+    overlap: bool = True
+    """If false, a slot is skipped while the run of the previous one has not ended."""
+    coalesce: bool = False
+    """A slot is skipped while no worker has begun the run of the previous one."""
+
+    def ruled(self, overlap: bool, coalesce: bool) -> "Schedule":
+        """Engines up to 0.12.0 know only `max_concurrent`, which also counts other runs."""
+        return self._replace(overlap=overlap, coalesce=coalesce, max_concurrent=int(not overlap))
 
 
 class Stored(NamedTuple):
@@ -72,14 +82,19 @@ class Stored(NamedTuple):
         return Stored(self.schedule, now_ms, resumed=self.schedule.paused)
 
     def encode(self) -> bytes:
-        head = {**self._asdict(), "schedule": self.schedule._asdict()}
+        fields = self.schedule._asdict()
+        for name in _LATER_FIELDS:
+            if fields[name] == Schedule._field_defaults[name]:
+                del fields[name]
+        head = {**self._asdict(), "schedule": fields}
         return json.dumps(head, default=lambda _: None).encode() + b"\n" + self.schedule.input
 
     @classmethod
     def decode(cls, value: bytes) -> "Stored":
         head, _, data = value.partition(b"\n")
         fields = json.loads(head)
-        schedule = Schedule(*[fields["schedule"][name] for name in Schedule._fields])
+        given = Schedule._field_defaults | fields["schedule"]
+        schedule = Schedule(*[given[name] for name in Schedule._fields])
         return cls(schedule._replace(input=data), *[fields[name] for name in cls._fields[1:]])
 
 
@@ -93,7 +108,7 @@ class Memo(NamedTuple):
     last_ms: int = 0
     """The slot that has last started a run."""
     skipped: int = 0
-    """Slots left out for `max_concurrent`."""
+    """Slots left out because earlier runs had not begun or ended."""
     done: tuple[tuple[int, int], ...] = ()
     """The first and last slot of each unbroken series that was served, in order."""
 

@@ -85,6 +85,7 @@ def spawn(live: Live, tmp_path: Path) -> Iterator[Spawn]:
 def worker(live: Live, spawn: Spawn) -> Program:
     started = spawn("worker", "--id", "w1", "shop:app", "--concurrency", "7", "--label", "gpu=true")
     started.says("worker w1 serves echo (version 1), broken")
+    started.says("has edition 1; App(edition=2) selects")
     until_sync(lambda: live.text("action", "ls").count("\n") == 4 and live.text("worker", "ls"))
     return started
 

@@ -16,7 +16,8 @@ import pytest
 
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
-from flo import FloError
+from cluster.services.authorization import without_names
+from flo import App, FloError
 from flo.wire.messages.run_ids import format_id
 from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
@@ -393,3 +394,43 @@ async def test_partition_overloaded(one: Watched, monkeypatch: pytest.MonkeyPatc
         assert (await one.scrape()).sum("flo_refused_total", reason="overload") > 0
         assert found["advice"].startswith("let clients send less at a time")
         at_a_time[0] = 1
+
+
+# --- functions ---
+
+
+def _app(name: str) -> App:
+    app = App(name)
+    app.function(name="clean")(lambda: None)
+    return app
+
+
+async def test_function_unserved(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
+    monkeypatch.setattr("cluster.monitor.functions.UNSERVED_S", 0.1)
+    await one.start(1)
+    async with one.client() as client, client.new_worker(_app("shop")) as worker:
+        await client.action.register("resize")
+        await worker.announce()
+        words = "a function for a minute; among the names: clean in namespace default"
+        async with one.finding("function_unserved", words):
+            status = one.running[1]._parts.describe.status(None, digest=False)
+            assert b"clean" in status
+            assert b"clean" not in without_names(status)
+            working = asyncio.create_task(worker.start())
+        worker.stop()
+        await working
+        async with one.finding("function_unserved", words):
+            await one.order("action", "delete", "clean")
+
+
+async def test_function_name_shared(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
+    await one.start(1)
+    async with one.client() as client:
+        workers = [client.new_worker(_app(name)) for name in ("shop", "media")]
+        working = asyncio.gather(*[each.start() for each in workers])
+        async with one.finding("function_name_shared", "default (apps media and shop)"):
+            workers[1].stop()
+        workers[0].stop()
+        await working

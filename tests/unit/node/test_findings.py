@@ -281,6 +281,12 @@ CASES = [
         "distant_node",
         "node 3 is far from nodes 1 and 2: a round trip takes up to 150 ms",
     ),
+    (_nodes(vitals=Vitals(unserved=2)), "function_unserved", "no worker has served 2 functions"),
+    (
+        _nodes(vitals=Vitals(contested=1, contested_names="clean in namespace a")),
+        "function_name_shared",
+        "workers of different apps take the runs of a function; among the names: clean in",
+    ),
     (_nodes(vitals=Vitals(legacy_key=True)), "key_file_comment", "the --encryption-key-file of"),
     (_nodes(vitals=Vitals(legacy_secret=True)), "key_file_comment", "the --secret-file of node 3"),
     (

@@ -21,6 +21,7 @@ from cluster.engine.ironflow.values import time_text
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system
 from flo.functions._store.arguments import name_of
+from flo.functions._store.deletion import withdraw
 from flo.functions._store.endpoints import set_endpoint
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import set_schedule
@@ -216,6 +217,7 @@ async def get(call: Call, request: Message) -> Message:
 async def delete(call: Call, request: Message) -> Message:
     name = name_of("the function's id", request.get("id", ""))
     change = _Change(call, name)
+    await withdraw(call.gateway, name)
     while (info := await change.read()) is not None:
         if await change.delete(definitions.definition_in(info)):
             break

@@ -26,6 +26,7 @@ from flo.wire.messages import worker as wire
 from flo.wire.messages.engine import SystemChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.stream import StreamAppend
+from flo.wire.messages.worker_apps import without_app
 from flo.wire.run_terms import TAKE_MAX, TEXT_BYTES_MAX
 
 SILENT_MS = 90_000
@@ -95,7 +96,7 @@ def described(entry: wire.WorkerEntry) -> Message:
 
 def _parts(metadata: bytes | None) -> tuple[Message, object, str]:
     """The labels, the version and the transport."""
-    found = stored(metadata or b"")
+    found = stored(without_app(metadata) or b"")
     labels = found if isinstance(found, dict) else {}
     version = labels.pop(_SDK, None)
     if isinstance(version, dict) and version.pop(_STREAM, None):

@@ -1,0 +1,33 @@
+"""Findings about functions and their workers. Each node tells of the partitions that it leads."""
+
+from cluster.findings.cluster_view import Known
+from cluster.findings.rows import Trouble
+
+UNSERVED_S = 60.0
+SERVE_OR_DELETE = (
+    "start a worker that has the function; if its code is gone, `flo action delete NAME` removes"
+    " it with its trigger and schedule"
+)
+RENAME = (
+    "give one of the functions another name=, or its app another namespace; `flo worker ls` shows"
+    " the workers"
+)
+
+
+def unserved(known: Known) -> list[Trouble]:
+    told = [(each.vitals.unserved, each.vitals.unserved_names) for each in known.nodes]
+    return _summed(told, "no worker has served {} for a minute", SERVE_OR_DELETE)
+
+
+def contested(known: Known) -> list[Trouble]:
+    told = [(each.vitals.contested, each.vitals.contested_names) for each in known.nodes]
+    return _summed(told, "workers of different apps take the runs of {}", RENAME)
+
+
+def _summed(told: list[tuple[int, str]], sentence: str, advice: str) -> list[Trouble]:
+    count = sum([each[0] for each in told])
+    if not count:
+        return []
+    sentence = sentence.format("a function" if count == 1 else f"{count} functions")
+    names = ", ".join([each[1] for each in told if each[1]])
+    return [Trouble(f"{sentence}; among the names: {names}" if names else sentence, advice)]

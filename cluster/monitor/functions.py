@@ -1,0 +1,155 @@
+"""Compares the functions of the partitions that a node leads with their workers, for findings.
+
+Each look reads a bounded portion, so a pass over many functions takes several.
+"""
+
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from cluster.findings.functions import UNSERVED_S
+from cluster.monitor.labels import text_of
+from cluster.primitives.kv import keyspace
+from cluster.primitives.runs.functions import decode_function, function_key
+from cluster.services.relay import Relay
+from flo.wire.messages.worker import WorkerEntry, WorkerList, WorkerPage
+from flo.wire.messages.worker_apps import SILENT_MS, is_pushed, owner_in, served_by
+from flo.wire.routing import partition_of
+from flo.wire.run_terms import TAKE_MAX
+
+if TYPE_CHECKING:
+    from cluster.findings.cluster_view import Vitals
+    from cluster.monitor.sources import Sources
+    from cluster.primitives.operation import Answer
+    from cluster.state.store import ReadTransaction
+
+PASS_EVERY_S = 5.0
+_RECORDS_MAX: Final = 256
+_NAMESPACES_MAX: Final = 32
+"""Both for one look."""
+_NAMES_MAX: Final = 5
+_WORKERS_PAGE: Final = 1000
+_FUNCTIONS: Final = function_key(b"", b"")[:2]
+
+Name: TypeAlias = tuple[bytes, bytes]
+"""A namespace and a function."""
+Portion: TypeAlias = dict[bytes, dict[bytes, bool]]
+"""By namespace and function: whether it needs a worker, which that of an endpoint does not."""
+
+
+class FunctionWatch:
+    def __init__(self, sources: "Sources") -> None:
+        self._partitions = sources.parts.partitions
+        self._clock = sources.clock
+        self._relay = Relay(
+            sources.parts.router.run, sources.topology.partition_count, sources.clock
+        )
+        self._next_pass = 0.0
+        self._left: list[int] = []
+        """The partitions of this pass; the last one is read behind the key `_after`."""
+        self._after = b""
+        self._room = 0
+        self._asked = 0
+        """Lists of workers that have not come yet."""
+        self._seen: set[Name] = set()
+        self._unserved: dict[Name, float] = {}
+        """Since when."""
+        self._contested: dict[Name, list[str]] = {}
+        """With the apps that serve each."""
+
+    def look(self, now: float, vitals: "Vitals") -> "Vitals":
+        if not self._asked:
+            self._go_on(now)
+        unserved = [_words(name) for name, at in self._unserved.items() if now - at >= UNSERVED_S]
+        contested = [
+            f"{_words(name)} (apps {' and '.join(apps[:_NAMES_MAX])})"
+            for name, apps in self._contested.items()
+        ]
+        return vitals._replace(
+            unserved=len(unserved),
+            unserved_names=", ".join(unserved[:_NAMES_MAX]),
+            contested=len(contested),
+            contested_names=", ".join(contested[:_NAMES_MAX]),
+        )
+
+    def _go_on(self, now: float) -> None:
+        if not self._left:
+            seen = self._seen
+            self._unserved = {name: at for name, at in self._unserved.items() if name in seen}
+            self._contested = {name: apps for name, apps in self._contested.items() if name in seen}
+            if now < self._next_pass:
+                return
+            self._next_pass, self._left = now + PASS_EVERY_S, list(self._partitions)
+            self._seen = set()
+        portion: Portion = {}
+        self._room = _RECORDS_MAX
+        while self._left and self._room:
+            number = self._left[-1]
+            partition = self._partitions.get(number)
+            last: bytes | None = None
+            if partition is not None and partition.group.is_leader and partition.group.is_ready:
+                last = partition.look(partial(self._read, number, portion))
+            self._after = last or b""
+            if not last:
+                self._left.pop()
+        for namespace, functions in portion.items():
+            self._asked += 1
+            self._list(namespace, functions, [], b"")
+
+    def _read(self, number: int, portion: Portion, txn: "ReadTransaction") -> bytes:
+        """Returns the key to go on after, or nothing at the end."""
+        for full, record in keyspace.scan(txn, _FUNCTIONS, self._after):
+            namespace, _, rest = full[len(_FUNCTIONS) :].partition(b"\x00")
+            name, function = rest[1:], decode_function(record.value)
+            is_home = partition_of(namespace, name, self._relay.partition_count) == number
+            if is_home and not function.deleted and owner_in(function.about) is not None:
+                portion.setdefault(namespace, {})[name] = not is_pushed(function.about)
+            self._room = self._room - 1 if len(portion) < _NAMESPACES_MAX else 0
+            if not self._room:
+                return full
+        return b""
+
+    def _list(
+        self,
+        namespace: bytes,
+        functions: dict[bytes, bool],
+        workers: list[WorkerEntry],
+        cursor: bytes,
+    ) -> None:
+        def listed(answer: "Answer") -> None:
+            if isinstance(answer, WorkerPage):
+                workers.extend(answer.workers)
+                if answer.cursor is not None:
+                    self._list(namespace, functions, workers, answer.cursor)
+                    return
+                self._judge(namespace, functions, workers)
+            self._asked -= 1
+
+        self._relay.send(WorkerList(namespace, _WORKERS_PAGE, cursor), None, listed)
+
+    def _judge(
+        self, namespace: bytes, functions: dict[bytes, bool], workers: list[WorkerEntry]
+    ) -> None:
+        live = [each for each in workers if self._clock.wall_ms() - each.heartbeat_ms < SILENT_MS]
+        # Such a worker may have more functions than the list names.
+        is_cut = any(len(each.processes) == TAKE_MAX for each in live)
+        apps: dict[bytes, set[str]] = {}
+        for worker in live:
+            for function, owner in served_by(worker).items():
+                of_function = apps.setdefault(function, set())
+                if owner is not None:
+                    of_function.add(owner.app)
+        for function, needs_worker in functions.items():
+            name = (namespace, function)
+            self._seen.add(name)
+            if function in apps or is_cut or not needs_worker:
+                self._unserved.pop(name, None)
+            else:
+                self._unserved.setdefault(name, self._clock.monotonic())
+            self._contested.pop(name, None)
+            if function in apps and len(apps[function]) > 1:
+                encoded = [each.encode(errors="replace") for each in sorted(apps[function])]
+                self._contested[name] = [text_of(each) for each in encoded]
+
+
+def _words(name: Name) -> str:
+    return f"{text_of(name[1])} in namespace {text_of(name[0])}"

@@ -1,0 +1,44 @@
+"""Keeps a running endpoint in the list of workers, so that it holds its definitions."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from flo._worker.loop import LEAVE_S
+from flo.exceptions import FloError
+from flo.functions._runtime.host import Host
+from flo.functions._runtime.ownership import Ownership
+from flo.functions._runtime.presence import Presence
+from flo.functions._store.gateway import Gateway
+from flo.functions.app import App
+
+
+@asynccontextmanager
+async def present(
+    gateway: Gateway, worker: bytes, app: App, ownership: Ownership
+) -> AsyncIterator[None]:
+    """A drained endpoint gives up its definitions, and still serves the calls that it gets."""
+    host = Host(gateway, worker, 1)
+    presence = Presence(host, app, None)
+    keepers: list[asyncio.Task[None]] = []
+
+    def drain() -> None:
+        host.stopping = True
+        for each in keepers:
+            each.cancel()
+
+    beating = asyncio.create_task(presence.keep(drain), name="flo endpoint")
+    try:
+        await presence.listed.wait()
+        for partition in ownership.partitions:
+            keeping = ownership.keep(partition, may_refuse=False)
+            keepers.append(asyncio.create_task(keeping, name="flo endpoint"))
+        yield
+    finally:
+        drain()
+        beating.cancel()
+        host.close()
+        await asyncio.wait([beating, *keepers])
+        with suppress(FloError, TimeoutError):  # The registration also expires.
+            async with asyncio.timeout(LEAVE_S):
+                await presence.leave()
