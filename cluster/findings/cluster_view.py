@@ -251,6 +251,10 @@ class Vitals(NamedTuple):
     contested: int = 0
     """Those that workers of different apps serve."""
     contested_names: str = ""
+    blocked: int = 0
+    """Blocked runs in the partitions that it leads."""
+    blocked_names: str = ""
+    """Those of their functions."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""

@@ -12,6 +12,15 @@ RENAME = (
     "give one of the functions another name=, or its app another namespace; `flo worker ls` shows"
     " the workers"
 )
+DEPLOY_OR_CANCEL = (
+    "`flo run ls FUNCTION --state delayed` shows the reasons; deploy code that can replay the runs,"
+    " or cancel them"
+)
+
+
+def blocked(known: Known) -> list[Trouble]:
+    told = [(each.vitals.blocked, each.vitals.blocked_names) for each in known.nodes]
+    return _summed(told, "no worker could replay {}", DEPLOY_OR_CANCEL, "blocked run")
 
 
 def unserved(known: Known) -> list[Trouble]:
@@ -24,10 +33,12 @@ def contested(known: Known) -> list[Trouble]:
     return _summed(told, "workers of different apps take the runs of {}", RENAME)
 
 
-def _summed(told: list[tuple[int, str]], sentence: str, advice: str) -> list[Trouble]:
+def _summed(
+    told: list[tuple[int, str]], sentence: str, advice: str, what: str = "function"
+) -> list[Trouble]:
     count = sum([each[0] for each in told])
     if not count:
         return []
-    sentence = sentence.format("a function" if count == 1 else f"{count} functions")
+    sentence = sentence.format(f"a {what}" if count == 1 else f"{count} {what}s")
     names = ", ".join([each[1] for each in told if each[1]])
     return [Trouble(f"{sentence}; among the names: {names}" if names else sentence, advice)]

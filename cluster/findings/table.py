@@ -16,7 +16,14 @@ from cluster.findings.access import (
 from cluster.findings.backups import late
 from cluster.findings.cluster_view import Known, Partition
 from cluster.findings.disks import filling, full, no_boot_id, slow_syncs
-from cluster.findings.functions import RENAME, SERVE_OR_DELETE, contested, unserved
+from cluster.findings.functions import (
+    DEPLOY_OR_CANCEL,
+    RENAME,
+    SERVE_OR_DELETE,
+    blocked,
+    contested,
+    unserved,
+)
 from cluster.findings.members import (
     copies_waiting,
     no_control_leader,
@@ -284,6 +291,13 @@ TABLE: tuple[Row, ...] = (
         unusable,
         "correct the file that the finding names, before the node is restarted",
         is_lasting=True,
+    ),
+    Row(
+        "runs_blocked",
+        "advisory",
+        "runs wait for code that can replay them",
+        blocked,
+        DEPLOY_OR_CANCEL,
     ),
     Row(
         "function_unserved",

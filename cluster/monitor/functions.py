@@ -3,6 +3,7 @@
 Each look reads a bounded portion, so a pass over many functions takes several.
 """
 
+from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -55,6 +56,10 @@ class FunctionWatch:
         """Since when."""
         self._contested: dict[Name, list[str]] = {}
         """With the apps that serve each."""
+        self._blocked: Counter[Name] = Counter()
+        """Blocked runs, as of the last complete pass."""
+        self._counted: Counter[Name] = Counter()
+        """Those of this pass."""
 
     def look(self, now: float, vitals: "Vitals") -> "Vitals":
         if not self._asked:
@@ -64,7 +69,10 @@ class FunctionWatch:
             f"{_words(name)} (apps {' and '.join(apps[:_NAMES_MAX])})"
             for name, apps in self._contested.items()
         ]
+        blocked = [_words(name) for name, _ in self._blocked.most_common(_NAMES_MAX)]
         return vitals._replace(
+            blocked=self._blocked.total(),
+            blocked_names=", ".join(blocked),
             unserved=len(unserved),
             unserved_names=", ".join(unserved[:_NAMES_MAX]),
             contested=len(contested),
@@ -73,13 +81,13 @@ class FunctionWatch:
 
     def _go_on(self, now: float) -> None:
         if not self._left:
-            seen = self._seen
+            seen, self._blocked = self._seen, self._counted
             self._unserved = {name: at for name, at in self._unserved.items() if name in seen}
             self._contested = {name: apps for name, apps in self._contested.items() if name in seen}
             if now < self._next_pass:
                 return
             self._next_pass, self._left = now + PASS_EVERY_S, list(self._partitions)
-            self._seen = set()
+            self._seen, self._counted = set(), Counter()
         portion: Portion = {}
         self._room = _RECORDS_MAX
         while self._left and self._room:
@@ -100,6 +108,8 @@ class FunctionWatch:
         for full, record in keyspace.scan(txn, _FUNCTIONS, self._after):
             namespace, _, rest = full[len(_FUNCTIONS) :].partition(b"\x00")
             name, function = rest[1:], decode_function(record.value)
+            if count := function.lines.get(function.blocked_line()):
+                self._counted[namespace, name] += count
             is_home = partition_of(namespace, name, self._relay.partition_count) == number
             if is_home and not function.deleted and owner_in(function.about) is not None:
                 portion.setdefault(namespace, {})[name] = not is_pushed(function.about)

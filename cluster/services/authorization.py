@@ -68,7 +68,7 @@ def without_names(document: bytes) -> bytes:
     for node in (status, *status.get("reports", ())):
         for busy in node.get("vitals", {}).get("busy", ()):
             busy["names"] = ""
-        for field in ("unserved_names", "contested_names"):
+        for field in ("unserved_names", "contested_names", "blocked_names"):
             if field in node.get("vitals", ()):
                 node["vitals"][field] = ""
         for row in node.get("rows", ()):

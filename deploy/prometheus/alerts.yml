@@ -272,6 +272,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node cannot use the changed files of its certificate"
           description: "Run `flo doctor`. To do: correct the file that the finding names, before the node is restarted."
+      - alert: FloRunsBlocked
+        expr: max by (job, code) (flo_findings{code="runs_blocked"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: runs wait for code that can replay them"
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state delayed` shows the reasons; deploy code that can replay the runs, or cancel them."
       - alert: FloFunctionUnserved
         expr: max by (job, code) (flo_findings{code="function_unserved"}) > 0
         for: 5m

@@ -17,7 +17,7 @@ import pytest
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
 from cluster.services.authorization import without_names
-from flo import App, FloError
+from flo import App, Context, FloError
 from flo.wire.messages.run_ids import format_id
 from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
@@ -422,6 +422,29 @@ async def test_function_unserved(one: Watched, monkeypatch: pytest.MonkeyPatch) 
         await working
         async with one.finding("function_unserved", words):
             await one.order("action", "delete", "clean")
+
+
+async def test_runs_blocked(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
+    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    app, replays = App(), []
+
+    @app.function
+    async def clean(ctx: Context) -> None:
+        assert not replays
+        replays.append(None)
+        await ctx.sleep(0)
+
+    await one.start(1)
+    async with one.client() as client:
+        async with client.new_worker(app) as worker:
+            working = asyncio.create_task(worker.start())
+            run = await client.start(clean)
+            async with one.finding("runs_blocked", "a blocked run; among the names: clean in"):
+                status = one.running[1]._parts.describe.status(None, digest=False)
+                assert b"clean" not in without_names(status)
+                await run.cancel()
+        await working
 
 
 async def test_function_name_shared(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -281,6 +281,7 @@ CASES = [
         "distant_node",
         "node 3 is far from nodes 1 and 2: a round trip takes up to 150 ms",
     ),
+    (_nodes(vitals=Vitals(blocked=2)), "runs_blocked", "no worker could replay 2 blocked runs"),
     (_nodes(vitals=Vitals(unserved=2)), "function_unserved", "no worker has served 2 functions"),
     (
         _nodes(vitals=Vitals(contested=1, contested_names="clean in namespace a")),
