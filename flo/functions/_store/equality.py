@@ -4,6 +4,7 @@ import dataclasses
 import reprlib
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from functools import lru_cache
 from types import NoneType
 from typing import Any, NamedTuple
 
@@ -34,6 +35,8 @@ def change_of(before: Any, after: Any) -> Change | None:
         is_same = before == after
     elif (pairs := _pairs(before, after)) is not None:
         for name, one, other in pairs:
+            if type(one) is type(other) and type(one) in SIMPLE and one == other:
+                continue
             if change := change_of(one, other):
                 return change._replace(path=(name, *change.path))
         return None
@@ -54,8 +57,11 @@ def _pairs(before: Any, after: Any) -> Iterable[tuple[object, object, object]] |
         return _members(before, after) if before == after else None
     if isinstance(before, dict):
         return [*_members(before, after), *_by_name(before, after)]
-    if dataclasses.is_dataclass(before) or hasattr(before, "model_validate_json"):
-        return _by_name(attributes_of(before), attributes_of(after))
+    kind: type = type(before)
+    if (names := _field_names(kind)) is not None:
+        return [(n, getattr(before, n, _ABSENT), getattr(after, n, _ABSENT)) for n in names]
+    if hasattr(before, "model_validate_json"):
+        return _by_name(_attributes_of(before), _attributes_of(after))
     return None
 
 
@@ -69,10 +75,15 @@ def _by_name(before: Mapping[Any, Any], after: Mapping[Any, Any]) -> list[tuple[
     return [(name, before.get(name, _ABSENT), after.get(name, _ABSENT)) for name in names]
 
 
-def attributes_of(record: Any) -> dict[str, object]:
-    """What makes up the value of a dataclass or a pydantic model."""
-    if dataclasses.is_dataclass(record):
-        names = [each.name for each in dataclasses.fields(record) if each.init or each.compare]
-        return {name: getattr(record, name, _ABSENT) for name in names}
+@lru_cache(maxsize=1024)
+def _field_names(kind: type) -> list[str] | None:
+    """Those that make up the value of a dataclass."""
+    if not dataclasses.is_dataclass(kind):
+        return None
+    return [each.name for each in dataclasses.fields(kind) if each.init or each.compare]
+
+
+def _attributes_of(record: Any) -> dict[str, object]:
+    """What makes up the value of a pydantic model."""
     fields = {name: getattr(record, name, _ABSENT) for name in type(record).model_fields}
     return fields | (record.__pydantic_extra__ or {}) | (record.__pydantic_private__ or {})
