@@ -14,6 +14,7 @@ from flo.functions._runtime.host import Host
 from flo.functions._runtime.journal import Ending
 from flo.functions._runtime.matching import Mismatch
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.step_marks import Marks
 from flo.functions._store.values import text_of
 from flo.functions.app import App, Function
 from flo.functions.check_types import CheckedRun, CheckReport, Verdict
@@ -135,7 +136,8 @@ class Check:
         if not task.step_count or not function._has_context:
             return None
         has_work = any(step.kind != StepKind.VALUE for step in task.steps)
-        self._unmarked += has_work and not split_memo(task.memo)[0]
+        marks = Marks(split_memo(task.memo)[0])
+        self._unmarked += has_work and not any(map(marks.get, range(task.step_count)))
         limit = asyncio.timeout(REPLAY_S)
         try:
             async with limit:
