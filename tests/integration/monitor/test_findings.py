@@ -68,6 +68,14 @@ async def test_node_unreachable(three: Watched) -> None:
         await three.start(3)
 
 
+async def test_distant_node(three: Watched, fault: pytest.MonkeyPatch) -> None:
+    """Each round trip counts as long; tests/unit/node/test_distance.py has the threshold."""
+    fault.setattr("cluster.monitor.distance.DISTANT_MS", -1)
+    fault.setattr("cluster.monitor.distance.LASTING_S", 0.0)
+    async with three.finding("distant_node", "node 1 is far from nodes 2 and 3"):
+        fault.undo()
+
+
 async def test_no_spare_voter(three: Watched) -> None:
     await three.stop(3)
     async with three.finding("no_spare_voter", "partitions 0 and 1: no spare") as found:
