@@ -41,13 +41,13 @@ class _Requests:
 
     def run(self, ask: "Ask", done: "DoneCallback") -> "Blocked | None":
         self.has_asked = True
-        if getattr(ask.body, "wait_ms", 0):
-            return self._router.run(ask, done)
-        self.unanswered += 1
-        return self._router.run(ask, partial(self._answered, done))
+        weight = 0 if getattr(ask.body, "wait_ms", 0) else 1
+        self.unanswered += weight
+        return self._router.run(ask, partial(self._answered, done, weight))
 
-    def _answered(self, done: "DoneCallback", answer: "Answer") -> None:
-        self.unanswered -= 1
+    def _answered(self, done: "DoneCallback", weight: int, answer: "Answer") -> None:
+        """The answer to a blocking request counts as work too: the engine has yet to act on it."""
+        self.unanswered -= weight
         self.has_asked = True
         done(answer)
 
