@@ -136,26 +136,25 @@ def test_a_rollback_goes_on_whatever_the_code_does_then(agency, then):
 @pytest.mark.parametrize("hangs", [False, True])
 def test_an_undo_waits_for_a_replay_that_registers_it(agency, monkeypatch, hangs):
     tasks = []
+    # The limit is short only for the second replay, which never ends by itself.
+    monkeypatch.setattr(_attempt, "_SEALED_MS", 1 if hangs else 30_000)
 
     @App().function
     async def trip(ctx: Context) -> None:
         tasks.append(None)
         if len(tasks) == 2:
-            # The limit is short only for the next replay, which never ends by itself.
-            monkeypatch.setattr(_attempt, "_SEALED_MS", 1 if hangs else 30_000)
-            raise NonRetryableError("no configuration")
-        if len(tasks) == 3 and hangs:
             monkeypatch.undo()
-            await asyncio.Event().wait()
-        await asyncio.sleep(0.001)
-        await agency.reserve(ctx, "flight")
-        await ctx.sleep(1)
+            if hangs:
+                await asyncio.Event().wait()
+            raise OSError("no configuration")
+        ctx.compensate(agency.cancel_later, await ctx.step(agency.book, "flight"))
+        raise NonRetryableError("no money")
 
-    assert record(trip).error == "NonRetryableError: no configuration"
-    assert agency.log == ["+flight", "-flight"]
+    assert record(trip).error == "NonRetryableError: no money"
+    assert agency.log == ["+flight", "?flight", "?flight"]
 
 
-def test_an_undo_that_no_replay_registers_is_recorded_as_failed(agency):
+def test_code_that_fails_before_its_stored_steps_blocks_and_undoes_nothing(agency):
     @App().function
     async def trip(ctx: Context) -> None:
         if agency.log:
@@ -163,9 +162,9 @@ def test_an_undo_that_no_replay_registers_is_recorded_as_failed(agency):
         await agency.reserve(ctx, "flight")
         await ctx.sleep(1)
 
-    undo = record(trip).steps[-1]
-    assert (undo.name, undo.kind, undo.status) == ("cancel", "undo", "failed")
-    assert "has not come to the ctx.compensate" in undo.error
+    with pytest.raises(flo.ValidationError, match=r"would be blocked: .*no configuration"):
+        record(trip)
+    assert agency.log == ["+flight"]
 
 
 @pytest.mark.parametrize("way", ["step", "call"])
