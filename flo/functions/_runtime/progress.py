@@ -39,6 +39,8 @@ class Progress:
 
     def _counts(self, entry: "Entry", given_up: Sequence[range]) -> bool:
         step_id = entry.step.id
+        if entry.step.kind == StepKind.TRY and step_id.rpartition(b".")[0] in self._stored:
+            return False  # No replay asks for the failed attempts of a step that has ended.
         if given_up and any(entry.number in each for each in given_up):
             return False
         is_own = step_id[:1] != b"@" or step_id.startswith(COMPENSATE)

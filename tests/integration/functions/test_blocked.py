@@ -282,3 +282,26 @@ def test_a_test_without_a_server_tries_again_and_then_names_the_reason():
     assert flo.testing.run(failing_in((1, 2))) is None
     with pytest.raises(ValidationError, match=r"would be blocked.*the database is down"):
         flo.testing.run(failing_in(range(1, 100)))
+
+
+async def test_a_bad_message_before_a_step_with_failed_attempts_blocks_nothing(node, client):
+    errors = [OSError()]
+
+    async def complain() -> None:
+        if errors:
+            raise errors.pop()
+
+    async def order(ctx: Context) -> None:
+        try:
+            await ctx.receive("label", int)
+        except StepError:
+            await ctx.step(complain)
+        await ctx.receive("go")
+
+    await node.serve(app_of(order)).announce()
+    run = await client.start("order")
+    await run.send("label", "no number")
+    await seen(run, lambda it: it.status.state == "waiting" and it.status.step_count == 4)
+    await run.send("go")
+    ended = await seen(run, lambda it: it.status.blocked or it.status.ended)
+    assert (ended.status.state, ended.status.blocked) == ("completed", None)
