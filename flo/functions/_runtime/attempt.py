@@ -14,6 +14,7 @@ from flo.functions import blocking
 from flo.functions._runtime import refusals, saga
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
+from flo.functions._runtime.progress import without_wind_down
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
 from flo.functions._store.gateway import verify_input
@@ -131,10 +132,13 @@ class Attempt:
             self.error = error
             if arguments is None and isinstance(error, ValidationError):
                 return await self._refuse_input(error)
+            ending = Ending(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
             self._ahead = [] if self._replay is None else self._replay.ahead()
+            if self._replay is not None and self._journal.undos and not self._is_final(ending):
+                self._ahead = without_wind_down(self._ahead, self._replay.tree.paths())
             if self._journal.rollback is None and not self._is_known_as_blocked():
                 _logger.error("%s failed", self, exc_info=error)
-            return Ending(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
+            return ending
 
     def _is_known_as_blocked(self) -> bool:
         return self._host.blocks.has(self.task.run, self._journal.count)

@@ -10,6 +10,7 @@ from flo import App, Context, NonRetryableError, StepError, ValidationError
 from flo.functions._history.reasons import reasons
 from flo.functions._runtime import blocked
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
+from tests.support.deploys import serve_ready
 
 
 @dataclass
@@ -305,3 +306,38 @@ async def test_a_bad_message_before_a_step_with_failed_attempts_blocks_nothing(n
     await run.send("go")
     ended = await seen(run, lambda it: it.status.blocked or it.status.ended)
     assert (ended.status.state, ended.status.blocked) == ("completed", None)
+
+
+async def test_a_failure_beside_calls_that_register_undos_later_compensates(client):
+    undone = []
+    app = App()
+
+    @app.function
+    async def book(ctx: Context, room: str) -> None:
+        await ctx.receive("answer")
+
+    async def booking(ctx, room):
+        await ctx.call(book, room, key=room)
+        ctx.compensate(undone.append, room)
+
+    async def failing(ctx):
+        await ctx.receive("go")
+        raise OSError("honest")
+
+    @app.function(attempts=2, backoff=0)
+    async def order(ctx: Context) -> None:
+        await asyncio.gather(booking(ctx, "a"), booking(ctx, "b"), failing(ctx))
+
+    async def serve_all():
+        while await serve_ready(client, order) + await serve_ready(client, book):
+            pass
+
+    run = await client.start(order)
+    await serve_all()
+    await run.send("go")
+    await serve_all()
+    for room in "ab":
+        await (await client.start(book, room, key=room)).send("answer")
+        await serve_all()
+    status = await run.status()
+    assert (status.state, status.blocked, undone) == ("failed", None, ["b", "a"])
