@@ -17,7 +17,7 @@ from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocke
 from flo.functions._runtime.progress import without_wind_down
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
-from flo.functions._store.gateway import verify_input
+from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
@@ -145,19 +145,23 @@ class Attempt:
 
     async def _refuse_input(self, error: ValidationError) -> Ending:
         journal = self._journal
-        if journal.stored or (self.task.attempt > 1 and await self._has_failed_in_code()):
+        if journal.stored or await self.had_fitting_code(self._host.gateway, self.task.run):
             return blocked(f"the code cannot read an input that earlier code could: {error}")
         _logger.error("%s failed", self, exc_info=error)
         is_left = self._function._policy.leaves_input
         return Ending(Next.AGAIN if is_left else Next.FAIL, describe(error))
 
-    async def _has_failed_in_code(self) -> bool:
-        """Whether an earlier attempt has come further than to the input."""
-        gateway, run = self._host.gateway, self.task.run
+    @staticmethod
+    async def had_fitting_code(gateway: Gateway, run: bytes) -> bool:
+        """Whether an earlier round has made the input, or an attempt has come further than it."""
         read = partial(gateway.ask, RunGet(gateway.namespace, run, whole=True), slot_of_id(run))
         before = (b"ValidationError: the input of ", b"the endpoint ")
         notes = (await insist(read)).notes
-        return any(each.kind == b"failed" and not each.detail.startswith(before) for each in notes)
+        return any(
+            each.kind == b"continued"
+            or (each.kind == b"failed" and not each.detail.startswith(before))
+            for each in notes
+        )
 
     def _misfit(self, replay: Replay, ending: Ending) -> str | None:
         """Why the run must not end like this: the code has not come as far as the run had."""

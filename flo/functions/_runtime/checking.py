@@ -132,7 +132,8 @@ class Check:
         try:
             function._arguments(task.input, of_workflow=bool(task.parent))
         except ValidationError as error:
-            return "blocks" if task.step_count else "fails", str(error)
+            is_stored = task.step_count or await Attempt.had_fitting_code(self._gateway, run.run)
+            return "blocks" if is_stored else "fails", str(error)
         if not task.step_count or not function._has_context:
             return None
         has_work = any(step.kind != StepKind.VALUE for step in task.steps)

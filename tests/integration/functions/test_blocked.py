@@ -341,3 +341,16 @@ async def test_a_failure_beside_calls_that_register_undos_later_compensates(clie
         await serve_all()
     status = await run.status()
     assert (status.state, status.blocked, undone) == ("failed", None, ["b", "a"])
+
+
+async def test_a_run_whose_next_round_has_an_unreadable_input_is_blocked(client):
+    async def old(ctx: Context, parcel: Parcel) -> None:
+        ctx.continue_as_new(parcel)
+
+    async def new(ctx: Context, parcel: NewParcel) -> None:
+        pass
+
+    run = await client.start(app_of(old).functions["order"], Parcel(1))
+    for code in (old, new):
+        await serve_ready(client, app_of(code).functions["order"])
+    assert "carrier" in ((await run.status()).blocked or "")
