@@ -127,7 +127,8 @@ async def step(
     try:
         return codec.decode(entry.step.output, f"the stored result of step {name}")
     except ValidationError as error:
-        if is_new:
+        # A rollback may be for this very result. It blocks by itself if it lacks an undo.
+        if is_new or (replay.is_sealed and replay.journal.stop is None):
             replay.refuse(error)
         replay.block(_unreadable(entry, error))
 

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import dataclass
 
+import pydantic
 import pytest
 
 import flo.testing
@@ -22,6 +23,14 @@ class Parcel:
 class NewParcel:
     id: int
     carrier: str
+
+
+class Weight(pydantic.BaseModel):
+    grams: int = pydantic.Field(exclude=True)
+
+
+async def weigh() -> Weight:
+    return Weight(grams=1)
 
 
 @pytest.fixture(autouse=True)
@@ -354,3 +363,18 @@ async def test_a_run_whose_next_round_has_an_unreadable_input_is_blocked(client)
     for code in (old, new):
         await serve_ready(client, app_of(code).functions["order"])
     assert "carrier" in ((await run.status()).blocked or "")
+
+
+async def test_a_rollback_goes_on_after_a_result_that_could_never_be_read(client):
+    undone = []
+
+    async def order(ctx: Context) -> None:
+        ctx.compensate(undone.append, "refund")
+        await ctx.step(weigh)
+
+    function = app_of(order, timeout="1h").functions["order"]
+    run = await client.start(function)
+    while await serve_ready(client, function):
+        pass
+    status = await run.status()
+    assert (status.state, status.blocked, undone) == ("failed", None, ["refund"])
