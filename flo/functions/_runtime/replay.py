@@ -109,6 +109,8 @@ class Replay:
         """A saga has failed for good, so its branches begin nothing new."""
         self.is_sealed = False
         """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
+        self.withheld: list[tuple[NewStep, Letter | None]] = []
+        """The new values and posts of a sealed replay. They are stored if a new undo follows."""
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False

@@ -63,8 +63,10 @@ def register(replay: Replay, name: str, undo: Undo, mark: Mark) -> None:
     steps.remember(replay, place._replace(id=COMPENSATE + key), b"")
     if replay.is_sealed and replay.journal.stop is not None and key not in replay.journal.undos:
         # The run was stopped between the end of a step or a call and this registration.
-        late = NewStep(COMPENSATE + key, place.name, _VALUE, _DONE)
-        replay.journal.give_turn(replay.journal.add(late))
+        # The undo may be that of a post in between, which therefore leaves too.
+        for step, letter in replay.withheld:
+            replay.journal.give_turn(replay.journal.add(step, letter))
+        replay.withheld.clear()
         is_new = True
     if is_new:
         replay.journal.undos[key] = place.name

@@ -372,6 +372,8 @@ def remember(replay: Replay, place: Place, output: bytes, letter: Letter | None 
     entry = replay.journal.stored.pop(place.id, None)
     if entry is not None:
         return entry.step.output
-    if not replay.tree.is_closed and not replay.is_sealed:
+    if replay.is_sealed:
+        replay.withheld.append((NewStep(*place, _DONE, output), letter))
+    elif not replay.tree.is_closed:
         replay.journal.give_turn(replay.add(NewStep(*place, _DONE, output), letter))
     return output

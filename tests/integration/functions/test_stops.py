@@ -6,9 +6,10 @@ import threading
 import pytest
 
 import flo.testing
-from flo import App, Context, NonRetryableError, RunFailedError, ValidationError
+from flo import App, Context, KVIncrOptions, NonRetryableError, RunFailedError, ValidationError
 from flo.functions import blocking
 from tests.integration.functions.kit import PATIENCE_S, in_state, seen
+from tests.support.deploys import serve_ready
 from tests.support.waiting import until
 
 
@@ -321,3 +322,28 @@ def test_a_test_of_an_endless_run_ends_with_an_error(app, monkeypatch):
     with pytest.raises(ValidationError, match="continued as new more than 5 times"):
         flo.testing.run(endless)
     assert len(numbers) == 6
+
+
+async def test_an_undo_that_is_registered_after_a_cancel_has_its_write_before_it(client, app):
+    stock = []
+
+    async def restock(since: object) -> None:
+        stock.append((await client.kv.incr("stock")).value)
+
+    @app.function(timeout="1h")
+    async def trip(ctx: Context) -> None:
+        ctx.compensate(abs, 0)
+        await ctx.receive("paid")
+        ctx.outbox.kv.incr("stock", KVIncrOptions(delta=-1))
+        ctx.compensate(restock, ctx.now())
+        ctx.outbox.kv.incr("mails")
+        await ctx.receive("shipped")
+
+    run = await client.start(trip)
+    await serve_ready(client, trip)
+    await run.send("paid")
+    await run.cancel()
+    while await serve_ready(client, trip):
+        pass
+    assert ((await run.status()).state, stock) == ("cancelled", [0])
+    assert await client.kv.get("mails") is None
