@@ -120,6 +120,8 @@ class Journal:
         """This task has added an ended step, which resets the run's count of failures."""
         self.undos: dict[bytes, bytes] = {}
         """The names of the steps that have registered undos, in their order."""
+        self._had_undos = False
+        """Also by the steps that a retry has dropped."""
         self.rollback: bytes | None = None
         """The error for which a rollback has begun."""
         self.marks = Marks(marks)
@@ -210,9 +212,11 @@ class Journal:
     def _load_mark(self, step: wire.Step) -> bool:
         """Notes a step of a saga. Returns true if no replay will ask for it."""
         is_dropped = step.status == StepStatus.DROPPED
-        if step.id == ROLLED_BACK and not is_dropped and not self.undos:
+        is_retried = step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped)
+        self._had_undos |= step.id.startswith(COMPENSATE)
+        if is_retried and not (self._had_undos if is_dropped else self.undos):
             self.rollback = None  # The run was stopped before its first undo, and then retried.
-        elif step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped):
+        elif is_retried or (is_dropped and self.rollback is None and step.id.startswith(UNDO)):
             # The run was retried. Nobody knows which steps the undos have reversed, so none counts.
             self.stored.clear()
             self._unsettled.clear()

@@ -347,3 +347,21 @@ async def test_an_undo_that_is_registered_after_a_cancel_has_its_write_before_it
         pass
     assert ((await run.status()).state, stock) == ("cancelled", [0])
     assert await client.kv.get("mails") is None
+
+
+async def test_a_retry_from_a_step_keeps_the_earlier_ones_if_nothing_was_undone(client, app):
+    log = []
+
+    @app.function
+    async def trip(ctx: Context) -> None:
+        await ctx.step(log.append, "charge")
+        await ctx.call(trip, delay="1h")
+        ctx.compensate(log.append, "unbook")
+
+    run = await client.start(trip)
+    await serve_ready(client, trip)
+    await run.cancel()
+    await serve_ready(client, trip)
+    await run.retry(from_step=1)
+    await serve_ready(client, trip)
+    assert ((await run.status()).state, log) == ("waiting", ["charge"])
