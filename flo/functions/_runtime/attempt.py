@@ -14,7 +14,7 @@ from flo.functions import blocking
 from flo.functions._runtime import refusals, saga
 from flo.functions._runtime.host import Host, Seat
 from flo.functions._runtime.journal import GO_ON, Ending, Entry, Journal, blocked
-from flo.functions._runtime.progress import without_wind_down
+from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.steps import Rules, is_permanent, limited, overdue
 from flo.functions._store.gateway import Gateway, verify_input
@@ -49,6 +49,8 @@ class Attempt:
         self._replay: Replay | None = None
         self._ahead: list[Entry] | None = None
         """What the run had stored beyond the point at which the code has failed."""
+        self._missed: Entry | None = None
+        """One of those that a wind-down of the saga cannot have begun."""
         self.task = task
         self.seat = Seat(host)
         self.is_reporting = False
@@ -173,7 +175,7 @@ class Attempt:
         if ending.next in (Next.COMPLETE, Next.CONTINUE):
             return None
         ahead = replay.ahead() if self._ahead is None else self._ahead
-        left = progress.first_unasked(ahead, replay.tree.lagging)
+        left = self._missed or progress.first_unasked(ahead, replay.tree.lagging)
         if left is None:
             return None
         return (
@@ -291,8 +293,12 @@ class Attempt:
         if is_early and not replay.tree.is_closed and replay.block_if_behind(has_ended=True):
             return
         if self._is_final(ending) and (self._journal.undos or saga.may_register(replay.tree)):
-            replay.failure = ending  # Other branches finish what they have begun.
-            return
+            if (progress := self._journal.progress) is not None:
+                begun = filter(is_work, self._ahead or ())
+                self._missed = progress.first_unasked(begun, replay.tree.lagging)
+            if self._missed is None:
+                replay.failure = ending  # Other branches finish what they have begun.
+                return
         if ending.next is Next.COMPLETE and not replay.tree.is_closed:
             left = (each.step for each in self._journal.stored.values())
             if unasked := [text_of(step.id) for step in left if step.kind != StepKind.TRY]:

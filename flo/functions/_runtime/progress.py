@@ -88,13 +88,18 @@ class Progress:
         return None
 
 
+def is_work(entry: "Entry") -> bool:
+    """Whether it is of a kind that no branch begins once a saga has failed."""
+    return entry.step.kind not in (StepKind.VALUE, StepKind.POST)
+
+
 def without_wind_down(entries: Iterable["Entry"], living: Collection[bytes]) -> list["Entry"]:
     """Leaves out what other branches of a saga may have stored after an earlier failure at the same
     point. That has reset the attempts, and only the last one lets these branches come so far."""
 
     def is_of_wind_down(entry: "Entry") -> bool:
         path = path_of(entry.step.id)
-        return entry.step.kind in (StepKind.VALUE, StepKind.POST) and bool(path) and path in living
+        return not is_work(entry) and bool(path) and path in living
 
     return [each for each in entries if not is_of_wind_down(each)]
 

@@ -378,3 +378,32 @@ async def test_a_rollback_goes_on_after_a_result_that_could_never_be_read(client
         pass
     status = await run.status()
     assert (status.state, status.blocked, undone) == ("failed", None, ["refund"])
+
+
+@pytest.mark.parametrize("edition", [1, 2])
+async def test_a_new_failure_in_a_finished_branch_of_a_saga_blocks(client, edition):
+    undone, edits = [], []
+
+    async def bill(ctx):
+        await ctx.step(abs, 1)
+        ctx.compensate(undone.append, "refund")
+        if edits:
+            raise NonRetryableError("a bad deploy")
+
+    async def ship(ctx):
+        await ctx.receive("packed")
+        await ctx.receive("delivered")
+
+    async def order(ctx: Context) -> None:
+        await asyncio.gather(bill(ctx), ship(ctx))
+
+    function = app_of(order, edition).functions["order"]
+    run = await client.start(function)
+    await serve_ready(client, function)
+    await run.send("packed")
+    await serve_ready(client, function)
+    edits.append("deployed")
+    await run.send("delivered")
+    await serve_ready(client, function)
+    assert undone == []
+    assert "a bad deploy" in (await run.status()).blocked
