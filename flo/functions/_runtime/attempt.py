@@ -23,7 +23,7 @@ from flo.functions.app import Function
 from flo.functions.context import Context
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import RunGet, Task
+from flo.wire.messages.run import FunctionList, RunGet, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import Next, RunState, StepKind
 from flo.wire.status import Reason
@@ -235,17 +235,28 @@ class Attempt:
         if not replay.is_sealed and (reason := self._misfit(replay, ending)):
             journal.keep_only_work()
             return blocked(reason)
-        if not has_failed and (not journal.undos or not self._is_final(ending)):
+        if not has_failed and (not journal.undos or not await self._would_end(ending)):
             return ending
         is_saga = journal.undos or replay.is_sealed
         return await self._roll_back(replay, ending) if is_saga else ending
 
-    def _is_final(self, ending: Ending) -> bool:
+    async def _would_end(self, ending: Ending) -> bool:
+        """`_is_final`, also by the stored definition: another worker's may have fewer attempts."""
+        if ending.next is Next.AGAIN and not self._is_final(ending):
+            gateway, name = self._host.gateway, self.task.function
+            body = FunctionList(gateway.namespace, slot_of_id(self.task.run), name, limit=1)
+            with suppress(FloError):
+                for each in (await gateway.ask(body, body.slot)).functions:
+                    if each.name == name:
+                        return self._is_final(ending, each.settings.attempts)
+        return self._is_final(ending)
+
+    def _is_final(self, ending: Ending, attempts: int | None = None) -> bool:
         """Whether the run would fail by this ending."""
         if ending.next is not Next.AGAIN:
             return ending.next is Next.FAIL
         failures = 0 if self._journal.has_advanced else self.task.failures
-        return failures + 1 >= self._function._settings.attempts
+        return failures + 1 >= (attempts or self._function._settings.attempts)
 
     async def _roll_back(self, replay: Replay, failure: Ending) -> Ending:
         journal, settings = self._journal, self._function._settings

@@ -407,3 +407,16 @@ async def test_a_new_failure_in_a_finished_branch_of_a_saga_blocks(client, editi
     await serve_ready(client, function)
     assert undone == []
     assert "a bad deploy" in (await run.status()).blocked
+
+
+async def test_a_saga_compensates_if_the_stored_definition_has_fewer_attempts(client):
+    undone = []
+
+    async def order(ctx: Context) -> None:
+        ctx.compensate(undone.append, "refund")
+        raise OSError("honest")
+
+    run = await client.start(app_of(order, attempts=3).functions["order"])
+    while await serve_ready(client, app_of(order, 2).functions["order"]):
+        pass
+    assert ((await run.status()).state, undone) == ("failed", ["refund"])
