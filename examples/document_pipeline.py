@@ -17,7 +17,7 @@ from flo import App, Context, FloClient
 
 DEFINITION = Path(__file__).with_suffix(".yaml").read_text()
 
-app = App("documents")
+app = App("documents", edition=2)
 
 
 @dataclass

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from flo import App, Context, FloClient, GetOptions, NonRetryableError, RunFailedError
 
-app = App("shop")
+app = App("shop", edition=2)
 
 
 @dataclass

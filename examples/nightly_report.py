@@ -20,7 +20,7 @@ from flo import App, Context, FloClient
 DEFINITION = Path(__file__).with_suffix(".yaml").read_text()
 SALES = (100, 250, 5)
 
-app = App("reports")
+app = App("reports", edition=2)
 
 
 @dataclass

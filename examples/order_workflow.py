@@ -19,7 +19,7 @@ from flo import App, FloClient, NonRetryableError
 
 DEFINITION = Path(__file__).with_suffix(".yaml").read_text()
 
-app = App("shop")
+app = App("shop", edition=2)
 
 
 @dataclass

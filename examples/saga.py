@@ -1,4 +1,4 @@
-"""A trip of three bookings. When one fails for good, those before it are cancelled.
+"""A trip of three bookings. When one fails permanently, those before it are cancelled.
 
 Prints:
 
@@ -15,7 +15,7 @@ import sys
 
 from flo import App, Context, FloClient, NonRetryableError, RunFailedError
 
-app = App("travel")
+app = App("travel", edition=2)
 
 
 async def book(part: str) -> str:
@@ -33,7 +33,7 @@ async def cancel(booking: str) -> None:
 async def trip(ctx: Context, parts: list[str]) -> None:
     for part in parts:
         booking = await ctx.step(book, part)
-        ctx.compensate(cancel, booking)  # It runs only if the trip fails.
+        ctx.compensate(cancel, booking)  # It runs if the trip fails or is cancelled.
 
 
 async def main(endpoints: str = "localhost:9000,localhost:9001,localhost:9002") -> None:

@@ -109,8 +109,8 @@ class FloClient:
         timeout_ms: how long a call may take with all its tries, unless it says otherwise; the time
             it is told to wait comes on top. At most a day: more counts as a day.
         debug: shows what the client logs about connections and retries.
-        retry: how often calls are tried again, and after which pauses.
-        in_flight_max: calls under way at once; further ones wait, first come first served.
+        retry: how often calls are tried again, and with which backoff.
+        in_flight_max: calls in flight at once; further ones wait, first come first served.
         connector: opens the connections, instead of TCP.
         observer: is called with an event for each call, retry and connection.
         tracing: whether calls make OpenTelemetry spans; None: if the program has set it up.
@@ -198,7 +198,7 @@ class FloClient:
         return self
 
     async def close(self) -> None:
-        """Ends all connections. Calls under way end with NotConnectedError. May be called twice.
+        """Ends all connections. Calls in flight end with NotConnectedError. May be called twice.
 
         What `consume` loops and workers have taken and not begun goes back before.
 
@@ -223,7 +223,7 @@ class FloClient:
                 await link.close()
 
     def interrupt(self) -> None:
-        """Ends all connections at once, and every call under way with UnexpectedEofError.
+        """Ends all connections at once, and every call in flight with UnexpectedEofError.
 
         The client stays open: the next call connects again. Does nothing when it is not open.
 
@@ -383,7 +383,7 @@ class FloClient:
         priority: 0 to 255; the highest is taken first.
         labels: only a worker with all of these gets the run.
 
-        Raises ValidationError for an input that does not fit the function's annotation, and
+        Raises ValidationError for an input that does not match the function's annotation, and
         NotFoundError for a name that is not defined.
 
         Example:
@@ -463,11 +463,11 @@ class FloClient:
         return await gateway.events.emit(new_event(name, data, gateway.now_ms(), key))
 
     def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
-        """The events that fit a pattern, in their order, from the start of the block on.
+        """The events that match a pattern, in their order, from the start of the block on.
 
         pattern: a name in which `*` stands for one segment between dots, and a last `>` for the
             rest. The prefixes `entity:`, `topic:` and `system.` choose other topics than events.
-        replay: begins with so many of the last events that fit, up to 100,000.
+        replay: begins with so many of the last events that match, up to 100,000.
         after: begins behind the event with this `sequence`; 0 is before the oldest.
 
         Raises ValidationError.
@@ -572,7 +572,7 @@ class FloClient:
         """A worker that handles the messages of a queue.
 
         handler: is awaited with a `QueueContext` for each message. When it returns, the message is
-            acknowledged. When it raises, the message is delivered again after a pause of 1 s, which
+            acknowledged. When it raises, the message is redelivered after a backoff of 1 s, which
             doubles with each failure, up to 5 min (settings of the queue), and is a dead letter
             after five deliveries; after `NonRetryableError` at once.
         concurrency: how many messages are handled at once, 1 to 1,000.

@@ -80,7 +80,7 @@ class RunFailedError(FloError):
 
 
 class StepError(FloError):
-    """A step, call or wait of a durable function has failed for good, and does so in every replay.
+    """A step, call or wait of a durable function has failed permanently, in every replay too.
 
     `step` is its name, and `error` the text of its last error. `error_type` is the name of that
     error's class, also through calls; None if no code has raised it, as with a cancelled call.
@@ -315,7 +315,7 @@ class ConflictError(ServerError):
 
 
 class UnauthorizedError(ServerError):
-    """The API key is missing or not valid, or lacks the right; or the name is reserved."""
+    """The API key is missing or not valid, or lacks the permission; or the name is reserved."""
 
     default_message = "Unauthorized"
     default_status = StatusCode.UNAUTHORIZED

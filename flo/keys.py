@@ -28,8 +28,8 @@ from flo.wire.messages.access import (
 
 
 class KeyOperations:
-    """`client.keys`: who may use the cluster, and what admins have done. Each call needs the right
-    `admin` in all namespaces; docs/operate/security.md is the manual.
+    """`client.keys`: who may use the cluster, and what admins have done. Each call needs the
+    `admin` permission in all namespaces; docs/operate/security.md is the manual.
 
     Example:
         print((await client.keys.list()).required)  # False
@@ -81,7 +81,7 @@ class KeyOperations:
         return NewKey(name, key, change.required, change.unconfirmed)
 
     async def remove(self, name: str, *, timeout_ms: Duration | None = None) -> KeyChange:
-        """Withdraws a key, and ends its connections on all nodes but the `unconfirmed` ones.
+        """Revokes a key, and ends its connections on all nodes but the `unconfirmed` ones.
 
         May be repeated for an hour, to ask those again. Raises NotFoundError.
 
@@ -118,7 +118,7 @@ class KeyOperations:
         return AuditResult([AuditRecord(*row) for row in page.records], page.cursor)
 
     async def list(self, *, timeout_ms: Duration | None = None) -> KeyListResult:
-        """Lists all keys by name, with their rights; `timeout_ms` holds for each 1000 of them.
+        """Lists all keys by name, with their permissions; `timeout_ms` applies per 1000 keys.
 
         Example:
             for each in (await client.keys.list()).keys:

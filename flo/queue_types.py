@@ -126,7 +126,7 @@ class QueueConfigureOptions:
     delivery: leases (the default), or each message at most once.
     visibility_ms: how long a dequeued message is leased.
     max_attempts: deliveries before an unacknowledged message becomes a dead letter.
-    retry_ms: the pause after the first failure in a worker, doubled after each further one, up to
+    retry_ms: the backoff after the first failure in a worker, doubled after each later one, up to
         `retry_max_ms`. Default 1 s and 5 min; if only one is given, the other gets its default.
     """
 

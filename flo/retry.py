@@ -32,11 +32,11 @@ class RetryPolicy:
     """How a call is retried after a refusal that did not run it, or after a lost answer.
 
     Calls are tried until their deadline, or at most `max_attempts` times; 1 disables retries. The
-    pauses start at about `initial_backoff_ms` and double up to `max_backoff_ms`, each with jitter.
+    delays start at about `initial_backoff_ms` and double up to `max_backoff_ms`, each with jitter.
 
     Invalid numbers are corrected, never refused: fewer than one attempt, or NaN, becomes 1;
-    fractions of an attempt are dropped; a negative or non-finite pause becomes 0; a maximum pause
-    that is not finite, or shorter than the first pause, becomes as long as that.
+    fractions of an attempt are dropped; a negative or non-finite backoff becomes 0; a maximum
+    that is not finite, or shorter than the initial backoff, becomes as long as that.
 
     Example:
         client = FloClient("localhost:9000", retry=RetryPolicy(max_attempts=1))

@@ -321,7 +321,7 @@ class StreamGroupCreateOptions:
     ack_timeout_ms: unacknowledged records are delivered again after it; 0: never. Default 330 s.
     max_deliver: deliveries before a record is moved to `<stream>.dlq`; 0: never moved. Default 10.
     max_standbys: limit of standby consumers in an exclusive group; further ones are refused.
-    retry_ms: the pause after the first failure in a worker, doubled after each further one, up to
+    retry_ms: the backoff after the first failure in a worker, doubled after each later one, up to
         `retry_max_ms`. Default 1 s and 5 min.
     """
 

@@ -41,8 +41,8 @@ def run(
 ) -> Any:
     """Returns the result of a run whose waits take no time. In an event loop, await it.
 
-    steps: what replaces steps, undos and called functions, by their code or name: a result, an
-        exception to raise, or a function. The others really run.
+    steps: what replaces steps, compensations and called functions, by their code or name: a result,
+        an exception to raise, or a function. The others really run.
     calls: the same for functions only, also for those that the run starts.
     messages: what was sent to the run, by name; pairs may repeat a name.
     events: the data of events, in the same forms. Each comes once, when a `wait_for` matches it.
@@ -55,7 +55,7 @@ def run(
     Example:
         import flo.testing
 
-        @App().function
+        @App(edition=2).function
         async def ask(ctx: Context) -> bool:
             return await ctx.receive("approval", bool, timeout="3d", default=False)
 
@@ -92,7 +92,7 @@ def record(
     Example:
         import flo.testing
 
-        @App().function
+        @App(edition=2).function
         async def trip(ctx: Context) -> None:
             ctx.compensate(print, "cancel the flight")
             await ctx.call("book car")

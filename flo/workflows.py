@@ -164,7 +164,7 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Undoes `disable`. Raises NotFoundError.
+        """Reverses `disable`. Raises NotFoundError.
 
         Example:
             await client.workflow.enable("order")

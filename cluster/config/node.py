@@ -45,13 +45,13 @@ class NodeConfig:
     listen: where clients connect, "host:port".
     peer_listen: where other nodes connect; by default the host of `listen` with the port that
         `members` names for this node, or the client port + 500 when it is alone.
-    members: peer addresses of all founding nodes, this one included: "1=a:9500,2=b:9500@zone".
+    members: peer addresses of all bootstrap nodes, including this one: "1=a:9500,2=b:9500@zone".
         Without ids they count from 1. Empty: this node alone. Without `node_id`, a machine whose
         host name is not among them joins them.
     join: peer addresses of nodes of a running cluster, "a:9500,b:9500": a node with an empty
         `data_dir` joins it. From then on the directory tells id, partitions and replication.
     zone: the place of this node, such as a rack; replicas are kept in different zones.
-    partition_count: fixed when the cluster is founded. If it is left out, an existing `data_dir`
+    partition_count: fixed when the cluster is bootstrapped. If omitted, an existing `data_dir`
         tells it, and likewise `replication`.
     replication: replicas of each partition; 3, or the number of nodes if less.
     secret: what all nodes of the cluster share; without it only local peers are accepted.
@@ -61,8 +61,8 @@ class NodeConfig:
     access: with "required", clients need a key from the start; with "optional", once the first
         one is created.
     is_open: the network is private, so it is no finding that clients need no key.
-    trusted_networks: addresses whose clients of Flo's binary protocol have a right without a key,
-        as "10.1.0.0/16 write shop".
+    trusted_networks: addresses whose clients of Flo's binary protocol have a permission without a
+        key, as "10.1.0.0/16 write shop".
     tls: with it, clients connect over TLS alone.
     plain_listen: with `tls`, a second address without it, for Flo's binary protocol alone.
     advertise: where clients reach this node; by default where it listens, or, when that is
@@ -72,7 +72,7 @@ class NodeConfig:
     request_timeout_ms: how long a request of a client that names no deadline is tried. The
         official SDKs wait 5 s by default: a refusal must reach them before they hang up.
     election_timeout_ms: the least election timeout, to which measured round trips and syncs are
-        added. A node may pause for nearly so long before others take over its partitions. The
+        added. A node may stall for nearly so long before others take over its partitions. The
         same on all nodes.
     level_wait_s: after an upgrade, how long all nodes have run the new release before it stores
         what the former one cannot read. Until then the former one can be started again.

@@ -51,7 +51,7 @@ class Address(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A founding node: its id, its peer address, and its zone ("" when unnamed)."""
+    """A bootstrap node: its id, its peer address, and its zone ("" when unnamed)."""
 
     node_id: int
     address: Address

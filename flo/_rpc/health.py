@@ -8,7 +8,7 @@ class NodeHealth:
     """The connection to one node.
 
     `connected_for_s` is None while it is not connected. Then `last_error` is the reason, `failures`
-    the number of failed attempts in a row, and `retry_in_s` the pause before the next, which a
+    the number of failed attempts in a row, and `retry_in_s` the backoff before the next, which a
     waiting program cuts short. `unanswered` counts requests without an answer, including those of
     cancelled calls. `round_trip_ms` is the time of the latest ping, or of opening the connection.
     """

@@ -55,7 +55,7 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
 
     Starts a cluster of its own. While clients use all primitives, it kills and freezes nodes, cuts
     links, fills disks, cuts the power, sets clocks and changes members. Then it heals everything,
-    judges what the clients were told, and writes a report. Only with --hurt does it touch another
+    checks what the clients were told, and writes a report. Only with --hurt does it touch another
     cluster. docs/reference/chaos.md is the manual.
 
     The groups lasting-links and lasting-disks keep a long round trip, a cut link or slow syncs for
@@ -65,7 +65,7 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
     others, so a short run may end before it.
 
     A good run leaves only the report; any other also histories, logs, data and repeat.sh. The first
-    Ctrl-C ends the faults, and the run is judged; a second one cancels it.
+    Ctrl-C ends the faults, and the run is checked; a second one cancels it.
 
     The exit code is 0 if all is good, 1 if a guarantee was broken, and 3 if the run proves nothing
     or cannot start.

@@ -44,7 +44,7 @@ class Function(Generic[In, Out]):
     """A function of an app, with the types of its input and result. Calling it runs its code here.
 
     Example:
-        @App().function
+        @App(edition=2).function
         async def double(number: int) -> int:
             return 2 * number
 
@@ -326,7 +326,7 @@ class App:
         version: a higher one builds the states anew, and workers with a lower one stand by.
 
         Example:
-            @App().projection(on="order.placed", initial=int, key="customer")
+            @App(edition=2).projection(on="order.placed", initial=int, key="customer")
             def spent(total: int, event: Event) -> int:
                 return total + event.data["amount"]
         """
@@ -383,8 +383,8 @@ class App:
 
         name: by default that of the code.
         attempts: how often the function, and each of its steps, is tried.
-        backoff: the first pause, which doubles up to a minute; or a pair of first and longest.
-        timeout: how long a worker may work on a run at a stretch; more is a failed attempt.
+        backoff: the initial backoff, which doubles up to a minute; or a pair (initial, maximum).
+        timeout: the time limit of one attempt; exceeding it fails the attempt.
         deadline: how long a run may take with all its waits and attempts.
         lease: when others get the runs of a dead worker; at least 5 s.
         keep: how long an ended run stays, with its result and its key.
@@ -409,7 +409,7 @@ class App:
         backoff=(1, "5m"), keep_failed="14d", overlap=False, and True for the other four above.
 
         Example:
-            @App().function(attempts=5, timeout="30s")
+            @App(edition=2).function(attempts=5, timeout="30s")
             async def greet(name: str) -> str:
                 return f"Hello, {name}"
         """

@@ -222,9 +222,9 @@ class Context:
     def compensate(
         self, undo: Callable[_P, object], /, *args: _P.args, **keywords: _P.kwargs
     ) -> None:
-        """Registers an undo. If the function fails for good, its undos run as steps, the last one
-        first, and then the run fails. A cancel or a missed deadline runs them only with
-        `compensate_on_cancel`.
+        """Registers a compensation. If the function fails permanently, its compensations run as
+        steps in reverse order, and then the run fails. A cancel or a missed deadline runs them only
+        with `compensate_on_cancel`, the default of edition 2.
 
         Example:
             def book(ctx: Context) -> None:
@@ -417,7 +417,7 @@ class Context:
         self._wait(self._wrapped.checkpoint)
 
     def continue_as_new(self, value: object = None) -> NoReturn:
-        """Begins the run again with this input, and without its steps and undos. It keeps its id,
+        """Restarts the run with this input, without its steps and compensations. It keeps its id,
         key, callers, deadline and unread messages. The call does not return.
 
         Example:

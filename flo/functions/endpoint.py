@@ -57,7 +57,7 @@ class FunctionEndpoint:
         versions and other apps count as for `FunctionWorker.announce`.
 
         Example:
-            idle = App("idle")
+            idle = App("idle", edition=2)
             idle.function(name="nothing")(lambda: None)
             await client.new_endpoint(idle, url="http://localhost:8000", unsigned=True).announce()
         """
@@ -65,13 +65,13 @@ class FunctionEndpoint:
 
     @asynccontextmanager
     async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
-        """Announces at the beginning, and at the end closes what the endpoint has opened.
+        """Registers the functions on entry, and on exit closes what the endpoint has opened.
         In between the endpoint is in the list of workers, and so holds its definitions.
 
         A web server does this itself. Give it to a framework that has the endpoint as a route.
 
         Example:
-            idle = App("idle")
+            idle = App("idle", edition=2)
             idle.function(name="nothing")(lambda: None)
             endpoint = client.new_endpoint(idle, url="http://localhost:8000", unsigned=True)
             async with endpoint.lifespan():

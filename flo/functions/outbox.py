@@ -223,7 +223,7 @@ class Outbox(_Part):
         """Starts a run, with the options of `client.start`; returns its id.
 
         Example:
-            @App().function
+            @App(edition=2).function
             async def ship(order: int) -> None: ...
 
             async with client.kv.transaction("{order:7}") as txn:

@@ -18,7 +18,7 @@ class Projection(Generic[State]):
     """A projection of an app, with the type of its state. Calling it runs its code here.
 
     Example:
-        @App().projection(on="order.placed", initial=int)
+        @App(edition=2).projection(on="order.placed", initial=int)
         def orders(count: int, event: object) -> int:
             return count + 1
 

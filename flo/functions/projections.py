@@ -116,7 +116,7 @@ class ProjectionOperations:
         return await _info(core, await core.rebuild(_name_of(projection)))
 
     async def cancel_rebuild(self, projection: Projection[Any] | str) -> bool:
-        """Goes back to the states before the rebuild; returns False if none is under way.
+        """Goes back to the states before the rebuild; returns False if none is in progress.
 
         Raises ConflictError if a new definition has begun the rebuild.
 

@@ -6,11 +6,11 @@ from typing import Any, Literal
 
 @dataclass(frozen=True, slots=True)
 class RecordedStep:
-    """A step, call, wait or undo of a recorded run."""
+    """A step, call, wait or compensation of a recorded run."""
 
     name: str
     kind: str
-    """step, call, sleep, receive, event or undo."""
+    """step, call, sleep, receive, event, or undo for a compensation."""
     status: str
     """done, failed, elapsed, abandoned or cut."""
     output: Any = None
@@ -30,7 +30,7 @@ class Record:
 
     @property
     def compensations(self) -> list[str]:
-        """The names of the undos in the order in which they ran, also of those that failed."""
+        """The names of the compensations in the order in which they ran, including failed ones."""
         return [step.name for step in self.steps if step.kind == "undo"]
 
     def output_of(self, name: str) -> Any:

@@ -16,10 +16,10 @@ class ScheduleInfo:
     """0 for no limit."""
     paused: bool
     next_ms: int | None
-    """The next slot; None while it is paused."""
+    """The next scheduled time; None while it is paused."""
     last_ms: int | None
-    """The slot that has last started a run."""
+    """The latest scheduled time that started a run."""
     last_run: str | None
     """The id of that run."""
     skipped: int
-    """Slots that were left out for `max_concurrent`, `overlap=False` or `coalesce=True`."""
+    """Scheduled times skipped because of `max_concurrent`, `overlap=False` or `coalesce=True`."""

@@ -51,7 +51,7 @@ class ScheduleOperations:
         return [each for each in found if each is not None]
 
     async def pause(self, function: Function[Any, Any] | str) -> bool:
-        """Skips all slots until `resume`, also after new deployments. False if it was so before.
+        """Skips all scheduled times until `resume`, also across deploys. False if already paused.
 
         Example:
             for schedule in await client.schedules.list():
@@ -60,7 +60,7 @@ class ScheduleOperations:
         return await self._change(function, lambda old: old._replace(held=True))
 
     async def resume(self, function: Function[Any, Any] | str) -> bool:
-        """Goes on with the next slot. False if the schedule was not paused.
+        """Continues at the next scheduled time. False if the schedule was not paused.
 
         Example:
             for schedule in await client.schedules.list():
@@ -69,7 +69,7 @@ class ScheduleOperations:
         return await self._change(function, lambda old: old.resume(self._gateway.now_ms()))
 
     async def run(self, function: Function[Any, Any] | str) -> Run[Any]:
-        """Starts a run with the schedule's input now, whatever its pause and `max_concurrent`.
+        """Starts a run with the schedule's input now, even if paused or at `max_concurrent`.
 
         Example:
             for schedule in await client.schedules.list():

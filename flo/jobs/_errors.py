@@ -31,7 +31,7 @@ class Issue(NamedTuple):
 
 
 class FlowliValidationError(FlowliError):
-    """Input or meta does not fit its schema, or cannot be stored; `issues` has the details."""
+    """Input or meta does not match its schema, or cannot be stored; `issues` has the details."""
 
     def __init__(self, what: str, issues: Iterable[Issue]) -> None:
         self.issues = tuple(issues)

@@ -16,7 +16,7 @@ _DELAY = re.compile(r"[0-9]+(ms|[smhd])")
 
 @dataclass(frozen=True)
 class Backoff:
-    """The pause before a retry. An exponential one doubles with each attempt, up to
+    """The delay before a retry. An exponential one doubles with each attempt, up to
     `max_delay_ms`. `jitter` multiplies it by a random factor from 0.5 to 1."""
 
     type: Literal["fixed", "exponential"]

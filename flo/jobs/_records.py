@@ -111,7 +111,7 @@ class JobRecord(Record):
         return self.changed(state="completed", updatedAt=now, nextRetryAt=None)
 
     def failed(self, now: int, error: JobError) -> Self:
-        """Queued for a retry, or failed for good."""
+        """Queued for a retry, or failed permanently."""
         again = error.retryable and self.attempts_made < self.max_attempts
         due = now + self._backoff_ms() if again else now
         return self.changed(

@@ -67,7 +67,7 @@ class Runner:
     """Works on the stored jobs of a runtime; any number of runners may share them.
 
     concurrency: jobs in a batch. The next batch starts when all of them have ended.
-    poll_interval_ms: the pause after each tick; at least 10.
+    poll_interval_ms: the delay after each tick; at least 10.
     lease_ms: how long after a runner's death its jobs are recovered; at least 1,000.
     max_jobs_per_tick: by default `concurrency`.
 

@@ -113,7 +113,7 @@ class EntityOperations:
         return self._runner.run(self._wrapped.snapshot(entity_id, at_most=at_most))
 
     def delete(self, entity_id: str, *, purge: bool = False) -> bool:
-        """Closes an entity for good with the event `$stream.deleted`, and removes its snapshots.
+        """Closes an entity permanently with the event `$stream.deleted`, and removes its snapshots.
         False if there is no such entity.
 
         purge: also removes its earlier events. Their records in the namespace's log stay.

@@ -11,8 +11,8 @@ from flo.sync._runner import Runner
 
 
 class KeyOperations:
-    """`client.keys`: who may use the cluster, and what admins have done. Each call needs the right
-    `admin` in all namespaces; docs/operate/security.md is the manual.
+    """`client.keys`: who may use the cluster, and what admins have done. Each call needs the
+    `admin` permission in all namespaces; docs/operate/security.md is the manual.
 
     Example:
         print((client.keys.list()).required)  # False
@@ -60,7 +60,7 @@ class KeyOperations:
         )
 
     def remove(self, name: str, *, timeout_ms: Duration | None = None) -> KeyChange:
-        """Withdraws a key, and ends its connections on all nodes but the `unconfirmed` ones.
+        """Revokes a key, and ends its connections on all nodes but the `unconfirmed` ones.
 
         May be repeated for an hour, to ask those again. Raises NotFoundError.
 
@@ -93,7 +93,7 @@ class KeyOperations:
         )
 
     def list(self, *, timeout_ms: Duration | None = None) -> KeyListResult:
-        """Lists all keys by name, with their rights; `timeout_ms` holds for each 1000 of them.
+        """Lists all keys by name, with their permissions; `timeout_ms` applies per 1000 keys.
 
         Example:
             for each in (client.keys.list()).keys:

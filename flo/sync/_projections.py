@@ -80,7 +80,7 @@ class ProjectionOperations:
         return self._runner.run(self._wrapped.rebuild(projection))
 
     def cancel_rebuild(self, projection: Projection[Any] | str) -> bool:
-        """Goes back to the states before the rebuild; returns False if none is under way.
+        """Goes back to the states before the rebuild; returns False if none is in progress.
 
         Raises ConflictError if a new definition has begun the rebuild.
 

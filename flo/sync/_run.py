@@ -106,7 +106,7 @@ class Run(Generic[Out]):
     def cancel(self, reason: str = "") -> bool:
         """Ends the run, and those that only it waits for; returns False if it had ended before.
 
-        With `compensate_on_cancel` it ends after its undos. A second cancel ends it at once.
+        With `compensate_on_cancel` its compensations run first. A second cancel ends it at once.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")

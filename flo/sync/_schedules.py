@@ -30,7 +30,7 @@ class ScheduleOperations:
         self._runner = runner
 
     def pause(self, function: Function[Any, Any] | str) -> bool:
-        """Skips all slots until `resume`, also after new deployments. False if it was so before.
+        """Skips all scheduled times until `resume`, also across deploys. False if already paused.
 
         Example:
             for schedule in client.schedules.list():
@@ -39,7 +39,7 @@ class ScheduleOperations:
         return self._runner.run(self._wrapped.pause(function))
 
     def resume(self, function: Function[Any, Any] | str) -> bool:
-        """Goes on with the next slot. False if the schedule was not paused.
+        """Continues at the next scheduled time. False if the schedule was not paused.
 
         Example:
             for schedule in client.schedules.list():
@@ -48,7 +48,7 @@ class ScheduleOperations:
         return self._runner.run(self._wrapped.resume(function))
 
     def run(self, function: Function[Any, Any] | str) -> Run[Any]:
-        """Starts a run with the schedule's input now, whatever its pause and `max_concurrent`.
+        """Starts a run with the schedule's input now, even if paused or at `max_concurrent`.
 
         Example:
             for schedule in client.schedules.list():

@@ -127,7 +127,7 @@ class WorkflowOperations:
         *,
         timeout_ms: Duration | None = DEPLOY_TIMEOUT_MS,
     ) -> None:
-        """Undoes `disable`. Raises NotFoundError.
+        """Reverses `disable`. Raises NotFoundError.
 
         Example:
             client.workflow.enable("order")

@@ -65,7 +65,7 @@ def create_app(
     """Returns Flo's HTTP API and console as an ASGI application.
 
     client: serves the requests. It is opened if it is not open, and then closed at shutdown.
-        Whoever reaches the application has the rights of this client's key.
+        Whoever reaches the application has the permissions of this client's key.
     node: the node that the application runs in; without one, routes about it answer 501.
     origins: sites whose pages may send requests, as "https://shop.example".
     hosts: the names of this server, beside IP addresses and localhost.

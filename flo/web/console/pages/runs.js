@@ -27,7 +27,7 @@ import { workflowOf } from "./schedules.js";
 
 const FIRST = `from flo import App
 
-app = App()
+app = App(edition=2)
 
 @app.function
 async def greet(name: str) -> str:
